@@ -33,7 +33,11 @@ from opkit.errors import ApiError, CredentialsError, Unreachable
 logger = logging.getLogger("opkit.cluster")
 
 OnAttempt = Callable[[str, str, str, float | None], None]
-"""A callback for each attempt: host, method, status code or `<error>`, and latency in seconds (`None` for watches)."""
+"""
+A callback for each HTTP request attempt.
+
+It receives the host, the method, the status code or `<error>`, and the latency in seconds (`None` for watches).
+"""
 
 # The delays in seconds between attempts. The caller handles longer outages.
 RETRIES = (0.5, 1.0, 2.0)
@@ -59,9 +63,9 @@ class Connection:
     """
     Send requests to an API server. Create it in the event loop that uses it, and call `close` at the end.
 
-    `kubeconfig` and `context` override the default credential lookup. `settings` is kopf's settings object, if the user
-    accessed it. `on_attempt` is called after each attempt. `retries` are the default delays between attempts, in
-    seconds. `fence` is the leadership check that runs before each write.
+    `kubeconfig` and `context` override the default credential lookup. `settings` is the `kopf.OperatorSettings`, or
+    `None` if the operator never accessed `settings.kopf`. `on_attempt` is called after each HTTP attempt. `retries` are
+    the default delays between attempts, in seconds. `fence` is the leadership check that runs before each write.
     """
 
     def __init__(
@@ -126,11 +130,15 @@ class Connection:
         return next((session.info.default_namespace for session in self._sessions.current), None)
 
     def credentials(self) -> LiveCredentials:
-        """Return self-refreshing credentials for third-party clients."""
+        """Return self-refreshing credentials for the `kubernetes` and pykube clients that handlers use."""
         return LiveCredentials(self._cache, None if self._login.is_blocking else self._loop)
 
     async def _in_thread(self, function: Callable[..., Infos | None], *arguments: Any) -> Infos | None:
-        """Run a function in a new daemon thread, so that it neither waits for busy handlers nor delays the exit."""
+        """
+        Run a credential-loading function in a new daemon thread.
+
+        Unlike a pool thread, a new daemon thread neither waits behind busy handlers nor delays the process's exit.
+        """
         done: asyncio.Future[Infos | None] = self._loop.create_future()
 
         def end(found: Infos | None, error: Exception | None) -> None:
@@ -158,7 +166,7 @@ class Connection:
         return self._cache.is_due() or self._cache.value is not self._used or bool(self._sessions.retired)
 
     async def _freshen(self) -> None:
-        """Refresh the credentials if due, and switch the sessions to them."""
+        """Reload the credentials if they changed or expired, and replace the HTTP sessions that use the old ones."""
         if self._cache.is_due() and not self._is_closed:
             async with self._logging_in:
                 if self._cache.is_due() and not self._is_closed:
@@ -170,7 +178,7 @@ class Connection:
             await self._sessions.sweep()
 
     async def _log_in_again(self, rejected: Infos) -> bool:
-        """Reload rejected credentials, and return whether there are new ones."""
+        """Reload the credentials after a 401, and return whether that produced different ones."""
         async with self._logging_in:
             if self._is_closed:
                 return False
@@ -195,7 +203,7 @@ class Connection:
 
         A 401 is retried with new credentials. A temporary failure is retried after each of the `backoffs`, unless that
         could apply a write twice. `total` limits the whole response and `read_timeout` each wait for data, in seconds.
-        A list may take longer by default, as long as data keeps arriving.
+        With `is_list`, the default total timeout is longer, as long as data keeps arriving.
         """
         target = f"{path}?{_query(tuple(params.items()))}" if params else path
         body = None if payload is None else serialize(payload)
@@ -238,7 +246,7 @@ class Connection:
             return response
 
     def _on_failure(self, error: ApiError, path: str) -> None:
-        """Handle a request's final failure. Subclasses override this hook."""
+        """Do nothing. Subclasses override this hook, which is called when a request fails and will not be retried."""
 
     async def _send(
         self,
@@ -249,7 +257,7 @@ class Connection:
         total: float | None,
         read_timeout: float | None,
     ) -> Response:
-        """Send one attempt, trying each set of credentials until one is accepted."""
+        """Send one attempt of an HTTP request, trying each set of credentials until the server does not return 401."""
         error: ApiError | None = None
         for session in self._sessions.current:
             started, code = self._loop.time(), "<error>"
@@ -279,10 +287,12 @@ class Connection:
                 self._report_attempt(session, method, target, code, started)
             if error.status != 401:
                 raise error
-        raise error or ApiError("the server rejects the credentials", status=401, reason="Unauthorized")
+        raise error or ApiError("the API server rejected the credentials", status=401, reason="Unauthorized")
 
     def _report_ignored_proxy(self, session: Session) -> None:
-        """Log once that a proxy variable is ignored, unless the server has responded before."""
+        """
+        Log a hint, at most once, that opkit ignores a proxy environment variable, if the API server never responded.
+        """
         if self._may_need_proxy and (hint := ignored_proxy_hint(session.info, os.environ)):
             logger.warning("Can't connect to %s directly. %s", session.host, hint)
         self._may_need_proxy = False

@@ -36,10 +36,10 @@ Get = Callable[[str], Awaitable[Any]]
 
 
 class Found(list[Resource]):
-    """List the discovered resources of one API group."""
+    """Hold the discovered resources of one API group, and the API versions whose discovery failed."""
 
     failed: frozenset[str] = frozenset()
-    """The versions whose discovery failed."""
+    """The API versions whose discovery request failed."""
 
 
 async def scan_groups(get: Get) -> list[str]:
@@ -67,7 +67,11 @@ async def scan_group(get: Get, group: str) -> Found:
 
 
 async def _scan_version(get: Get, group: str, version: str) -> Mapping[str, Any] | None:
-    """Return one version's resource list, or `None` if its discovery fails. Server-wide errors are raised."""
+    """
+    Return the APIResourceList of one group version, or `None` if the request for it fails.
+
+    Errors that affect the whole API server (no response, 401 and 429) are raised.
+    """
     try:
         return await _fetch(get, f"/apis/{group}/{version}", "resources")
     except NotFound:
@@ -75,7 +79,7 @@ async def _scan_version(get: Get, group: str, version: str) -> Mapping[str, Any]
     except ApiError as error:
         if error.status in _SERVER_WIDE:
             raise
-        logger.warning("%s/%s can't be discovered and is skipped: %s", group, version, error)
+        logger.warning("Skipping the API version %s/%s, because its discovery failed: %s", group, version, error)
         return None
 
 
@@ -89,10 +93,10 @@ async def _fetch(get: Get, path: str, key: str) -> Mapping[str, Any]:
         async with asyncio.timeout(_TIMEOUT):
             document = await get(path)
     except TimeoutError as error:
-        raise ApiError(f"{path} got no response within {_TIMEOUT:g} s", status=504) from error
+        raise ApiError(f"the discovery request for {path} got no response within {_TIMEOUT:g} s", status=504) from error
     if isinstance(document, Mapping) and key in document and isinstance(document[key], list | None):
         return document
-    raise ApiError(f"the response to {path} has no list of {key}", status=502)
+    raise ApiError(f"the discovery response for {path} has no {key!r} list", status=502)
 
 
 def _resources(document: Mapping[str, Any], group: str, version: str, preferred: bool) -> Iterator[Resource]:
@@ -120,7 +124,9 @@ def _resources(document: Mapping[str, Any], group: str, version: str, preferred:
 
 
 def _entries(document: Any, key: str) -> list[Mapping[str, Any]]:
-    """Return the objects in a list field, tolerating an absent field, null and other item types."""
+    """
+    Return the JSON objects in a discovery document's list `key`, skipping other items. The list may be absent or null.
+    """
     found = document.get(key) if isinstance(document, Mapping) else None
     return [entry for entry in found or () if isinstance(entry, Mapping)]
 
@@ -142,8 +148,8 @@ async def watch_namespaces(
     """
     Keep `namespaces` up to date with the namespaces that match the patterns, until cancelled.
 
-    `known` is set after the first result, and problems are passed to `note`. Raises `ApiError` if the first list fails
-    with anything but 403.
+    `changed` is set after each change, and `known` once `namespaces` is first filled. Problems are logged through
+    `warn_once`. Raises `ApiError` if the first list request fails with anything but 403.
     """
     exact = namespace_patterns.exact(patterns)
     if exact == patterns:
@@ -163,13 +169,20 @@ async def watch_namespaces(
                 # There are no namespaces to fall back on, so let the caller report the error and retry.
                 raise
             if error.status == 403:
-                note("namespaces", f"Namespaces can't be watched, so only {sorted(exact)} are served: {error}")
+                note(
+                    "namespaces",
+                    "Namespaces can't be watched, so the operator handles only the namespaces "
+                    f"{sorted(exact)}: {error}",
+                )
                 known.set()
                 if not exact <= namespaces or not namespaces:
                     namespaces.update(exact)
                     changed.set()
             elif backoff.failures == 1:
-                note("namespaces", f"Namespaces can't be watched; the known ones are still served: {error}")
+                note(
+                    "namespaces",
+                    f"Namespaces can't be watched, so the operator continues with those that it already knows: {error}",
+                )
             pause = backoff.failed(clock() - started)
         await asyncio.sleep(pause)
 
@@ -229,13 +242,17 @@ _SERVABLE = frozenset({"list", "watch"})
 
 
 class Scannable(Watchable, Protocol):
-    """Provide the requests that discovery needs. All of them raise `ApiError`."""
+    """Provide the API requests that discovery needs. All of them raise `ApiError` on failure."""
 
     async def groups(self) -> Sequence[str]:
         """Return the API groups, with an empty string for the core group."""
 
     async def scan(self, group: str) -> Sequence[Resource]:
-        """Return the resources in all versions of a group, as a `Found` if some versions failed."""
+        """
+        Return the resources in all versions of an API group.
+
+        If the result is a `GroupResources`, its `failed` attribute names the versions that could not be discovered.
+        """
 
     async def get(self, resource: Resource, name: str, namespace: str | None = None) -> Raw: ...
 
@@ -253,11 +270,13 @@ class Discovery:
         self._noted: set[tuple[str, str]] = set()
         self._resolved: dict[ResourceSelector, tuple[Sequence[Resource], Resource]] = {}
         """
-        Resolved selectors, each with the scan result that it came from. Handlers resolve the same kinds in every run.
+        The resource that each selector resolved to, with the list of discovered resources that it was chosen from.
+
+        This is cached because handlers resolve the same kinds in every reconcile.
         """
         self._claims: dict[ResourceSelector, Resource] = {}
         self._namespaces: dict[frozenset[str], frozenset[str | None]] = {}
-        """The last known namespaces, by set of patterns."""
+        """The namespaces that last matched each set of namespace patterns."""
         self._followers: set[asyncio.Event] = set()
         self._definitions: dict[str, str] | None = None
         self._is_polling = False
@@ -266,7 +285,9 @@ class Discovery:
     # One-off lookups
 
     async def resolve(self, selector: ResourceSelector) -> Resource:
-        """Return the resource that a selector names. Rescans before reporting that there is none."""
+        """
+        Return the API resource that a selector names. If none is cached, repeat API discovery before raising an error.
+        """
         among = None if selector.group is None or selector.group in self._stale else self._known.get(selector.group)
         if (resolved := self._resolved.get(selector)) is not None and resolved[0] is among:
             return resolved[1]
@@ -283,18 +304,22 @@ class Discovery:
         raise resolution_error(selector, known, failed | self._incomplete())
 
     def _incomplete(self) -> set[str]:
-        """Return the groups of which some version could not be discovered."""
+        """Return the API groups in which the discovery of at least one version failed."""
         return {group for group, found in self._known.items() if isinstance(found, Found) and found.failed}
 
     def mark_stale(self, group: str) -> None:
-        """Mark a group as stale, because the server returned 404 for one of its paths."""
+        """
+        Mark an API group's cached resources as outdated, because the server returned 404 for one of the group's URLs.
+        """
         self._stale.add(group)
         if self._followers and self._rescans.passes(_now()):
             for changed in self._followers:
                 changed.set()
 
     async def _find(self, selector: ResourceSelector, fresh: bool) -> tuple[list[Resource], set[str]]:
-        """Return the resources of all groups that a selector can mean, and the groups that could not be scanned."""
+        """
+        Return the resources of every API group that a selector could match, and the groups whose discovery failed.
+        """
         failed: set[str] = set()
         groups = await self._cluster.groups() if selector.group is None else [selector.group]
         found: list[Resource] = []
@@ -324,7 +349,9 @@ class Discovery:
     async def topology(
         self, selectors: frozenset[ResourceSelector], patterns: frozenset[str], clusterwide: bool
     ) -> AsyncGenerator[Topology, None]:
-        """Yield the resources and namespaces that are available to watch, initially and after each change."""
+        """
+        Yield the resources and namespaces that the operator can watch: once at the start, and again after each change.
+        """
         changed = asyncio.Event()
         self._followers.add(changed)
         # Start with the previous namespaces, so that they stay watched until the new list arrives.
@@ -375,7 +402,10 @@ class Discovery:
         return unresolved(selectors, known, failed)
 
     def _is_unsettled(self, selectors: Iterable[ResourceSelector]) -> bool:
-        """Return whether discovery must poll, because a selected resource may appear or change without a CRD event."""
+        """
+        Return whether discovery must poll, because a resource that the operator needs may appear or change without a
+        watch event for its CRD.
+        """
         if any(one not in self._claims for one in selectors):
             return True
         groups = self._groups_of(selectors)
@@ -384,12 +414,18 @@ class Discovery:
         return is_unwatched or not groups.isdisjoint(self._failed | self._incomplete())
 
     def _groups_of(self, selectors: Iterable[ResourceSelector]) -> set[str]:
-        """Return the API group of each selector: that of its resolved resource, or else the group that it names."""
+        """
+        Return the API groups of these resource selectors. An already resolved selector gives its resource's group.
+        """
         groups = (self._claims[one].group if one in self._claims else one.group for one in selectors)
         return {group for group in groups if group is not None}
 
     async def _wait(self, event: asyncio.Event, watchers: Sequence[asyncio.Future[None]], within: float | None) -> bool:
-        """Wait up to `within` seconds and return whether the event is set. Re-raises a watcher's exception."""
+        """
+        Wait up to `timeout` seconds for an `asyncio.Event`, and return whether it is set.
+
+        If one of the `watchers` tasks fails first, raise its exception.
+        """
         waiting = asyncio.ensure_future(event.wait())
         both: list[asyncio.Future[Any]] = [waiting, *watchers]
         try:
@@ -411,7 +447,9 @@ class Discovery:
         return dict(served)
 
     async def _scan_all(self, selectors: Iterable[ResourceSelector]) -> None:
-        """Scan all groups that the selectors may mean. Raises `ApiError` if none of them can be discovered."""
+        """
+        Discover every API group that the selectors could match. Raises `ApiError` if discovery fails for all groups.
+        """
         groups = {selector.group for selector in selectors if selector.group is not None}
         errors: list[ApiError] = []
         if any(selector.group is None for selector in selectors):
@@ -422,7 +460,9 @@ class Discovery:
             except ApiError as error:
                 errors.append(error)
                 groups |= self._known.keys()
-                self._note("groups", f"The API groups can't be discovered, so new ones are not found: {error}")
+                self._note(
+                    "groups", f"The list of API groups can't be fetched, so new groups are not discovered: {error}"
+                )
         self._failed &= groups
         await self._scan_groups(groups, errors, is_required=True)
 
@@ -448,11 +488,13 @@ class Discovery:
         if errors and ((is_required and self._failed >= groups) or any(error.status == 401 for error in errors)):
             raise errors[0]
         for group in self._failed:
-            self._note(group, f"The group {group} can't be discovered: its known resources are still served.")
+            self._note(
+                group, f"The API group {group} can't be discovered; opkit continues with its last known resources."
+            )
 
     async def _choose(self, selector: ResourceSelector) -> Resource | None:
         """
-        Return the resource to watch for a selector. A missing or ambiguous one is logged once and skipped.
+        Return the resource to watch for a selector, or log once and return `None` if it matches none or several.
 
         A resource that was already watched is kept until its CRD is confirmed gone. A starting server returns
         incomplete discovery data, and trusting it would make all objects look deleted.
@@ -474,9 +516,12 @@ class Discovery:
             )
         elif len(found) > 1:
             names = ", ".join(sorted(map(str, found)))
-            self._note(str(selector), f"{selector} is ambiguous ({names}) and not served: name its group and version.")
+            self._note(
+                str(selector),
+                f"{selector} is ambiguous ({names}), so opkit does not watch it: specify its group and version.",
+            )
         elif not found[0].verbs >= _SERVABLE:
-            self._note(str(selector), f"{found[0]} can't be listed and watched, so it is not served.")
+            self._note(str(selector), f"{found[0]} can't be listed and watched, so its handlers are not called.")
         else:
             return found[0]
         return None
@@ -487,7 +532,11 @@ class Discovery:
         return resource.group in self._failed or (isinstance(found, Found) and resource.version in found.failed)
 
     async def _is_gone(self, resource: Resource, in_this_version: bool) -> bool:
-        """Return whether the server confirms that a resource's CRD is deleted or no longer serves it."""
+        """
+        Return whether the API server confirms that a resource's CRD is deleted or serves no version any more.
+
+        With `in_this_version`, only the resource's own version counts.
+        """
         try:
             crds = await self.resolve(_CRDS)
             definition = await self._cluster.get(crds, f"{resource.plural}.{resource.group}")
@@ -508,7 +557,7 @@ class Discovery:
             logger.warning("%s", message)
 
     async def _watch_crds(self, changed: asyncio.Event) -> None:
-        """Set `changed` whenever a CRD changes. If CRDs can't be watched, switch `topology` to polling."""
+        """Set the `changed` event whenever a CRD changes. If CRDs can't be watched, make discovery poll instead."""
         backoff = Backoff(PAUSE, random.random)
         while True:
             started = _now()

@@ -34,7 +34,7 @@ class ListDecoder:
     """
 
     def __init__(self, decode_items: Decode = decode) -> None:
-        """Use `decode_items` to decode each JSON array of completed objects."""
+        """Create a decoder that calls `decode_items` on each batch of complete list items, passed as a JSON array."""
         self._decode_items = decode_items
         self._pieces: list[bytes] = []
         self._size = 0
@@ -43,7 +43,10 @@ class ListDecoder:
         self._separator = b""
 
     def feed(self, chunk: bytes) -> Sequence[Raw]:
-        """Add a chunk, and return the completed objects once enough data is buffered."""
+        """
+        Add a chunk of the response body, and return the list items that are now complete, once enough bytes are
+        buffered.
+        """
         self._pieces.append(chunk)
         self._size += len(chunk)
         if self._size < self._enough:
@@ -58,11 +61,17 @@ class ListDecoder:
         return items
 
     def end(self) -> Any:
-        """Return the list with the items that `feed` has not returned. Raises `ValueError` for invalid JSON."""
+        """
+        Return the decoded list response, containing only the items that `feed` has not returned yet.
+
+        Raises `ValueError` for invalid JSON.
+        """
         return _with_stubs(decode, b"".join((self._head, *self._pieces)), depth=2)
 
     def _begin(self, text: bytes) -> bytes:
-        """Store the text before the items, derive the item separator, and return the remaining text."""
+        """
+        Save the JSON that precedes the `items` array, work out which bytes separate two items, and return the rest.
+        """
         before, items, rest = text.partition(_ITEMS)
         beginning = _BEGINNING.match(rest)
         if beginning is None or not _is_whole(before + items + b"]}"):
@@ -72,10 +81,10 @@ class ListDecoder:
 
     def _split(self, text: bytes) -> tuple[Sequence[Raw], bytes]:
         """
-        Return the objects before the last separator, and the remaining text.
+        Decode the complete list items in `text`, and return them with the bytes that remain.
 
-        A separator may also occur inside an object, which makes decoding fail. The boundary is then found by a bracket
-        scan, because trying every separator could be slow.
+        The text is cut at the last occurrence of the bytes that separate two items. If those bytes are inside an item,
+        decoding fails, and the boundary is found by counting brackets, because trying every occurrence could be slow.
         """
         cut = text.rfind(self._separator)
         if cut > 0:
@@ -98,9 +107,7 @@ def _with_stubs(decoder: Decode, text: bytes, depth: int) -> Any:
 
 
 def _end_of_whole_objects(text: bytes) -> int:
-    """
-    Return the offset at which the last complete list item that has a successor ends, or 0 if there is no such item.
-    """
+    """Return the offset of the comma after the last complete list item in `text`, or 0 if there is no such comma."""
     found = 0
     for _, end in containers(text, 0):
         if text[end : end + 1] != b",":

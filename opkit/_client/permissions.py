@@ -45,7 +45,7 @@ class _Permission:
     namespace: str | None
 
     def rule(self) -> str:
-        """Return the hint that says which rule to add to which role."""
+        """Return a hint that names the RBAC rule to add, and the Role or ClusterRole to add it to."""
         role = f"a Role in the namespace {self.namespace}" if self.namespace else "a ClusterRole"
         group = self.group or '""'
         return (
@@ -62,7 +62,7 @@ def explained(
     media_type: str | None = None,
     payload: Any = None,
 ) -> ApiError:
-    """Return the error without the data of a Secret, and with the RBAC rule to add if one is missing."""
+    """Return an API error with any Secret data redacted and, for a 403, a hint that names the missing RBAC rule."""
     if is_secret_path(path):
         # The authorizer never sees the payload, and its message must stay parsable even if it contains a value.
         redact_error(error, None if _RESOURCE.search(error.message) else payload)
@@ -89,7 +89,7 @@ def _hint(message: str, required: _Permission | None, is_apply: bool, payload: A
     if is_apply and "/" not in required.resource and required.verbs[0] in ("patch", "create"):
         permission = dataclasses.replace(required, verbs=("patch", "create"))
         why = "create is missing" if not found else f"{found['verb']} is missing"
-        return f"apply needs both patch and create ({why}): {permission.rule()}"
+        return f"server-side apply needs both patch and create ({why}): {permission.rule()}"
     permission = dataclasses.replace(required, verbs=_TOGETHER.get(required.verbs[0], required.verbs))
     return permission.rule()
 
@@ -122,7 +122,11 @@ def _verb(method: str, has_name: bool, params: Mapping[str, str]) -> str:
 
 
 def _owner_hint(payload: Any) -> str:
-    """Return the hint for `blockOwnerDeletion`. Only the owner's kind is known, so the plural is a placeholder."""
+    """
+    Return the RBAC hint for a write that was forbidden to set `blockOwnerDeletion` in an owner reference.
+
+    An owner reference names only a kind, so the hint has a placeholder for the resource's plural.
+    """
     meta = payload.get("metadata") if isinstance(payload, Mapping) else None
     given = meta.get("ownerReferences") if isinstance(meta, Mapping) else None
     owners = [one for one in given if isinstance(one, Mapping)] if isinstance(given, list) else []
@@ -131,7 +135,11 @@ def _owner_hint(payload: Any) -> str:
             group = str(owner.get("apiVersion", "")).rpartition("/")[0] or '""'
             kind = owner.get("kind")
             return (
-                f"an owner needs update on its finalizers: add to a Role: {{apiGroups: [{group}], resources: "
-                f"[PLURAL/finalizers], verbs: [update]}}, with the plural of {kind} for PLURAL"
+                "setting blockOwnerDeletion needs the update permission on the owner's finalizers: add "
+                f"to a Role: {{apiGroups: [{group}], resources: [PLURAL/finalizers], verbs: [update]}}, "
+                f"with the plural of {kind} for PLURAL"
             )
-    return "an owner needs update on its finalizers: add a rule with resources: [PLURAL/finalizers], verbs: [update]"
+    return (
+        "setting blockOwnerDeletion needs the update permission on the owner's finalizers: add a rule with "
+        "resources: [PLURAL/finalizers], verbs: [update]"
+    )

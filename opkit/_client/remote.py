@@ -48,7 +48,7 @@ class RemoteCluster(Connection):
     Implement `ClusterApi` over HTTP. Create it in the event loop that uses it, and call `close` at the end.
 
     `chunk_size` is the page size of lists, and `server_timeout` the `timeoutSeconds` of watches. Without
-    `keep_managed_fields`, the list before a watch may omit `managedFields`. Other arguments go to `Connection`.
+    `keep_managed_fields`, the initial list of a watch may omit `managedFields`. Other arguments go to `Connection`.
     """
 
     def __init__(
@@ -65,7 +65,9 @@ class RemoteCluster(Connection):
         self._server_timeout = server_timeout
         self._discovery = Discovery(self)
         self._expired: set[WatchScope] = set()
-        """The watch scopes whose continue token expired during their last list. Their next list is not paginated."""
+        """
+        The watches whose last initial list failed because its continue token expired. Their next list is not paginated.
+        """
 
     def _on_failure(self, error: ApiError, path: str) -> None:
         if isinstance(error, NotFound) and not error.is_about_an_object:
@@ -187,10 +189,10 @@ class RemoteCluster(Connection):
         decode_items: Decode = decode,
     ) -> AsyncGenerator[tuple[Sequence[Raw], Raw], None]:
         """
-        Yield batches of listed objects, each with the page's metadata once that is known.
+        List objects page by page, and yield batches of them. The last batch of a page comes with the list's metadata.
 
         Raises 410 if a continue token expires. The next page is prefetched, because the server needs about as long to
-        produce a page as we need to process it.
+        produce a page as opkit needs to process it.
         """
         path, params = scope.resource.path(scope.namespace), _selecting(scope)
         if self._chunk_size and is_paged:
@@ -215,8 +217,11 @@ class RemoteCluster(Connection):
                         if token := meta.get("continue"):
                             empty = 0 if found else empty + 1
                             if not isinstance(token, str) or token in tokens or empty > _MAX_EMPTY_PAGES:
-                                why = "its continue tokens lead to no further objects"
-                                raise ApiError(f"the pages of {path} never end: {why}", status=502)
+                                raise ApiError(
+                                    f"the list pages of {path} never end: the API server keeps sending "
+                                    "continue tokens that return no new objects",
+                                    status=502,
+                                )
                             tokens.add(token)
                             coming = fetch(**{"continue": token})
                         yield _with_kind(items, scope.resource), meta
@@ -287,19 +292,19 @@ class RemoteCluster(Connection):
 
 async def _let_others_work(count: int) -> None:
     """
-    Yield to the event loop often enough to reconcile `count` objects with fast handlers.
+    Yield to the event loop often enough that fast handlers can reconcile the `count` objects just listed.
 
-    The objects are then still in the CPU cache and do not pile up in memory. Slow handlers do not delay the list,
-    because an idle loop iteration is almost free.
+    Handling the objects now, while they are in the CPU cache, keeps them from piling up in memory. Slow handlers do not
+    delay the list request, because an idle loop iteration is almost free.
     """
-    for _ in range(count // 2):  # with two cores, four runs take two loop iterations
+    for _ in range(count // 2):  # with two cores, four reconciles take two loop iterations
         await asyncio.sleep(0)
 
 
 async def _parts(
     response: Response, request: str, decode_items: Decode
 ) -> AsyncGenerator[tuple[Sequence[Raw], Raw], None]:
-    """Yield the objects of one page as they arrive. Only the last batch has the list's metadata."""
+    """Yield the objects of one list response in batches as they arrive. Only the last batch has the list's metadata."""
     decoder = ListDecoder(decode_items)
     try:
         async for piece in response:

@@ -16,7 +16,7 @@ _INACTIVITY_TIMEOUT = 90.0
 
 
 class Watchable(Protocol):
-    """Provide the lists and watches of an API server. A watch raises `ApiError`."""
+    """Provide a `watch` method that lists and then watches objects, and raises `ApiError` on failure."""
 
     def watch(
         self, scope: WatchScope, *, since: str | None = None, patience: float | None = None
@@ -24,7 +24,11 @@ class Watchable(Protocol):
 
 
 async def resumable_watch(cluster: Watchable, scope: WatchScope) -> AsyncGenerator[Batch, None]:
-    """List objects and then watch them, reconnecting as needed. Ends or raises `ApiError` when a relist is needed."""
+    """
+    List objects and then watch them, reconnecting from the last resourceVersion after each disconnect.
+
+    The generator ends, or raises `ApiError`, when the watch can't be resumed and the caller must list again.
+    """
     now = asyncio.get_running_loop().time
     version: str | None = None
     while True:

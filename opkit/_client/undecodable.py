@@ -15,7 +15,11 @@ from typing import Any
 from opkit._core.api.body import Raw
 
 UNDECODABLE = "opkit:undecodable"
-"""The metadata field of a stub that holds the reason. API servers drop unknown metadata fields."""
+"""
+The metadata key that holds the reason why an undecodable object was replaced with a metadata-only stub.
+
+No real object has this key, because API servers drop unknown metadata fields.
+"""
 
 # An unterminated string matches to the end, which keeps the scan linear.
 _TOKEN = re.compile(rb'"[^"\\]*+(?:\\.[^"\\]*+)*+"?|[{}\[\]]', re.DOTALL)
@@ -28,7 +32,11 @@ _MARGIN = 50
 
 
 def with_stubs(text: bytes, depth: int) -> bytes:
-    """Return JSON text in which each undecodable object inside `depth` levels of brackets is replaced with a stub."""
+    """
+    Return JSON text in which each object that Python can't decode is replaced with a metadata-only stub.
+
+    Only objects nested inside exactly `depth` levels of brackets are checked.
+    """
     parts, position = [], 0
     for start, end in containers(text, depth):
         if (reason := _problem(text[start:end])) is not None:
@@ -38,13 +46,17 @@ def with_stubs(text: bytes, depth: int) -> bytes:
 
 
 def reason_of(raw: Raw) -> str | None:
-    """Return why an object was replaced with a stub, or `None` if it was not."""
+    """
+    Return why an object could not be decoded, if `raw` is the metadata-only stub that replaced it, or else `None`.
+    """
     meta = raw.get("metadata") if isinstance(raw, dict) else None
     return meta.get(UNDECODABLE) if isinstance(meta, dict) else None
 
 
 def containers(text: bytes, depth: int) -> Iterator[tuple[int, int]]:
-    """Yield the start and end of each complete object or array inside `depth` levels of brackets."""
+    """
+    Yield the start and end offsets of each complete JSON object or array nested inside `depth` levels of brackets.
+    """
     level = start = 0
     for token in _TOKEN.finditer(text):
         if (character := text[token.start()]) in b"{[":
@@ -61,24 +73,28 @@ def _problem(text: bytes) -> str | None:
     try:
         json.loads("[" * _MARGIN + text.decode() + "]" * _MARGIN)
     except RecursionError:
-        return "it is nested too deeply"
+        return "its JSON is nested too deeply"
     except UnicodeDecodeError:
-        return "it is not valid UTF-8"
+        return "its JSON is not valid UTF-8"
     except json.JSONDecodeError:
         return None
     except ValueError:
-        return "it contains an integer with too many digits"
+        return "its JSON contains an integer with too many digits"
     return None
 
 
 def _stub(text: bytes, reason: str) -> bytes:
-    """Return the stub for an object. Raises `ValueError` if the text is not JSON."""
+    """
+    Return JSON with only an undecodable object's apiVersion, kind and metadata, and the `reason`.
+
+    Raises `ValueError` if the text is not JSON.
+    """
     parts, position = [], 0
     for start, end in containers(text, _STUB_DEPTH):
         parts += [text[position:start], b"null"]
         position = end
     shallow: Any = json.loads(b"".join((*parts, text[position:])).decode(errors="replace"), parse_int=float)
     if not isinstance(shallow, dict) or not isinstance(shallow.get("metadata"), dict):
-        raise ValueError("an item has no metadata")
+        raise ValueError("an undecodable object in the response has no metadata")
     stub = {key: shallow[key] for key in ("apiVersion", "kind") if key in shallow}
     return json.dumps({**stub, "metadata": {**shallow["metadata"], UNDECODABLE: reason}}).encode()

@@ -75,7 +75,10 @@ class ConnectionInfo:
 
 
 Infos = tuple[ConnectionInfo, ...]
-"""The credentials from one login, in order of priority. Login handlers supply kopf's equivalent class."""
+"""
+The sets of credentials that one login produced, highest priority first. Those from login handlers are
+`kopf.ConnectionInfo` objects.
+"""
 
 
 def tls_context(info: ConnectionInfo) -> ssl.SSLContext:
@@ -96,12 +99,14 @@ def tls_server_name(info: ConnectionInfo) -> str | None:
 
 
 def impersonation_headers(info: ConnectionInfo) -> tuple[tuple[str, str], ...]:
-    """Return the `Impersonate-*` headers of each request. Names can repeat."""
+    """
+    Return the `Impersonate-*` headers to send with each request, as (name, value) pairs in which a name can repeat.
+    """
     return info.impersonation if isinstance(info, ConnectionInfo) else ()
 
 
 def identity_headers(info: ConnectionInfo) -> list[tuple[str, str]]:
-    """Return the headers that authenticate and impersonate."""
+    """Return the `Authorization` and `Impersonate-*` headers for these credentials."""
     return [*info.as_http_headers().items(), *impersonation_headers(info)]
 
 
@@ -120,7 +125,7 @@ def load_authorities(context: ssl.SSLContext, path: str | None, data: str | byte
 
 
 def _pem_blocks(data: str | bytes) -> list[bytes]:
-    """Return the blocks of PEM data, which may be encoded in base64, without the text between them."""
+    """Return the `BEGIN`/`END` blocks of PEM data, without the text between them. The data may be base64-encoded."""
     raw = data.encode() if isinstance(data, str) else data
     return _PEM_BLOCK.findall(raw if b"-----BEGIN " in raw else base64.b64decode(raw))
 

@@ -39,9 +39,10 @@ _Signature = tuple[tuple[int, int, int] | None, ...]
 @dataclasses.dataclass(frozen=True, slots=True, repr=False)
 class Reading(Generic[T]):
     """
-    Store loaded credentials, their source files, their expiry, and whether reloading them is cheap.
+    Hold loaded credentials with their source files, their expiry, and whether reloading them is cheap.
 
-    `slow_files` are checked only once a minute, or after a connection failure.
+    `files` are checked for changes before each request. `slow_files` are checked only once a minute, or after a
+    connection failure.
     """
 
     value: T
@@ -111,11 +112,17 @@ class CredentialCache(Generic[T]):
         return self._has_failed or is_over or is_old
 
     def recheck_files(self) -> None:
-        """Check all files, including the slow ones, on the next use. Call this after a connection failure."""
+        """
+        Make the next `is_due` call check every credential file for changes, even those normally checked once a minute.
+
+        Call this after a connection failure, which a rotated CA file may have caused.
+        """
         self._must_check_files = True
 
     def renewed(self) -> T:
-        """Return the credentials, reloading them if due. If reloading fails, the old ones are kept."""
+        """
+        Return the credentials, first reloading them if they changed or expired. If reloading fails, keep the old ones.
+        """
         with self._lock:
             if self.is_due() and not self._try():
                 self._grow()
@@ -132,7 +139,7 @@ class CredentialCache(Generic[T]):
             return self.value if self.value is not rejected else None
 
     def mark_accepted(self, value: T) -> None:
-        """Reset the backoff, because the server accepted the reloaded credentials."""
+        """Reset the delay between reloads, because the API server accepted the reloaded credentials."""
         with self._lock:
             if self._reading is not None and value is self._reading.value and self._pause:
                 self._pause = 0.0
@@ -149,7 +156,7 @@ class CredentialCache(Generic[T]):
             self._load()
         except CredentialsError as error:
             if str(error) != self._last_error:
-                logger.warning("%s; the previous credentials are used for now", error)
+                logger.warning("Failed to reload the credentials, so the previous ones stay in use: %s", error)
             self._last_error = str(error)
             return False
         self._last_error = ""
@@ -173,7 +180,12 @@ class CredentialCache(Generic[T]):
         self._expires = self._end(new.expiration)
 
     def _end(self, expiration: datetime.datetime | None) -> float | None:
-        """Convert an expiry to monotonic time. Credentials that are already expired are used until rejected."""
+        """
+        Return the monotonic time at which credentials expire, or `None` if they have no expiry or it has already
+        passed.
+
+        Credentials that were already expired when loaded are used until the server rejects them.
+        """
         if expiration is None:
             return None
         if expiration.tzinfo is None:

@@ -81,7 +81,7 @@ def _list_of(item: _Check) -> _Check:
 
 
 def _fields(known: Mapping[str, _Check]) -> _Check:
-    """Return a validator for a mapping. Unknown fields are kept, because a newer version may define them."""
+    """Return a validator for a kubeconfig mapping. It keeps unknown fields, which a newer kubectl may define."""
 
     def check(value: Any, field: str, path: Path) -> dict[str, Any]:
         found: dict[str, Any] = {}
@@ -99,7 +99,7 @@ def _lists_by_key(value: Any, field: str, path: Path) -> dict[str, Any]:
 
 
 def _named(key: str, known: Mapping[str, _Check]) -> _Check:
-    """Return a validator for a list of uniquely named entries."""
+    """Return a validator for a kubeconfig's `clusters`, `users` or `contexts` list, whose names must be unique."""
     entry = _fields({"name": _text, key: _fields(known)})
 
     def check(value: Any, field: str, path: Path) -> dict[str, dict[str, Any]]:
@@ -109,7 +109,11 @@ def _named(key: str, known: Mapping[str, _Check]) -> _Check:
             if not name:
                 _reject(path, f"{field}[{at}].name", "is missing")
             if name in found:
-                _reject(path, f"{field}[{at}].name", f"is {name!r}, the name of another entry in this file")
+                _reject(
+                    path,
+                    f"{field}[{at}].name",
+                    f"repeats the name {name!r}; names must be unique within one kubeconfig",
+                )
             found[name] = item.get(key, {})
         return found
 
@@ -215,7 +219,7 @@ def paths() -> list[Path]:
 
 
 def exists() -> bool:
-    """Return whether `KUBECONFIG` is set or the default file exists."""
+    """Return whether `KUBECONFIG` is set or `~/.kube/config` exists."""
     return bool(os.environ.get("KUBECONFIG")) or paths()[0].exists()
 
 
@@ -231,12 +235,16 @@ def check(*, path: str | Path | None = None, context: str | None = None) -> None
 
 
 def needs_another_client(*, path: str | Path | None = None, context: str | None = None) -> bool:
-    """Return whether the user entry has an `auth-provider`, which only client libraries support."""
+    """Return whether the kubeconfig's user has an `auth-provider`, which opkit can use only through kopf's logins."""
     return bool(_Merged(path, context).user.get("auth-provider"))
 
 
 def overrides() -> dict[str, Any]:
-    """Return the fields of the current context that kopf's logins don't read. Raises `CredentialsError`."""
+    """
+    Return the current context's TLS server name and impersonation settings, which kopf's login functions ignore.
+
+    Raises `CredentialsError`.
+    """
     return _overrides(_Merged(None, None))
 
 
@@ -292,7 +300,7 @@ def _connection_fields(cluster: Mapping[str, Any], origin: str) -> dict[str, Any
     ca_path, ca_data = _file_or_data(cluster, "certificate-authority", origin)
     if insecure and (ca_path or ca_data):
         raise CredentialsError(
-            f"{origin}: insecure-skip-tls-verify and a certificate-authority contradict each other: leave one out"
+            f"{origin}: insecure-skip-tls-verify and certificate-authority contradict each other; remove one of them"
         )
     if ca_path or ca_data:
         _check_authority(ca_path, ca_data, origin)
@@ -321,11 +329,11 @@ def _server(cluster: Mapping[str, Any], origin: str) -> str:
             return server
     except ValueError:
         pass
-    raise CredentialsError(f"{origin}: server is not the address of an API server: write it as https://HOST:PORT")
+    raise CredentialsError(f"{origin}: the server field is not a valid URL; write it as https://HOST:PORT")
 
 
 def _identity(user: Mapping[str, Any], origin: str) -> dict[str, Any]:
-    """Return the token, preferring `tokenFile`, or else the username and password."""
+    """Return a kubeconfig user's token, preferring `tokenFile`, or else that user's username and password."""
     path = user.get("tokenFile")
     token = user.get("token", "").strip()
     if path:
@@ -346,13 +354,17 @@ def _identity(user: Mapping[str, Any], origin: str) -> dict[str, Any]:
 
 
 def _certificate(user: Mapping[str, Any], origin: str, *, is_checked: bool) -> dict[str, Any]:
-    """Return the client certificate and key. A key alone is ignored, and plugin output is not checked."""
+    """
+    Return a kubeconfig user's client certificate and key. A key without a certificate is ignored.
+
+    With `is_checked`, inline data must be base64-encoded PEM; a credential plugin prints plain PEM instead.
+    """
     path, data = _file_or_data(user, "client-certificate", origin, is_checked=is_checked)
     if not path and not data:
         return {}
     key_path, key_data = _file_or_data(user, "client-key", origin, is_checked=is_checked)
     if not key_path and not key_data:
-        raise CredentialsError(f"{origin}: client-key (or client-key-data) is missing for its client-certificate")
+        raise CredentialsError(f"{origin}: client-certificate is set, but client-key (or client-key-data) is missing")
     _reject_encrypted(key_path, key_data, origin, in_base64=is_checked)
     return {"certificate_path": path, "certificate_data": data, "key_path": key_path, "key_data": key_data}
 
@@ -394,7 +406,7 @@ def _check_data(data: str, field: str) -> None:
     except ValueError:
         raise CredentialsError(f"{field} is not base64") from None
     if b"-----BEGIN " not in content:
-        raise CredentialsError(f"{field} is not PEM (in base64)")
+        raise CredentialsError(f"{field} is not PEM data encoded in base64")
 
 
 def _check_authority(path: str | None, data: str | None, origin: str) -> None:
@@ -407,7 +419,7 @@ def _check_authority(path: str | None, data: str | None, origin: str) -> None:
 
 
 def _why(error: Exception) -> str:
-    return (error.strerror if isinstance(error, OSError) else None) or "it is not a text file"
+    return (error.strerror if isinstance(error, OSError) else None) or "the file is not a text file"
 
 
 def _is_there(path: Path) -> bool:
@@ -459,7 +471,7 @@ class _Merged:
                     self._files[id(values)] = path
 
     def file_of(self, entry: Mapping[str, Any]) -> str:
-        """Name the file that defines an entry, for error messages."""
+        """Return the phrase that names, in error messages, the kubeconfig file that defines a cluster or user."""
         path = self._files.get(id(entry))
         return f"the kubeconfig {path}" if path is not None else self.origin
 

@@ -29,7 +29,11 @@ _SERVICE = "https://kubernetes.default.svc"
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Login:
-    """Describe a source of credentials. If `is_blocking` is true, `read` works without the event loop."""
+    """
+    Describe a source of credentials, which `read` loads.
+
+    `is_blocking` is false if `read` needs the event loop to be running, as login handlers do.
+    """
 
     read: Callable[[], Reading[Infos]]
     is_blocking: bool = True
@@ -44,9 +48,10 @@ def login(
     trust_env: bool,
 ) -> Login:
     """
-    Choose the source of credentials. `from_kopf` calls the login handlers, or kopf's built-in logins if there are none.
+    Choose where to load the credentials from: login handlers, a kubeconfig or the pod's service account.
 
-    Raises `CredentialsError` for a kubeconfig that can't be used in this way.
+    `from_kopf` calls the login handlers, or kopf's built-in logins if there are none. Raises `CredentialsError` if
+    `path` or `context` selects a kubeconfig user with an `auth-provider`.
     """
     is_named = path is not None or context is not None
     if has_handlers and not is_named:
@@ -127,7 +132,11 @@ class _KubeconfigLogin:
 
 
 def connection_info(found: kubeconfigs.Credentials, trust_env: bool = False) -> ConnectionInfo:
-    """Convert kubeconfig credentials. With `trust_env`, proxy variables apply unless `proxy-url` is set."""
+    """
+    Convert a kubeconfig's credentials to a `ConnectionInfo`.
+
+    With `trust_env`, the proxy environment variables apply unless the kubeconfig sets `proxy-url`.
+    """
     identity: dict[str, Any] = {"username": found.username, "password": found.password, "token": found.token}
     if found.username and not found.password:  # an empty password would otherwise omit the header
         identity = {"scheme": "Basic", "token": base64.b64encode(f"{found.username}:".encode()).decode()}
@@ -149,5 +158,9 @@ def connection_info(found: kubeconfigs.Credentials, trust_env: bool = False) -> 
 
 
 def _proxy(server: str, trust_env: bool) -> str | None:
-    """Return the proxy from the environment if `trust_env` is set. aiohttp's own lookup does not support CIDRs."""
+    """
+    Return the proxy URL from the environment variables if `trust_env` is set.
+
+    aiohttp's own lookup is not used, because it does not support CIDRs in `NO_PROXY`.
+    """
     return proxy_of_environment(server, os.environ) if trust_env else None

@@ -30,7 +30,11 @@ _EARLY = 10.0
 
 
 def run_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], origin: str) -> dict[str, Any]:
-    """Run a plugin and return its credentials as kubeconfig user fields. `origin` names the kubeconfig in errors."""
+    """
+    Run a kubeconfig's credential plugin, and return its token or certificate as the fields of a kubeconfig user.
+
+    `origin` names the kubeconfig in errors.
+    """
     command = plugin.get("command")
     if not command:
         raise CredentialsError(f"{origin}: exec.command is missing: there is no credential plugin to run")
@@ -41,7 +45,9 @@ def run_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], origin: st
     try:
         request = json.dumps({"apiVersion": version, "kind": "ExecCredential", "spec": spec}, default=str)
     except (TypeError, ValueError, RecursionError):
-        raise CredentialsError(f"{origin}: the cluster's extension for the plugin can't be written as JSON") from None
+        raise CredentialsError(
+            f"{origin}: the cluster's {_GROUP}/exec extension can't be encoded as JSON for the credential plugin"
+        ) from None
     extra = {}
     for entry in plugin.get("env", ()):
         if not entry.get("name"):
@@ -62,7 +68,10 @@ def _checked(plugin: Mapping[str, Any], command: str, origin: str) -> tuple[str,
             f"{' or '.join(_VERSIONS)}, as newer versions of {Path(command).name} do"
         )
     if mode is None and plugin.get("apiVersion") == _VERSIONS[0]:
-        raise CredentialsError(f"{origin}: exec.interactiveMode is missing, which {version} needs: {', '.join(_MODES)}")
+        raise CredentialsError(
+            f"{origin}: exec.interactiveMode is missing, but {version} requires it; set it to one of "
+            f"{', '.join(_MODES)}"
+        )
     if mode is not None and mode not in _MODES:
         raise CredentialsError(f"{origin}: exec.interactiveMode is {mode!r}, not one of {', '.join(_MODES)}")
     interactive = mode != "Never" and sys.stdin is not None and not sys.stdin.closed and sys.stdin.isatty()
@@ -75,7 +84,7 @@ def _checked(plugin: Mapping[str, Any], command: str, origin: str) -> tuple[str,
 
 
 def _cluster_info(cluster: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the cluster information for a plugin, with the CA file inlined."""
+    """Return the `spec.cluster` of the ExecCredential that a credential plugin receives, with the CA file inlined."""
     info = {
         key: cluster[key]
         for key in (
@@ -104,7 +113,11 @@ def _printed(command: list[str], environment: dict[str, str], interactive: bool,
             command, env=environment, stdout=subprocess.PIPE, timeout=_TIMEOUT, check=False, **streams
         )
     except (OSError, ValueError) as error:
-        why = error.strerror if isinstance(error, OSError) else "its command or env can't be used"
+        why = (
+            error.strerror
+            if isinstance(error, OSError)
+            else ("exec.command, exec.args or exec.env contains an invalid character")
+        )
         how = f"; {' '.join(hint.split())}" if hint.strip() else ""
         raise CredentialsError(f"the credential plugin {command[0]} can't be run: {why}{how}") from None
     except subprocess.TimeoutExpired:
@@ -128,12 +141,15 @@ def _status(printed: bytes, command: str, version: str) -> dict[str, Any]:
         raise CredentialsError(f"the credential plugin {command} did not print an ExecCredential") from None
     if returned_version != version:
         raise CredentialsError(
-            f"the credential plugin {command} did not respond in version {version}, which the kubeconfig names as "
-            "exec.apiVersion"
+            f"the credential plugin {command} did not respond in version {version}, which the "
+            "kubeconfig's exec.apiVersion requires"
         )
     token, certificate, key = texts.values()
     if bool(certificate) != bool(key):
-        raise CredentialsError(f"the credential plugin {command} printed a certificate or a key, not both")
+        raise CredentialsError(
+            f"the credential plugin {command} must print both clientCertificateData and clientKeyData, but "
+            "printed only one"
+        )
     if not token and not certificate:
         raise CredentialsError(f"the credential plugin {command} printed neither a token nor a certificate")
     given = {

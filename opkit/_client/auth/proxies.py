@@ -27,8 +27,7 @@ def checked_proxy(url: str, origin: str) -> str:
         raise CredentialsError(f"{origin} is not the address of a proxy: write it as http://HOST:PORT") from None
     if scheme.startswith("socks"):
         raise CredentialsError(
-            f"{origin} names a {scheme} proxy, which is not supported (socks needs another client): "
-            "use an http:// or https:// proxy instead"
+            f"{origin} names a {scheme} proxy, which is not supported: use an http:// or https:// proxy instead"
         )
     if scheme not in _PORTS or "://" not in url:
         raise CredentialsError(f"{origin} names a proxy of an unknown kind: it has to begin with http:// or https://")
@@ -38,7 +37,9 @@ def checked_proxy(url: str, origin: str) -> str:
 
 
 def ignored_proxy_hint(info: ConnectionInfo, environment: Mapping[str, str]) -> str | None:
-    """Return advice if the environment names a proxy for this server that the connection does not use."""
+    """
+    Return a hint for the log if `HTTPS_PROXY` or `HTTP_PROXY` covers this API server but opkit does not use the proxy.
+    """
     if hasattr(info, "aiohttp_session") or info.proxy_url or info.trust_env:
         return None
     variable, host, port = _variable(info.server, environment)
@@ -64,7 +65,11 @@ def proxy_of_environment(server: str, environment: Mapping[str, str]) -> str | N
 
 
 def _variable(server: str, environment: Mapping[str, str]) -> tuple[str | None, str, int]:
-    """Return the proxy variable that is set for a server's scheme, if any, and the server's host and port."""
+    """
+    Return the name of the environment variable, such as `HTTPS_PROXY`, that sets a proxy for a server URL.
+
+    The name is `None` if no such variable is set. The server's host and port are returned with it.
+    """
     try:
         parts = urllib.parse.urlsplit(server)
         host, port = parts.hostname or "", parts.port or _PORTS.get(parts.scheme, 0)

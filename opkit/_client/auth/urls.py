@@ -1,4 +1,4 @@
-"""Separate the user and password of a server or proxy URL from the rest."""
+"""Separate the user name and password from a server or proxy URL."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import urllib.parse
 
 
 def without_user(url: str) -> str:
-    """Return a URL without user, password and trailing slash. HTTP libraries quote it in their errors."""
+    """Return a URL without its user name, password and trailing slash, because HTTP libraries quote URLs in errors."""
     parts = urllib.parse.urlsplit(url)
     return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path.rstrip('/')}"
 
 
 def basic_auth(url: str) -> str | None:
-    """Return the value of an authorization header for a URL's user and password, in UTF-8 as Go sends them."""
+    """Return a Basic `Authorization` value for the user name and password in a URL, encoded in UTF-8 as Go does."""
     parts = urllib.parse.urlsplit(url)
     if parts.username is None:
         return None

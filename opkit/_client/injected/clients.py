@@ -25,7 +25,7 @@ _PACKAGES = {"kubernetes": "kubernetes", "pykube": "pykube-ng"}
 
 
 class CredentialSource(Protocol):
-    """Provide self-refreshing credentials; see `opkit._client.transport.sessions`."""
+    """Provide the operator's current credentials to a handler's `kubernetes` or pykube client."""
 
     def current(self) -> ConnectionInfo: ...
     def after_rejection(self, rejected: ConnectionInfo) -> ConnectionInfo | None: ...
@@ -54,12 +54,13 @@ def make_client(
         return makers[library](followed, on_write)
     except ImportError as error:
         raise CredentialsError(
-            f"a handler asks for a {library} client, which is not installed: pip install {_PACKAGES[library]}"
+            f"a handler takes a {library} client as an argument, but the library is not installed: pip "
+            f"install {_PACKAGES[library]}"
         ) from error
 
 
 class _Followed:
-    """Keep one client's credentials and certificate files up to date. Thread-safe."""
+    """Keep the credentials and certificate files of one `kubernetes` or pykube client up to date. Thread-safe."""
 
     def __init__(self, source: CredentialSource, fence: Fence | None, warnings: ServerWarnings) -> None:
         self.warnings = warnings
@@ -71,7 +72,9 @@ class _Followed:
         self.certificate = _file(info.certificate_path, info.certificate_data)
         self.key = _file(info.private_key_path, info.private_key_data)
         self.reconnect: Callable[[ConnectionInfo], object] = lambda info: None
-        """A callback that replaces the client's pools, whose TLS context holds the certificates."""
+        """
+        A callback that replaces the client's urllib3 connection pools, so that new connections use new certificates.
+        """
 
     def follow(self, info: ConnectionInfo | None = None) -> ConnectionInfo:
         """Return the current credentials, updating the client's certificate files if they changed."""
@@ -91,7 +94,7 @@ class _Followed:
         """
         Send a request, and resend it once after a 401 if there are new credentials.
 
-        Raises `ApiError` for a write if this replica may no longer be the leader.
+        Raises `ApiError` for a write if this operator replica may no longer be the leader.
         """
 
         def checked(info: ConnectionInfo) -> Any:
@@ -115,7 +118,9 @@ def _reported(
     status_of: Callable[[Any], int],
     content_of: Callable[[Any], str | bytes],
 ) -> Any:
-    """Send a request and return its response. If it is a write that the server does not reject, call `on_write`."""
+    """
+    Call `send` and return its response. If the request is a write that the server does not reject, call `on_write`.
+    """
     if write is None:
         return send()
     status = 0
@@ -211,13 +216,15 @@ def _retries() -> Any:
 
 
 def _kubernetes_warnings(response: Any) -> list[str]:
-    """Return the `Warning` headers of a response, which the library's versions wrap in different ways."""
+    """
+    Return the `Warning` headers of a `kubernetes` client response, whose structure differs between library versions.
+    """
     response = getattr(response, "response", None) or getattr(response, "urllib3_response", None) or response
     return [(response.headers or {}).get("Warning", "")]
 
 
 def _kubernetes_content(response: Any) -> str | bytes:
-    """Return the body of a response, which the caller can then still read."""
+    """Return the body of a `kubernetes` client response, leaving the body readable for the handler."""
     if hasattr(response, "response"):
         _replace_body(response, response.read())
     elif hasattr(response, "release_conn"):
@@ -228,7 +235,11 @@ def _kubernetes_content(response: Any) -> str | bytes:
 
 
 def _redact_kubernetes(response: Any, payload: Any) -> None:
-    """Remove Secret data from a `kubernetes` client error: an exception, or in newer versions an unread response."""
+    """
+    Remove Secret data from the error response of a `kubernetes` client.
+
+    `response` is an `ApiException` or, in newer versions of the library, an unread response.
+    """
     if hasattr(response, "body"):
         text = redacted_response(response.body or "", payload)
         response.body = text.encode() if isinstance(response.body, bytes) else text

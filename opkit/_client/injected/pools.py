@@ -1,4 +1,4 @@
-"""Create the urllib3 pools of handlers' clients, with the operator's own TLS, proxy and keepalive settings."""
+"""Create urllib3 connection pools for handlers' API clients, with the operator's TLS, proxy and keepalive settings."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from opkit._client.transport.keepalive import KEEPALIVE_OPTIONS
 
 
 def pool_manager(info: ConnectionInfo, **options: Any) -> urllib3.PoolManager:
-    """Return a pool manager for these credentials. `options` are passed to its pools."""
+    """Return a urllib3 pool manager for these credentials. `options` are passed to its connection pools."""
     options["socket_options"] = [(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1), *KEEPALIVE_OPTIONS]
     context = None
     if urllib.parse.urlsplit(info.server).scheme == "https":

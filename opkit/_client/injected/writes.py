@@ -1,4 +1,8 @@
-"""Recognize writes in the HTTP traffic of handlers' `kubernetes` and pykube clients, so `secondary()` sees them."""
+"""
+Recognize API writes among the HTTP requests of handlers' `kubernetes` and pykube clients.
+
+opkit records these writes so that a handler's `secondary()` lookups, which read the cache, return the written objects.
+"""
 
 from __future__ import annotations
 
@@ -38,12 +42,12 @@ class ClientWrite:
     subresource: str | None
     began: float = dataclasses.field(default_factory=time.monotonic)
     is_confirmed: bool = False
-    """Whether the server reported success. If not, the outcome is unknown."""
+    """Whether the API server confirmed the write. If not, the write may or may not have been applied."""
     response: Raw | None = None
     """The written object, or the Status of its deletion. `None` if the response was anything else, such as a Scale."""
 
     def confirm(self, content: str | bytes) -> None:
-        """Record a successful response."""
+        """Mark the write as successful, and keep the response body if it is the written object or a deletion Status."""
         body = _decoded(content)
         is_object = body.get("apiVersion") == self.resource.api_version and metadata(body).get("uid")
         is_deletion = self.verb == "delete" and self.name and body.get("kind") == "Status"
@@ -53,7 +57,11 @@ class ClientWrite:
 def parse_write(
     server: str, method: str, url: str, body: Any, query: Iterable[tuple[str, Any]] = ()
 ) -> ClientWrite | None:
-    """Return the write that a request makes, or `None` if it changes no object. `query` has extra URL parameters."""
+    """
+    Describe an HTTP request as a `ClientWrite`, or return `None` if it changes no object.
+
+    `query` holds URL parameters that are not part of `url`.
+    """
     if (verb := _VERBS.get(method.upper())) is None:
         return None
     parts = urllib.parse.urlsplit(url)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 Fence = Callable[[], None]
-"""A check that raises `ApiError` if writes are currently not allowed."""
+"""The leadership check before an API write. It raises `ApiError` if this operator replica may not write now."""
 
 _READS = frozenset({"GET", "HEAD", "OPTIONS"})
 

@@ -53,8 +53,9 @@ class Transport:
         self, info: ConnectionInfo, tls: ssl.SSLContext | None, *, connect_timeout: float | None, fence: Fence | None
     ) -> None:
         """
-        Use the aiohttp session that a login handler returned, or create one. Raises `ValueError` for a bad URL or
-        token.
+        Use the aiohttp session that a login handler returned, or create one.
+
+        Raises `ValueError` for an invalid server URL or token.
         """
         provided: aiohttp.ClientSession | None = getattr(info, "aiohttp_session", None)
         # Sent with each request, because aiohttp also sends a session's default headers to the proxy.
@@ -143,7 +144,7 @@ class Transport:
 
 
 class Response:
-    """Read the body of a response. The caller must close it."""
+    """Wrap an HTTP response whose body has not been read yet. The caller must close it."""
 
     __slots__ = ("_on_close", "_raw", "_read_timeout", "_server", "status")
 
@@ -197,10 +198,10 @@ class Response:
 
 class _Body(aiohttp.Payload):
     """
-    Write a request body, running the leadership check (the fence) immediately before.
+    Write a request body, checking immediately beforehand that this operator replica is still the leader.
 
-    aiohttp delays the request headers until the body is written, so no part of a rejected write is sent. Its other
-    hooks run too early: leadership can expire while it connects, or while another task blocks the event loop.
+    aiohttp delays the request headers until the body is written, so no part of a rejected write is sent. aiohttp's
+    other hooks run too early: leadership can expire while it connects, or while another task blocks the event loop.
     """
 
     fenced_transport: asyncio.Transport | None = None
@@ -245,7 +246,7 @@ class _AbortingResponse(aiohttp.ClientResponse):
 
 
 async def _no_resend(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
-    """Stop aiohttp from sending a request again after a disconnect, so that the caller learns of the attempt."""
+    """Stop aiohttp from silently resending a request after a disconnect, which could apply a write twice."""
     try:
         return await send(request)
     except aiohttp.ClientConnectorError:
@@ -312,7 +313,9 @@ def _timeout(total: float | None, connect: float | None, read: float | None) -> 
 
 
 def _os_error(error: Exception, server: str) -> OSError:
-    """Translate an aiohttp failure into an `OSError` that shows no more of a URL than its host."""
+    """
+    Translate an aiohttp failure into an `OSError` that names only the host, because a full URL may contain a secret.
+    """
     host = urllib.parse.urlsplit(server).netloc.rpartition("@")[2]
     if isinstance(error, aiohttp.ConnectionTimeoutError):
         return TimeoutError(f"can't connect to {host}: timed out")
@@ -326,9 +329,11 @@ def _os_error(error: Exception, server: str) -> OSError:
     if isinstance(error, aiohttp.InvalidURL | UnicodeError):
         return ConnectionError(f"can't connect to {host}: the URL is invalid")
     if isinstance(error, ValueError) and "AUTHORIZATION" in str(error):
-        return ConnectionError(f"the credentials for {host} conflict with .netrc; remove that entry, or trust_env")
+        return ConnectionError(
+            f"the credentials for {host} conflict with .netrc; remove the host from .netrc, or turn off trust_env"
+        )
     if isinstance(error, aiohttp.ServerDisconnectedError):
         return ConnectionError("the connection was closed")
     if isinstance(error, aiohttp.ClientPayloadError):
-        return ConnectionError("the connection was closed early, or the data is corrupt")
+        return ConnectionError("the connection was closed before the response ended, or the response is corrupt")
     return ConnectionError(" ".join(error_message(error).replace(server, host).split()))

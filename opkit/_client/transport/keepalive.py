@@ -21,4 +21,4 @@ KEEPALIVE_OPTIONS = (
         if hasattr(socket, name)
     ),
 )
-"""The arguments for `socket.setsockopt`."""
+"""The arguments of the `socket.setsockopt` calls that enable TCP keepalive."""

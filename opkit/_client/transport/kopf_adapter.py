@@ -36,7 +36,7 @@ from opkit.errors import ApiError, CredentialsError, Unreachable
 logger = logging.getLogger("opkit.cluster")
 
 Send = Callable[..., Awaitable[Response]]
-"""Send a request, like `Connection.request(method, path, params=...)`."""
+"""A function that sends an HTTP request, with the signature `Connection.request(method, path, params=...)`."""
 
 _EVENT_TYPES = frozenset({"ADDED", "MODIFIED", "DELETED", "BOOKMARK"})
 
@@ -61,7 +61,7 @@ async def list_page(send: Send, path: str, params: Mapping[str, str]) -> Respons
 
 async def watch(send: Send, scope: WatchScope, since: str | None, server_timeout: float) -> AsyncGenerator[Batch, None]:
     """
-    Yield an empty batch once the server accepts a watch request, and then its events.
+    Run one watch request through kopf. Yield an empty batch once the server accepts it, and then batches of events.
 
     Raises `ApiError` unless the server ends the watch cleanly.
     """
@@ -78,14 +78,14 @@ async def watch(send: Send, scope: WatchScope, since: str | None, server_timeout
                     raise
                 # An exception ends kopf's generator. A new one continues with the same response.
                 if not session.response.replace_undecodable():
-                    raise Unreachable("the watch sent a line that is not an event") from error
+                    raise Unreachable("the watch response contained a line that is not a watch event") from error
     finally:
         if session.response is not None:
             session.response.inner.close()
 
 
 async def _batches(session: _Session, events: AsyncGenerator[Any, None]) -> AsyncGenerator[Batch, None]:
-    """Group the events of kopf's generator that arrived together."""
+    """Collect kopf's watch events into batches, each holding the events that arrived in one chunk of the response."""
     batch: list[WatchEvent] = []
     try:
         # kopf reads this variable when it sends the request. It must not leak to the consumer across a yield.
@@ -117,7 +117,7 @@ async def _batches(session: _Session, events: AsyncGenerator[Any, None]) -> Asyn
 
 
 def _watch_objs(scope: WatchScope, since: str | None, server_timeout: float) -> AsyncGenerator[Any, None]:
-    """Translate a scope into a call of kopf's `watch_objs`."""
+    """Call kopf's `watch_objs` with the resource, namespace and selectors of a `WatchScope`."""
     resource = scope.resource
     key = (resource.group, resource.version, resource.plural)
     settings = kopf.OperatorSettings()
@@ -151,7 +151,11 @@ class _Session:
         self._send = send
 
     def info(self) -> kopf.AiohttpSession:
-        """Wrap this session as kopf credentials. The connection supplies the server URL."""
+        """
+        Wrap this object in a `kopf.AiohttpSession`, so that kopf sends its request through opkit's connection.
+
+        The server URL is empty, because the connection adds it.
+        """
         return kopf.AiohttpSession(server="", aiohttp_session=cast(aiohttp.ClientSession, self))
 
     async def request(self, method: str, url: str, **_: object) -> _Response:
@@ -174,7 +178,7 @@ class _Response(contextlib.nullcontext[None]):
         self.status = response.status
         self.inner = response
         self.undecoded: collections.deque[bytes] = collections.deque()
-        """The lines passed to kopf that it has not yet returned as events."""
+        """The lines of the watch response that were passed to kopf, and that kopf has not yet returned as events."""
         self._fragments: list[bytes] = []
 
     @property
@@ -182,7 +186,11 @@ class _Response(contextlib.nullcontext[None]):
         return self
 
     async def iter_chunked(self, _size: int) -> AsyncGenerator[bytes, None]:
-        """Yield complete, non-blank lines: kopf fails on a proxy's keep-alive whitespace and on a final fragment."""
+        """
+        Yield the complete, non-blank lines of a watch response.
+
+        kopf would fail on the whitespace that a proxy sends as a keep-alive, and on an incomplete last line.
+        """
         yield _OPENED + b"\n".join((*self.undecoded, b""))
         try:
             async for chunk in self.inner:
@@ -195,13 +203,15 @@ class _Response(contextlib.nullcontext[None]):
                 self.undecoded.extend(line for line in lines if line and not line.isspace())
                 yield b"\n".join((*self.undecoded, b""))
         except TimeoutError as error:
-            raise Unreachable("the watch was silent for too long") from error
+            raise Unreachable("the watch received no data within its inactivity timeout") from error
         except OSError as error:
             raise Unreachable(f"the watch was interrupted: {error_message(error)}") from error
 
     def replace_undecodable(self) -> bool:
         """
-        Replace the undecodable object in the watch line that kopf failed on with a stub. Return whether it had one.
+        Replace the object in the watch event that kopf could not decode with a stub that holds only its metadata.
+
+        Return whether the event contained such an object.
         """
         with contextlib.suppress(ValueError):
             if self.undecoded and (line := with_stubs(self.undecoded[0], 1)) != self.undecoded[0]:
@@ -211,7 +221,11 @@ class _Response(contextlib.nullcontext[None]):
 
 
 async def authenticate(registry: kopf.OperatorRegistry | None, settings: kopf.OperatorSettings | None) -> list[Any]:
-    """Return the credentials from a registry's login handlers, or from kopf's own. Raises `CredentialsError`."""
+    """
+    Run the login handlers of a kopf registry, or kopf's built-in logins, and return their credentials.
+
+    Raises `CredentialsError`.
+    """
     try:
         results = await activities.run_activity(
             lifecycle=lifecycles.all_at_once,

@@ -20,7 +20,11 @@ from opkit.errors import CredentialsError
 
 
 def taking_only_known(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap a function to drop the arguments that it does not accept, because kopf requires `**kwargs`."""
+    """
+    Wrap a login handler so that it receives only the keyword arguments that it declares.
+
+    kopf passes all of its arguments, and so would require the handler to have `**kwargs`.
+    """
     parameters = inspect.signature(function).parameters.values()
     if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters):
         return function
@@ -75,5 +79,7 @@ def _in_utc(stamp: datetime.datetime) -> datetime.datetime:
 
 
 def _plain(infos: Iterable[Any]) -> Infos:
-    """Remove the expiry, so that otherwise equal credentials compare equal."""
+    """
+    Return the credentials without their `expiration`, so that unchanged credentials compare equal after a new login.
+    """
     return tuple(dataclasses.replace(info, expiration=None) for info in infos)

@@ -9,18 +9,18 @@ from typing import Any
 # `Connection` reads these.
 _APPLIED = frozenset({"networking.request_timeout", "networking.connect_timeout", "networking.trust_env"})
 
-_NONE = "opkit has no counterpart"
+_NONE = "opkit has no equivalent setting"
 
 # The entry of a field overrides the entry of its group.
 _ADVICE = {
-    "admission": f"{_NONE}, because it serves no webhooks",
-    "background": f"{_NONE}, because it has no daemons",
+    "admission": "opkit has no equivalent setting, because it serves no admission webhooks",
+    "background": "opkit has no equivalent setting, because it has nothing like kopf's daemons",
     "execution": "use settings.parallel.threads",
     "execution.default_backoff": "use settings.retry",
-    "networking.enforce_retry_after": f"{_NONE}, and always honors Retry-After",
+    "networking.enforce_retry_after": "opkit has no equivalent setting, and always honors Retry-After",
     "networking.error_backoffs": "use settings.retry for handlers and settings.watch.reconnect_backoff for watches",
     "peering": "use settings.leader_election",
-    "persistence": f"{_NONE}, because it stores no handler state in objects",
+    "persistence": "opkit has no equivalent setting, because it stores no handler progress in objects",
     "persistence.finalizer": "use name= on @opkit.finalizer",
     "posting": "use settings.events and the handler argument `event`",
     "posting.reporting_component": "use settings.name",
@@ -28,17 +28,17 @@ _ADVICE = {
     "queueing.error_delays": "use settings.retry",
     "queueing.exit_timeout": "use settings.shutdown.grace",
     "queueing.worker_limit": "use settings.parallel.limit",
-    "scanning": f"{_NONE}, and discovers new CRDs and namespaces whenever RBAC allows it",
+    "scanning": "opkit has no equivalent setting, and discovers new CRDs and namespaces whenever RBAC allows it",
     "watching.chunk_size": "use settings.watch.chunk_size",
     "watching.client_timeout": "use settings.watch.server_timeout",
     "watching.connect_timeout": "use settings.kopf.networking.connect_timeout",
-    "watching.field_selectors": "objects that it excludes are still reconciled; use field_selector= on each handler",
+    "watching.field_selectors": "the excluded objects are still reconciled; use field_selector= on each handler",
     "watching.inactivity_timeout": "use settings.watch.inactivity_timeout",
     "watching.initial_streaming": "use settings.watch.cached_first_list",
-    "watching.label_selectors": "objects that it excludes are still reconciled; use label_selector= on each handler",
+    "watching.label_selectors": "the excluded objects are still reconciled; use label_selector= on each handler",
     "watching.reconnect_backoff": "use settings.watch.reconnect_backoff",
     "watching.server_timeout": "use settings.watch.server_timeout",
-    "watching.shard_selectors": "objects that it excludes are still reconciled; use settings.leader_election.scope",
+    "watching.shard_selectors": "the excluded objects are still reconciled; use settings.leader_election.scope",
 }
 
 
@@ -72,7 +72,11 @@ def _fields(settings: Any) -> dict[str, Any]:
 
 
 def _state(value: Any) -> object:
-    """Return a comparable form of a value. Executors and kopf's storage classes only compare by identity."""
+    """
+    Convert a kopf setting's value to a form that compares by content.
+
+    Executors and kopf's storage classes would otherwise compare by identity.
+    """
     if isinstance(value, ThreadPoolExecutor):
         return type(value), value._max_workers
     if isinstance(value, list | tuple):

@@ -55,7 +55,7 @@ def error_message(error: BaseException) -> str:
 def unreadable(error: Exception, request: str) -> ApiError:
     """Return the error for a truncated (`OSError`) or undecodable (`ValueError`) response."""
     if isinstance(error, OSError):
-        return Unreachable(f"the response was cut off: {error_message(error)}")
+        return Unreachable(f"the API server's response was cut off: {error_message(error)}")
     if isinstance(error, TooDeep):
         return ApiError(f"{request} succeeded, but the object is nested too deeply to decode", status=502)
     return ApiError(f"the response to {request} is not JSON", status=502)

@@ -23,15 +23,18 @@ def has_unknown_outcome(error: ApiError) -> bool:
 
 
 def is_version_on_create(error: ApiError) -> bool:
-    """Return whether an apply failed because it names a resource version and its object does not exist."""
+    """
+    Return whether a server-side apply failed because its body has a resourceVersion but the object does not exist.
+    """
     return error.status == 500 and "resourceVersion should not be set on objects to be created" in error.message
 
 
 def own_conflict(error: ApiError, payload: Any) -> ApiError | None:
     """
-    Return the error of an earlier attempt at this write, if that attempt may have caused the current conflict.
+    Detect a conflict that this write's own earlier attempt may have caused, and return that attempt's error.
 
-    An attempt with an unknown outcome may have succeeded, which would make the resourceVersion in `payload` outdated.
+    An attempt that got no clear response may have succeeded, which would make the resourceVersion in `payload`
+    outdated. Returns `None` for any other failure.
     """
     if isinstance(payload, dict):
         is_outdated = error.status == 409 and bool(metadata(payload).get("resourceVersion"))
@@ -41,7 +44,7 @@ def own_conflict(error: ApiError, payload: Any) -> ApiError | None:
 
 
 def is_repeatable(method: str, payload: Any) -> bool:
-    """Return whether a request is idempotent, or has a precondition that fails once it has been applied."""
+    """Return whether a request is safe to resend: it is idempotent, or its precondition prevents a second write."""
     if method == "DELETE":
         # By name alone, the second request could delete a replacement, such as a StatefulSet's new Pod.
         return isinstance(payload, dict) and bool(payload.get("preconditions"))

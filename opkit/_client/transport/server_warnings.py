@@ -20,7 +20,9 @@ _MAX_LENGTH = 1000
 
 
 class ServerWarnings:
-    """Log each distinct warning once. Thread-safe, because injected clients share it."""
+    """
+    Log each distinct API server warning once. Thread-safe, because handlers' `kubernetes` and pykube clients share it.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

@@ -36,23 +36,28 @@ class Sessions:
     """Track the current HTTP sessions, in order of priority, and the replaced sessions that are still open."""
 
     def __init__(self, fence: Fence | None = None, connect: float | None = None) -> None:
-        """Start without sessions. `connect` is the connection timeout in seconds."""
+        """
+        Start without HTTP sessions. `fence` is the leadership check before writes, and `connect` the connection timeout
+        in seconds.
+        """
         self._fence = fence
         self._connect = connect
         self.current: tuple[Session, ...] = ()
         self.retired: list[Session] = []
 
     def open(self, infos: Infos) -> None:
-        """Create sessions for these credentials. Raises `CredentialsError` if they are unusable."""
+        """Create an HTTP session for each set of credentials. Raises `CredentialsError` if any set is unusable."""
         self.current = tuple(Session(_host(info), info, _transport(info, self._connect, self._fence)) for info in infos)
 
     def switch(self, infos: Infos) -> None:
-        """Switch to new credentials, or keep the current ones if the new ones are unusable."""
+        """
+        Replace the HTTP sessions with ones that use new credentials. If those are unusable, keep the current sessions.
+        """
         before = self.current
         try:
             self.open(infos)
         except CredentialsError as error:
-            logger.warning("%s; the previous session is used for now", error)
+            logger.warning("The new credentials are unusable, so the previous ones stay in use: %s", error)
         else:
             self.retired += before
 
@@ -66,7 +71,7 @@ class Sessions:
                 await session.transport.close()
 
     async def close(self) -> None:
-        """Close all sessions, including those with active requests."""
+        """Close all HTTP sessions, including those with active requests."""
         await asyncio.gather(*(session.transport.close() for session in (*self.current, *self.retired)))
         self.retired = []
 
@@ -89,10 +94,10 @@ def _is_same(one: Session, other: Session) -> bool:
 
 
 def _transport(info: ConnectionInfo, connect: float | None, fence: Fence | None) -> Transport:
-    """Create the transport for these credentials. Raises `CredentialsError`."""
+    """Create the HTTP connection pool for these credentials. Raises `CredentialsError` if they are unusable."""
     has_session = hasattr(info, "aiohttp_session")
     if not has_session and info.proxy_url:
-        checked_proxy(info.proxy_url, "the proxy_url of the credentials")
+        checked_proxy(info.proxy_url, "the proxy_url of the ConnectionInfo")
     try:
         return Transport(info, None if has_session else _tls(info), connect_timeout=connect, fence=fence)
     except ValueError as error:
@@ -107,12 +112,16 @@ def _tls(info: ConnectionInfo) -> ssl.SSLContext | None:
         return tls_context(info)
     except (OSError, ValueError) as error:
         # Omit the input and the parser's message, because both may contain the secret.
-        why = (getattr(error, "reason", None) if isinstance(error, ssl.SSLError) else None) or "it is not valid"
+        why = (getattr(error, "reason", None) if isinstance(error, ssl.SSLError) else None) or (
+            "the PEM data is not valid"
+        )
         raise CredentialsError(f"{_part(info)} can't be used for TLS: {why}") from None
 
 
 def _part(info: ConnectionInfo) -> str:
-    """Name the invalid part of the TLS credentials: the CA, or else the client certificate and key."""
+    """
+    Return a phrase that names the invalid part of the TLS credentials: the CA, or else the client certificate and key.
+    """
     try:
         tls_context(
             dataclasses.replace(
@@ -122,22 +131,24 @@ def _part(info: ConnectionInfo) -> str:
     except (OSError, ValueError):
         return f"the certificate authority ({info.ca_path!r})" if info.ca_path else "the certificate authority's data"
     paths = [str(path) for path in (info.certificate_path, info.private_key_path) if isinstance(path, str)]
-    return f"the client certificate with its key ({', '.join(paths) or 'both given as data'})"
+    return f"the client certificate with its key ({', '.join(paths) or 'both given as inline data'})"
 
 
 class LiveCredentials:
     """
-    Provide current credentials to third-party clients. The methods are thread-safe and may block.
+    Provide the operator's current credentials to handlers' `kubernetes` and pykube clients.
 
-    `loop` is the event loop that login handlers run in, if any. Calls from that loop skip the refresh, which would
-    deadlock.
+    The methods are thread-safe and may block. `loop` is the event loop that login handlers run in, if any. Calls from
+    that loop do not refresh the credentials, because waiting for a login handler there would deadlock.
     """
 
     def __init__(self, cache: CredentialCache[Infos], loop: asyncio.AbstractEventLoop | None) -> None:
         self._cache, self._loop = cache, loop
 
     def current(self) -> ConnectionInfo:
-        """Return the current credentials. Raises `CredentialsError` if a third-party client can't use them."""
+        """
+        Return the current credentials. Raises `CredentialsError` if login handlers returned only aiohttp sessions.
+        """
         return _of_use(self._cache.renewed() if self._may_wait() and self._cache.is_due() else self._cache.value)
 
     def after_rejection(self, rejected: ConnectionInfo) -> ConnectionInfo | None:
@@ -149,7 +160,7 @@ class LiveCredentials:
         return _of_use(found) if found else None
 
     def mark_accepted(self) -> None:
-        """Reset the login backoff, because the server accepted the replacement credentials."""
+        """Reset the delay between logins, because the API server accepted the new credentials."""
         self._cache.mark_accepted(self._cache.value)
 
     def _may_wait(self) -> bool:
@@ -165,4 +176,6 @@ def _of_use(infos: Infos) -> ConnectionInfo:
     for info in infos:
         if not hasattr(info, "aiohttp_session"):
             return info
-    raise CredentialsError("the login handler returned no credentials that another client can use")
+    raise CredentialsError(
+        "the login handler returned only an aiohttp session, which a kubernetes or pykube client can't use"
+    )
