@@ -1,8 +1,8 @@
 """
-Implement `ClusterApi` directly on the store, without sockets.
+Implement the `ClusterApi` client protocol directly on the in-memory API server, without sockets.
 
-It uses only futures and timers, so it is deterministic on a virtual-time loop. Requests complete immediately unless a
-fault delays them. Bodies are serialized as in the HTTP client.
+Only futures and timers are used, so tests are deterministic on a virtual-time event loop. Requests complete immediately
+unless an injected fault delays them. Bodies are serialized as in the HTTP client.
 """
 
 from __future__ import annotations
@@ -218,7 +218,7 @@ class SimulatedCluster:
                 if stream.is_silent:
                     watcher.drain()
                     if not is_woken:
-                        raise ApiError.of(0, message="the watch was silent for too long")
+                        raise ApiError.of(0, message="the watch received no data within its inactivity timeout")
                 elif stream.is_held:
                     continue
                 if stream.injected:
@@ -237,7 +237,9 @@ class SimulatedCluster:
             watcher.close()
 
     def _events(self, endpoint: Endpoint, changes: Iterable[tuple[str, Record]]) -> Batch:
-        """Decode the changes of a watch, with the current name of a kind that was renamed since it began."""
+        """
+        Convert stored changes to watch events. If a test fixture renamed the kind during the watch, use the new name.
+        """
         current = self.store.kind_at((endpoint.kind.group, endpoint.kind.plural)) or endpoint.kind
         return [(type, {**endpoint.decode(record), "kind": current.kind}) for type, record in changes]
 
@@ -272,7 +274,9 @@ class SimulatedCluster:
         request: Callable[[Endpoint, Any], _T],
         payload: object,
     ) -> _T:
-        """Send a request with a body, serializing the body and redacting the error as the HTTP client does."""
+        """
+        Execute a write request. As in the HTTP client, the body is serialized and Secret data is redacted from errors.
+        """
         data = serialize(payload)
 
         def receive(endpoint: Endpoint) -> _T:
@@ -295,7 +299,7 @@ class SimulatedCluster:
         return self._execute(fault, resource, request)
 
     def _execute(self, fault: Fault, resource: Resource, request: Callable[[Endpoint], _T]) -> _T:
-        """Execute a request, unless the fault rejects it or drops its response."""
+        """Execute a request, unless the fault that a test injected rejects the request or drops its response."""
         if fault.error is not None:
             raise fault.error
         response = request(self._endpoint(resource))

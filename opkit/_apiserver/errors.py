@@ -35,7 +35,7 @@ class _Version(Protocol):
 
 
 class Versioned(Protocol):
-    """Provide a kind and version for error messages."""
+    """Provide the kind and API version of a request, for use in error messages."""
 
     @property
     def kind(self) -> Named: ...
@@ -95,7 +95,11 @@ _SHOWN = 2_000
 
 
 def show(value: Any, *, in_order: bool = False) -> str:
-    """Format a value for a message as kube-apiserver does, with sorted keys unless `in_order`. Long values are cut."""
+    """
+    Format a value for an error message as kube-apiserver does. Keys are sorted unless `in_order` is set.
+
+    Long values are truncated.
+    """
     if isinstance(value, float):
         return show_number(value)
     text = json.dumps(value, default=str, ensure_ascii=False, separators=(",", ":"), sort_keys=not in_order)
@@ -106,7 +110,7 @@ def show(value: Any, *, in_order: bool = False) -> str:
 
 
 def show_number(value: float) -> str:
-    """Format a number as Go does, with an exponent from one million up."""
+    """Format a float as Go does, which uses exponent notation from one million up."""
     sign, digits, exponent = decimal.Decimal(repr(value)).as_tuple()
     if not isinstance(exponent, int) or not value:  # infinite
         return "0" if not value else str(value)
@@ -127,7 +131,11 @@ class Unreadable(Exception):
 
 
 def unreadable(endpoint: Versioned, problem: str, patched: Raw | None = None) -> ApiError:
-    """Return a 400 error for a body that can't be decoded, or a 422 if that body (`patched`) resulted from a patch."""
+    """
+    Return the 400 error for a request body that can't be decoded.
+
+    If the undecodable object is the result of a patch, pass it as `patched`, and the error is a 422.
+    """
     if patched is None:
         name = endpoint.kind.kind
         return bad_request(f'{name} in version "{endpoint.version.name}" cannot be handled as a {name}: {problem}')
@@ -139,7 +147,7 @@ def unreadable(endpoint: Versioned, problem: str, patched: Raw | None = None) ->
 
 @contextlib.contextmanager
 def reading(endpoint: Versioned, patched: Raw | None = None) -> Iterator[None]:
-    """Convert an `Unreadable` raised in this block to an `ApiError`."""
+    """Convert a `DecodeError` raised in the `with` block to the `ApiError` that kube-apiserver would return."""
     try:
         yield
     except Unreadable as problem:
@@ -245,7 +253,7 @@ def too_large(message: str) -> ApiError:
 
 
 def too_large_to_store() -> ApiError:
-    """Return the 500 with which kube-apiserver passes on etcd's size error."""
+    """Return the HTTP 500 error that kube-apiserver sends when an object exceeds etcd's size limit."""
     return ApiError.of(500, "", "etcdserver: request is too large")
 
 
@@ -254,7 +262,9 @@ def unsupported_media(message: str) -> ApiError:
 
 
 def invalid(kind: Named, name: str, causes: Iterable[Cause]) -> ApiError:
-    """Return a 422 with these causes. Here, `details.kind` is the kind rather than the plural."""
+    """
+    Return the 422 Invalid error for these validation errors. Unlike in other errors, `details.kind` is not the plural.
+    """
     causes = list(causes)
     details = _details(kind.group, kind.kind, name) | {"causes": [cause.as_json() for cause in causes]}
     parts = [f"{cause.field}: {cause.message}" for cause in causes]

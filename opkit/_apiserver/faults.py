@@ -38,7 +38,7 @@ ANY = "*"
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Fault:
-    """Describe the fault for one request: a delay, followed by an error or a lost response."""
+    """Describe the failure to inject into one API request: a delay, followed by an error or a lost response."""
 
     delay: float = 0.0
     error: ApiError | None = None
@@ -108,13 +108,15 @@ class Stream:
         self.resource = resource
         self.is_silent = False
         self.is_held = False
-        """Whether events are buffered until the watch is released."""
+        """Whether a test has paused this watch, so that its events are buffered until `release` is called."""
         self.injected: list[WatchEvent] = []
-        """Fabricated events to send."""
+        """The fake watch events that a test has injected and that are waiting to be sent."""
         self.end = end
-        """A callback that ends the watch: status 0 drops the connection, and other errors are sent as events."""
+        """
+        A callback that ends the watch with an error. Status 0 drops the connection; others are sent as an ERROR event.
+        """
         self.wake = wake
-        """A callback that makes the watch check these flags again."""
+        """A callback that wakes the watch's task, so that it checks `is_silent`, `is_held` and `injected` again."""
 
 
 class StreamFailure:
@@ -125,27 +127,27 @@ class StreamFailure:
         self._expire = expire
 
     def disconnect(self) -> int:
-        """Drop the connections."""
+        """Drop the connections of the selected watches."""
         return self._end(error(0, message="the connection was cut"))
 
     def expire(self) -> int:
-        """Compact the server's history and end the watches with 410."""
+        """Discard the server's change history, and end the selected watches with 410 Gone."""
         self._expire()
         return self._end(error(410, message="too old resource version"))
 
     def error(self, status: int, message: str = "") -> int:
-        """End the watches with an ERROR event."""
+        """End the selected watches with an ERROR event that has this HTTP status."""
         return self._end(error(status, message=message))
 
     def silence(self) -> int:
-        """Keep the connections open, but send nothing more, not even bookmarks."""
+        """Keep the selected watches open, but send nothing more on them, not even bookmarks."""
         for stream in self._streams:
             stream.is_silent = True
             stream.wake()
         return len(self._streams)
 
     def send(self, type: str, body: Raw) -> int:
-        """Send a fabricated event. For `ERROR`, the body is a Status and the watch ends."""
+        """Send a fake event on the selected watches. For `ERROR`, the body is a Status and the watches end."""
         for stream in self._streams:
             if type == "ERROR":
                 stream.end(ApiError.of_body(body, http_status=500))
@@ -155,13 +157,13 @@ class StreamFailure:
         return len(self._streams)
 
     def hold(self) -> int:
-        """Buffer events until `release` is called."""
+        """Pause the selected watches, buffering their events until `release` is called."""
         for stream in self._streams:
             stream.is_held = True
         return len(self._streams)
 
     def release(self) -> int:
-        """Send the buffered events and resume the watches."""
+        """Resume the watches that `hold` paused, and send their buffered events."""
         for stream in self._streams:
             stream.is_held = False
             stream.wake()
@@ -180,7 +182,7 @@ class FaultPlan:
         self._rules: list[_Rule] = []
         self._streams: dict[Stream, None] = {}
         self.expire: Callable[[], None] = lambda: None
-        """A callback that compacts the server's history; set by the server."""
+        """A callback, set by the server, that discards its change history so that old resourceVersions get 410 Gone."""
 
     def fail(self, verb: str, resource: str = ANY, subresource: str | None = None) -> RequestFailure:
         """
@@ -196,7 +198,7 @@ class FaultPlan:
         return StreamFailure(list(self.streams(resource)), self.expire)
 
     def take(self, verb: str, resource: str, subresource: str | None = None) -> Fault:
-        """Consume and return the fault for a request. A delay can be combined with another fault."""
+        """Return the injected fault for a request, and count it as used. A delay can be combined with another fault."""
         if not self._rules:
             return NO_FAULT
         taken = NO_FAULT
@@ -210,7 +212,7 @@ class FaultPlan:
         return taken
 
     def clear(self) -> None:
-        """Discard all pending faults, and resume silenced watches."""
+        """Discard all pending request faults, and resume the watches that `silence` muted."""
         self._rules.clear()
         for stream in self._streams:
             stream.is_silent = False
@@ -226,7 +228,7 @@ class FaultPlan:
 
 
 def error(status: int, reason: str = "", message: str = "", retry_after: float | None = None) -> ApiError:
-    """Return the error for an injected status, where 0 means no response."""
+    """Return the `ApiError` for an HTTP status that a test injects, where 0 means no response."""
     if status == 0:
         return ApiError.of(0, message=message or "there was no response")
     reason = reason or _REASONS.get(status, "")

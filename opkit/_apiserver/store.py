@@ -41,12 +41,12 @@ _FIRST_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
 
 class Store:
     """
-    Store the objects of a simulated cluster.
+    Store the objects of a simulated cluster, and implement the API verbs on them.
 
     `clock` returns timezone-aware timestamps, and `rng` generates UIDs and names. `collect_garbage` enables cascading
     deletion of dependents and namespace contents. `history_limit` is the number of changes kept per kind, and
-    `buffer_limit` the number of events buffered per watch. `is_empty` omits the default namespaces, for restoring a
-    state.
+    `buffer_limit` the number of events buffered per watch. `is_empty` omits the default namespaces, for loading a state
+    file.
     """
 
     def __init__(
@@ -64,7 +64,7 @@ class Store:
         self._backend = Backend(self._storage, self._catalog, Stamps(clock, rng))
         self._observers: list[Callable[[], None]] = []
         self.sharding = Sharding.OFF
-        """The simulated level of `shardSelector` support."""
+        """How this server treats the `shardSelector` parameter, which differs between Kubernetes versions."""
         self._garbage = Garbage(self._backend) if collect_garbage else None
         # Establish CRDs before collecting garbage, which may involve a newly served kind.
         self._storage.subscribe(self._notify)
@@ -94,16 +94,25 @@ class Store:
         return self._catalog.get(key)
 
     def endpoint(self, group: str, version: str, plural: str) -> Endpoint:
-        """Return the endpoint for a group, version and plural. Raises 404."""
+        """
+        Return the `Endpoint` (a kind in one API version) for a group, version and plural. Raises 404 if it is not
+        served.
+        """
         return self._catalog.endpoint(group, version, plural)
 
     def endpoint_of(self, body: Raw) -> Endpoint:
-        """Return the endpoint for a body's apiVersion and kind. Raises 404."""
+        """
+        Return the `Endpoint` (a kind in one API version) for a body's apiVersion and kind. Raises 404 if it is not
+        served.
+        """
         return self._catalog.endpoint_of(body)
 
     def respell(self, key: Key, name: str, *, rename: bool) -> None:
         """
-        Accept another spelling of a kind whose CRD a test fixture guessed. With `rename`, objects show the new name.
+        Accept `name` as another spelling of a kind, such as `WebApp` for `Webapp`.
+
+        A test fixture that guesses a CRD from a plural needs this. With `rename`, returned objects use the new
+        spelling.
         """
         kind = self._catalog[key]
         aliases = kind.aliases | {kind.kind, name}
@@ -115,11 +124,11 @@ class Store:
         return self._backend.find(endpoint, name, namespace)
 
     def get(self, endpoint: Endpoint, name: str, namespace: str | None = None) -> Record:
-        """Return an object's record. Raises 404."""
+        """Return a stored object. Raises 404 if it does not exist."""
         return self._backend.get(endpoint, name, namespace)
 
     def records(self, endpoint: Endpoint, namespace: str | None = None) -> list[Record]:
-        """Return the current records, sorted by key."""
+        """Return the stored objects of one kind, sorted by namespace and name."""
         return self._backend.records(endpoint, namespace)
 
     def list(
@@ -132,9 +141,9 @@ class Store:
         exactly: int | None = None,
     ) -> ListPage:
         """
-        Return a page of at most `limit` objects (0 for all), at the current version or `exactly` at an older one.
+        Return a list page of at most `limit` objects (0 for all), as of now or as of the resourceVersion `exactly`.
 
-        Raises 400 for an invalid selector or token, and 410 for an expired token or version.
+        Raises 400 for an invalid selector or continue token, and 410 for an expired token or resourceVersion.
         """
         _check_fields(endpoint, selection)
         if exactly is not None and exactly > self.version:
@@ -147,7 +156,8 @@ class Store:
 
     def watch(self, endpoint: Endpoint, selection: Selection, since: int | None, notify: Callable[[], None]) -> Watcher:
         """
-        Watch the changes after `since`. Without it, the watch starts with ADDED events for all current objects.
+        Watch the changes after the resourceVersion `since`, or if it is `None`, start with ADDED events for all
+        objects.
 
         Raises 400 for an invalid selector, and 410 if `since` is too old.
         """
@@ -155,7 +165,9 @@ class Store:
         return self._storage[endpoint.kind.key].watch(selection, since, notify)
 
     def shards(self, selector: str | None) -> ShardSelector | None:
-        """Parse a `shardSelector`, or return `None` if sharding is off. Raises 500 for an invalid one."""
+        """
+        Parse a `shardSelector` parameter, or return `None` if this server ignores it. Raises 500 for an invalid one.
+        """
         if not selector or self.sharding is Sharding.OFF:
             return None
         return ShardSelector.parse(selector, is_reported=self.sharding is Sharding.ON)
@@ -170,7 +182,11 @@ class Store:
     def create_subresource(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
     ) -> Raw:
-        """Post a body to `options.subresource` of an object, and return the response. Raises 404 or 405."""
+        """
+        Handle a POST to an object's subresource, and return the response. Only `eviction` is supported.
+
+        Raises 404 for an unknown subresource, and 405 for the others.
+        """
         endpoint.require_subresource(options.subresource, name)
         if options.subresource != "eviction":
             raise errors.method_not_allowed("create")
@@ -199,7 +215,9 @@ class Store:
     def apply(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
     ) -> tuple[Record, bool]:
-        """Run a server-side apply, and return the record and whether it was created. Raises 409 on conflicts."""
+        """
+        Run a server-side apply, and return the stored object and whether it was created. Raises 409 on field conflicts.
+        """
         return apply(self._backend, endpoint, name, namespace, body, options)
 
     def delete(
@@ -230,11 +248,11 @@ class Store:
             callback()
 
     def compact(self) -> None:
-        """Discard all history, so that older watches and continue tokens get 410."""
+        """Discard all change history, so that watches and continue tokens from older resourceVersions get 410."""
         self._storage.compact()
 
     def statistics(self) -> dict[str, int]:
-        """Return the numbers of objects and watchers, and the current version."""
+        """Return the numbers of stored objects and open watches, and the current resourceVersion."""
         return self._storage.statistics()
 
     def all_records(self) -> Iterator[tuple[Kind, Record]]:
@@ -245,7 +263,11 @@ class Store:
                 yield kind, record
 
     def restore(self, key: Key, body: Raw, version: int) -> None:
-        """Load a stored object without validation, after its CRD. Call `resume` after the last one."""
+        """
+        Load one object from a state file without validating it.
+
+        Restore a CRD before its custom objects, and call `finish_restore` after the last object.
+        """
         kind = self._catalog[key]
         record = Record.of(body, version)
         if crds.is_definition(kind):
@@ -258,7 +280,9 @@ class Store:
             self._garbage.track(Commit(kind.key, record, body))
 
     def resume(self, version: int) -> None:
-        """Continue at this resource version once all objects are restored."""
+        """
+        Finish loading a state file: set the current resourceVersion, discard the history and run garbage collection.
+        """
         self.version = version
         # No history was restored, so clients that watch from an earlier version have to list again.
         self.compact()

@@ -1,4 +1,4 @@
-"""Resolve an operator's resource selectors and namespace patterns against a store."""
+"""Work out which resources and namespaces of a simulated cluster an operator should watch."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from opkit._core.api.resolution import unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
 
 WATCHED = ((crds.GROUP, "v1", crds.PLURAL), ("", "v1", "namespaces"))
-"""The resources whose changes can affect the topology: CRDs and namespaces."""
+"""The resources whose changes can alter what an operator should watch: CRDs and namespaces."""
 
 
 # Cached, because the resources are requested often and rarely change.
@@ -44,7 +44,9 @@ def of(
     before: Topology | None = None,
 ) -> Topology:
     """
-    Return the resources and namespaces to watch. `before` is the previous result; no patterns means all namespaces.
+    Return the resources that match an operator's selectors, and the namespaces that match its patterns.
+
+    `before` is the previous result. Empty `patterns` mean all namespaces.
     """
     served = resources(store)
     claims = {}

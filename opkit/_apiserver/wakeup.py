@@ -1,4 +1,4 @@
-"""Wake a waiting task from the store's synchronous callbacks."""
+"""Wake a waiting asyncio task from a synchronous callback, such as one that reports a new watch event."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from opkit.errors import ApiError
 
 
 class Wakeup:
-    """Signal one waiting task. A signal is kept until it is consumed, and a new instance starts signaled."""
+    """Wake one waiting task, like an `asyncio.Event` that `wait` clears again. A new instance starts out set."""
 
     def __init__(self) -> None:
         self._is_due = True
@@ -25,7 +25,9 @@ class Wakeup:
         self.wake()
 
     async def wait(self, timeout: float | None) -> bool:
-        """Wait up to `timeout` seconds and return whether a signal arrived. Raises the error passed to `fail`."""
+        """
+        Wait up to `timeout` seconds and return whether `wake` was called. Raises the error passed to `fail`, if any.
+        """
         if not self._is_due:
             loop = asyncio.get_running_loop()
             # Use only a future and a timer, which virtual-time loops support.

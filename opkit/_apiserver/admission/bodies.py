@@ -74,10 +74,10 @@ def _complete_custom(schema: Schema, new: Raw, unknown: list[str]) -> Raw:
 
 def with_applied_nulls(endpoint: Endpoint, merged: Raw, completed: Raw) -> Raw:
     """
-    Return the body that is validated after an apply.
+    Return the body to validate after a server-side apply, with the request's explicit nulls put back.
 
-    Other writes drop the nulls of a custom resource when they decode it. An apply does not, so they fail validation
-    unless the field is nullable or has a default.
+    Other writes drop the nulls of a custom resource when they decode it. A server-side apply does not, so its nulls
+    fail validation unless the field is nullable or has a default.
     """
     if endpoint.version.schema is None:
         return completed
@@ -96,7 +96,9 @@ def _with_nulls(given: Any, completed: Any) -> Any:
 
 
 def causes(endpoint: Endpoint, new: Raw, old: Raw | None, subresource: str = "") -> list[Cause]:
-    """Validate an object. Parts that the write does not change are skipped."""
+    """
+    Return an object's validation errors. On update, unchanged metadata or unchanged content is not validated again.
+    """
     # This lets an object that predates a stricter CRD still be deleted and lose its finalizers.
     found: list[Cause] = []
     if old is None or old["metadata"] != new["metadata"]:

@@ -39,7 +39,9 @@ _FIELDS: Mapping[str, tuple[str, ...]] = {
 """The immutable fields of each kind."""
 
 _SETTLED: Mapping[str, tuple[str, ...]] = {"StatefulSet": ("spec.volumeClaimTemplates", "spec.serviceName")}
-"""Immutable fields whose other validation is skipped on update."""
+"""
+The immutable fields, by kind, for which an update reports only the immutability error and no other validation error.
+"""
 
 _POD_FIELDS = (
     "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only"
@@ -49,7 +51,7 @@ _POD_FIELDS = (
 
 
 def check_change(kind: str, new: Raw, old: Raw, found: Found) -> None:
-    """Add a cause for each change that is not allowed."""
+    """Append a validation error to `found` for each immutable field that an update changes."""
     settled = _SETTLED.get(kind)
     if settled:
         found[:] = [cause for cause in found if not cause.field.startswith(settled)]

@@ -30,7 +30,7 @@ def complete(endpoint: Endpoint, body: Raw, old: Raw | None, unknown: list[str])
 
 
 def causes(endpoint: Endpoint, body: Raw, old: Raw | None) -> list[Cause]:
-    """Validate a defaulted body, except for its metadata."""
+    """Return the validation errors of a built-in object whose defaults are applied, ignoring its metadata."""
     if endpoint.kind.kind == "CustomResourceDefinition":
         return list(crd.causes(body, old))
     found: list[Cause] = []

@@ -25,7 +25,7 @@ SYSTEM_FIELDS = (
     "deletionGracePeriodSeconds",
     "resourceVersion",
 )
-"""The fields that the server manages. An update restores them regardless of the request."""
+"""The metadata fields that the API server manages. An update keeps their stored values, whatever the request says."""
 
 
 def clean(body: Raw, unknown: list[str]) -> Raw:
@@ -38,7 +38,7 @@ def clean(body: Raw, unknown: list[str]) -> Raw:
 
 
 def clean_embedded(owner: Raw, path: str, unknown: list[str]) -> Raw:
-    """Clean the metadata of the embedded resource at `path`."""
+    """Return the metadata of the embedded resource at `path`, without unknown, empty and null fields."""
     try:
         return _read(owner["metadata"], f"{path}.metadata", unknown)
     except Unreadable as problem:
@@ -72,7 +72,7 @@ def embedded_causes(places: Iterable[SchemaValue]) -> Iterator[Cause]:
 
 
 def causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
-    """Validate cleaned metadata."""
+    """Yield the validation errors of an object's name, labels, annotations, finalizers and owner references."""
     name = meta.get("name")
     if not name:
         yield required("metadata.name", "name or generateName is required")
@@ -86,7 +86,9 @@ def causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
 
 
 def change_causes(old: Raw, new: Raw) -> Iterator[Cause]:
-    """Reject forbidden metadata changes. Call this before `restore`."""
+    """
+    Yield a validation error for each forbidden metadata change. Call this before `restore` overwrites the changes.
+    """
     # Other server-managed fields are restored silently, because clients send back whole objects.
     for field in ("uid", "deletionTimestamp", "deletionGracePeriodSeconds"):
         if field in new and new[field] != old.get(field):

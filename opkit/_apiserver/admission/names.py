@@ -17,7 +17,7 @@ _STANDARD_FINALIZERS = frozenset({"kubernetes", "orphan", "foregroundDeletion"})
 
 
 def name_problems(group: str, plural: str, name: str) -> list[str]:
-    """Validate an object name by the rules of its resource."""
+    """Return the error messages for an invalid object name. The naming rules depend on the resource."""
     # RBAC names such as system:admin only need to be valid path segments.
     if group == _PATH_NAMED_GROUP:
         return segment_problems(name)

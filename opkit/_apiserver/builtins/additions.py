@@ -26,13 +26,13 @@ _TOLERATED = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 
 
 def add(kind: str, body: Raw, old: Raw | None) -> None:
-    """Add the server-set fields to a decoded body, in place."""
+    """Add the fields that kube-apiserver sets itself, such as a Service's cluster IP, to a built-in object in place."""
     if kind in _ADDITIONS:
         _ADDITIONS[kind](body, old)
 
 
 def keep_what_v1_hides(spec: Raw, before: Raw) -> None:
-    """Preserve the HorizontalPodAutoscaler fields that an update through v1 can't express."""
+    """Preserve the HorizontalPodAutoscaler fields that an update through autoscaling/v1 can't express."""
     if "behavior" in before:
         spec["behavior"] = before["behavior"]
     others = [metric for metric in before["metrics"] if metric.get("resource", {}).get("name") != "cpu"]
@@ -145,7 +145,7 @@ def _replication_controller(body: Raw, old: Raw | None) -> None:
 
 
 def _take_labels(meta: Raw, template: Raw) -> None:
-    """Copy the Pod template's labels to an object that has none."""
+    """Copy the Pod template's labels to a Job or ReplicationController that has no labels of its own."""
     if not meta.get("labels") and (labels := template.get("metadata", {}).get("labels")):
         meta["labels"] = dict(labels)
 
@@ -176,7 +176,9 @@ def _service(body: Raw, old: Raw | None) -> None:
 
 
 def _drop_what_the_type_had(body: Raw, before: Raw) -> None:
-    """Drop the unchanged fields that only a Service's previous type supports."""
+    """
+    When a Service's type changes, drop the fields that only the old type supports, unless the update changed them.
+    """
     spec = body["spec"]
     dropped = ["externalTrafficPolicy"] if is_external(before) and not is_external(spec) else []
     if before["type"] == "LoadBalancer" != spec["type"]:

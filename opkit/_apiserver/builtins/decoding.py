@@ -24,7 +24,9 @@ Reader = Callable[[Any, list[str]], Any]
 
 
 class _Mismatch(Unreadable):
-    """Report a value of the wrong JSON type. Each enclosing struct adds its field name to the path."""
+    """
+    Report a JSON value whose type does not match its Go field. Each enclosing struct adds its field name to `path`.
+    """
 
     def __init__(self, value: Any, go: str) -> None:
         super().__init__()
@@ -49,14 +51,16 @@ def _describe(value: Any, go: str) -> str:
 
 
 def decode(type: str, value: Any, unknown: list[str]) -> Raw:
-    """Decode a value as this type. The paths of unknown fields are added to `unknown`."""
+    """Decode a JSON value as the named built-in Go type. The paths of unknown fields are added to `unknown`."""
     made: Raw = _reader(type, go_name(type))(value, unknown)
     return made
 
 
 @functools.cache
 def _reader(type: str, go: str) -> Reader:
-    """Return the reader for a type expression. `go` is the type's name in errors."""
+    """
+    Return the decoding function for a Go type such as `[]core.v1.Container`. `go` is the type's name in error messages.
+    """
     if type.startswith("[]"):
         return _list_reader(type[2:], _below(go, "[]", type[2:]), go)
     if type.startswith("{}"):
@@ -94,12 +98,14 @@ def _is_always_there(field: Field) -> bool:
 
 
 def _loses_empty(field: Field) -> bool:
-    """Return whether an empty value of a field is dropped."""
+    """Return whether decoding drops this Go field when its value is empty, as `omitempty` does."""
     return not field.pointer and (field.type.startswith(("[]", "{}")) or (field.type in _ZEROS and field.omitempty))
 
 
 def _labels(type: Type) -> Iterator[tuple[str, str]]:
-    """Yield the fields of embedded types, each with its qualified name for errors."""
+    """
+    Yield each field that a Go type gets from embedded structs, with the qualified name that Go's errors use for it.
+    """
     for field in type.numbered.values():
         if not field.name:
             below = named(field.type)
@@ -108,11 +114,16 @@ def _labels(type: Type) -> Iterator[tuple[str, str]]:
 
 
 _Field = tuple[type | None, bool, Reader]
-"""The class of values that need no conversion, whether empty values are dropped, and the reader for other values."""
+"""
+How to decode one struct field, as a tuple of three values.
+
+These are the Python type that needs no conversion, whether empty values are dropped, and the decoding function for
+values of other types.
+"""
 
 
 class _Struct:
-    """Decode a Go struct."""
+    """Decode JSON objects as one Go struct type, applying its defaults."""
 
     __slots__ = ("_always", "_defaults", "_fields", "_fill", "_go", "_labels", "_name", "_type")
 
@@ -187,7 +198,7 @@ _DROPPED: _Field = (None, True, _read_nothing)
 
 
 def _prefix(unknown: list[str], start: int, name: str) -> None:
-    """Prefix the unknown-field paths from index `start` on with a parent's name."""
+    """Prepend the parent field's `name` to the paths in `unknown[start:]`, which were found inside that field."""
     for index in range(start, len(unknown)):
         path = unknown[index]
         unknown[index] = name + path if path.startswith("[") else f"{name}.{path}"
@@ -250,7 +261,7 @@ def _integer_reader(limit: int, go: str) -> Reader:
 
 
 def _text_reader(convert: Callable[[str], str], go: str = "string") -> Reader:
-    """Return a reader that normalizes a string with `convert`."""
+    """Return a decoding function that requires a JSON string and normalizes it with `convert`."""
 
     def read(value: Any, unknown: list[str]) -> str:
         if value.__class__ is not str:
@@ -264,7 +275,7 @@ def _text_reader(convert: Callable[[str], str], go: str = "string") -> Reader:
 
 
 def _quantity_reader(is_resource: bool) -> Reader:
-    """Return a reader for quantities, which may be strings or numbers."""
+    """Return a decoding function for Kubernetes resource quantities, which may be strings or numbers."""
     read_text = _text_reader(functools.partial(quantities.canonical, is_resource=is_resource))
 
     def read(value: Any, unknown: list[str]) -> Any:
@@ -295,7 +306,9 @@ def _read_anything(value: Any, unknown: list[str]) -> Any:
 
 
 def _read_schema(value: Any, unknown: list[str]) -> Any:
-    """Decode a schema, or a list of schemas or strings. Unknown fields are dropped without a warning."""
+    """
+    Decode a CRD schema field that holds a schema, or a list of schemas or strings. Unknown fields are dropped silently.
+    """
     if value.__class__ is dict:
         return decode("apiextensions.v1.JSONSchemaProps", value, [])
     if value.__class__ is list:
@@ -337,4 +350,4 @@ _OWN_FORMS: dict[str, Reader] = {
     "JSONSchemaPropsOrArray": _read_schema,
     "JSONSchemaPropsOrStringArray": _read_schema,
 }
-"""The readers of types with custom JSON encodings."""
+"""The decoding functions of the Go types that have custom JSON encodings, such as Quantity and Time."""

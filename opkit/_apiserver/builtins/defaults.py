@@ -253,4 +253,4 @@ fillers: Mapping[str, Callable[[Raw], None]] = {
     "networking.v1.NetworkPolicySpec": _network_policy_spec,
     "rbac.v1.Subject": _subject,
 }
-"""The functions that apply dependent defaults in place, by type."""
+"""The functions, by Go type, that set the defaults that depend on other fields. They modify the object in place."""

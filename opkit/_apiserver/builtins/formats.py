@@ -27,7 +27,11 @@ Format = Callable[[Any], Problems]
 
 
 def _text(pattern: str, words: str, limit: int = 0, examples: tuple[str, ...] = ()) -> Format:
-    """Return a validator for a pattern and maximum length. The message quotes the pattern if there are examples."""
+    """
+    Return a validator for a regular expression and a maximum length.
+
+    Its error message is `message`, followed by the `examples` and the pattern if examples are given.
+    """
     matches = re.compile(pattern, re.ASCII).fullmatch
     complaint = pattern_problem(pattern, words, examples) if examples else words
 
@@ -171,7 +175,7 @@ def optional_label(value: str) -> Problems:
 
 
 def class_name(value: str) -> Problems:
-    """Validate a class name, where an empty string means no class."""
+    """Validate a StorageClass or VolumeAttributesClass name. An empty string is valid and means no class."""
     return domain_problems(value) if value else ()
 
 
@@ -186,10 +190,13 @@ def provisioner(value: str) -> Problems:
 
 kernel_parameter = _text(
     r"([a-z0-9]([-_a-z0-9]*[a-z0-9])?[./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?",
-    "must have at most 253 characters and be a name of a kernel parameter",
+    "must have at most 253 characters and be a valid sysctl name",
     253,
 )
-indexes = _text(r"\d+(-\d+)?(,\d+(-\d+)?)*", "error parsing succeededIndexes: these are no numbers and ranges")
+indexes = _text(
+    r"\d+(-\d+)?(,\d+(-\d+)?)*",
+    "error parsing succeededIndexes: must be comma-separated numbers or ranges, such as 1,3-5",
+)
 
 
 def search_domain(value: str) -> Problems:
@@ -225,7 +232,9 @@ def schedule(value: str) -> Problems:
 
 
 def _is_in(item: str, low: int, high: int, names: tuple[str, ...]) -> bool:
-    """Return whether a cron item is `*`, or a number or range within bounds, with an optional step."""
+    """
+    Return whether one comma-separated item of a cron field is valid: `*`, a number or a range, with an optional step.
+    """
     span, slash, step = item.partition("/")
     if slash and not (step.isdigit() and int(step)):
         return False

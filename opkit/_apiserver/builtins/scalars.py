@@ -32,12 +32,12 @@ _ALPHABET = frozenset(string.ascii_letters + string.digits + "+/")
 
 @functools.lru_cache(maxsize=1024)
 def time(text: str) -> str:
-    """Normalize a time to UTC and whole seconds."""
+    """Normalize an RFC 3339 timestamp to UTC and whole seconds."""
     return _utc(text, _TIME).isoformat(timespec="seconds") + "Z"
 
 
 def micro_time(text: str) -> str:
-    """Normalize a time with exactly six decimals to UTC."""
+    """Normalize a MicroTime, an RFC 3339 timestamp with exactly six decimals, to UTC."""
     return _utc(text, _MICRO_TIME).isoformat(timespec="microseconds") + "Z"
 
 
@@ -57,7 +57,7 @@ def _pattern(layout: _Layout) -> re.Pattern[str]:
 
 
 def _problem(text: str, layout: _Layout) -> str:
-    """Return Go's error for the first element that does not match the layout."""
+    """Return Go's error message for the first part of a timestamp that does not match the expected format."""
     position = 0
     for name, pattern in layout:
         found = re.compile(pattern, re.ASCII).match(text, position)

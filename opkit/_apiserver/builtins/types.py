@@ -77,7 +77,9 @@ class Type:
 
 @functools.cache
 def go_name(type: str) -> str:
-    """Return the Go name of a type expression, ignoring type aliases."""
+    """
+    Return Go's spelling of a type from `types.json`, such as `map[string]string` for `{}string`. Aliases are ignored.
+    """
     if type.startswith("[]"):
         return f"[]{go_name(type[2:])}"
     if type.startswith("{}"):
@@ -95,14 +97,14 @@ def _lines() -> dict[str, str]:
 
 @functools.lru_cache(maxsize=1024)  # bounded, because clients can request any name
 def kind_type(api_version: str, kind: str) -> Type | None:
-    """Return the type of a built-in kind, or `None` for other kinds."""
+    """Return the Go type of a built-in kind, or `None` for other kinds."""
     entry = _lines().get(f"{api_version} {kind}")
     return None if entry is None else named(json.loads(entry))
 
 
 @functools.cache
 def named(name: str) -> Type:
-    """Return the type with this name, as used in `Field.type`. Raises `KeyError`."""
+    """Return the Go type with this name, such as `core.v1.Pod`. Raises `KeyError` if it is unknown."""
     entries: dict[str, dict[str, Any]] = json.loads(_lines()[name])
     found = [_field(key, entry) for key, entry in entries.items()]
     own = {field.name: field for field in found if field.name}

@@ -1,8 +1,8 @@
 """
-Establish new CRDs, and on deletion remove their objects, then the CRD, then the kind.
+Simulate the CRD controllers: establish new CRDs, and clean up deleted ones.
 
-Each change to a CRD triggers one step, whose write triggers the next. A kind is therefore served as soon as its CRD is
-stored.
+Deleting a CRD removes its custom objects, then the CRD, and then its API routes. Each change to a CRD triggers one
+step, whose write triggers the next, so a kind is served as soon as its CRD is stored.
 """
 
 from __future__ import annotations
@@ -24,13 +24,15 @@ _REFUSED = b'"type":"NamesAccepted","status":"False"'
 
 
 class Establishment:
-    """Keep the catalog of served kinds in sync with the CRDs."""
+    """Start and stop serving custom resources as their CRDs are created, updated and deleted."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
     def notice(self, commit: Commit) -> None:
-        """React to a CRD change or to the deletion of a custom object."""
+        """
+        Establish or clean up a CRD after it changes, and finish deleting a CRD once its last custom object is gone.
+        """
         if commit.key == crds.KEY:
             if commit.body is None:
                 self._undefine(commit.record)
@@ -71,7 +73,7 @@ class Establishment:
         self._backend.storage.commit(crds.KEY, new, record)
 
     def _undefine(self, record: Record) -> None:
-        """Stop serving a deleted CRD's kind, and retry the CRDs whose names conflicted with it."""
+        """Stop serving a deleted CRD's kind, and check again the CRDs of its group whose names were rejected."""
         plural, _, group = record.name.partition(".")
         kind = self._backend.catalog.get((group, plural))
         if kind is not None and not kind.is_builtin:
@@ -104,7 +106,7 @@ class Establishment:
 
 
 def _stored_schema(kind: Kind) -> Raw | None:
-    """Return the schema of the storage version."""
+    """Return the OpenAPI schema of a custom resource's storage version."""
     return next((version.schema.source for version in kind.versions if version.is_storage and version.schema), None)
 
 

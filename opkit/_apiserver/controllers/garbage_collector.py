@@ -20,7 +20,7 @@ from opkit._core.api.body import Raw
 from opkit.errors import NotFound
 
 ObjectKey = tuple[Key, str, str]
-"""The location of an object: kind key, namespace and name."""
+"""The key of a stored object: its (API group, plural), namespace and name."""
 
 
 class OwnerIndex:
@@ -33,14 +33,18 @@ class OwnerIndex:
 
     def put(self, place: ObjectKey, uid: str, owners: frozenset[str]) -> list[ObjectKey]:
         """
-        Record an object's owners, and return the owners that it no longer has, whose deletion may have waited for it.
+        Record an object's owner UIDs, and return the keys of the owners that it no longer has.
+
+        The foreground deletion of such an owner may have been waiting for this object.
         """
         before = self._link(place, owners)
         self._places[uid] = place
         return [self._places[owner] for owner in sorted(before - owners) if owner in self._places]
 
     def drop(self, place: ObjectKey, uid: str) -> list[ObjectKey]:
-        """Forget a deleted object, and return its dependents followed by its owners."""
+        """
+        Remove a deleted object from the index, and return the keys of its dependents followed by those of its owners.
+        """
         owners = self._link(place, frozenset())
         self._places.pop(uid, None)
         # Sort, because set order varies between processes.
@@ -51,11 +55,11 @@ class OwnerIndex:
         return self._places.get(uid)
 
     def dependents(self, uid: str) -> list[ObjectKey]:
-        """Return an object's dependents, sorted."""
+        """Return the sorted keys of the objects that have this UID as an owner."""
         return sorted(self._dependents.get(uid, ()))
 
     def _link(self, place: ObjectKey, owners: frozenset[str]) -> frozenset[str]:
-        """Set an object's owners and return the previous ones."""
+        """Replace an object's owner UIDs in the index, and return the previous ones."""
         before = self._owners.pop(place, frozenset())
         for uid in before - owners:
             self._dependents.get(uid, set()).discard(place)
@@ -100,7 +104,7 @@ _OPTIONS = Options(manager="kube-controller-manager")
 
 
 class Garbage:
-    """Track owner references and collect garbage."""
+    """Track owner references, and delete objects whose owners or namespaces are deleted."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -112,12 +116,12 @@ class Garbage:
         self._deleted: set[str] = set()
 
     def notice(self, commit: Commit) -> None:
-        """Record a change and collect the resulting garbage."""
+        """Update the owner index for a stored change, and delete the objects that the change left without an owner."""
         self.track(commit)
         self.collect()
 
     def track(self, commit: Commit) -> None:
-        """Record a change for the next `collect`."""
+        """Update the owner index for a stored change, and queue the affected objects for the next `collect` call."""
         record = commit.record
         place = (commit.key, record.namespace, record.name)
         if commit.body is None:
@@ -131,7 +135,9 @@ class Garbage:
             self._due.extend([place, *left])
 
     def collect(self) -> None:
-        """Delete the objects that the tracked changes have left without an owner or a namespace."""
+        """
+        Check the objects that `track` queued, and delete those whose owners are gone or whose namespace is terminating.
+        """
         # Reentered from our own write, whose follow-up work is already queued.
         if self._is_running:
             return
@@ -195,7 +201,11 @@ class Garbage:
         return dependent.kind.namespaced or not kind.namespaced
 
     def _owner(self, dependent: Record, reference: Raw) -> Raw | None:
-        """Return the metadata of a referenced owner, or `None` if it is gone or its namespace, name or kind differs."""
+        """
+        Return the metadata of the object that an owner reference points to.
+
+        Returns `None` if that object is gone, is in another namespace, or has another name or kind than the reference.
+        """
         place = self._ownership.place_of(str(reference.get("uid")))
         found = self._find(place) if place is not None and place[1] in ("", dependent.namespace) else None
         if found is None or (found[0].kind.kind, found[1].name) != (reference.get("kind"), reference.get("name")):

@@ -1,4 +1,4 @@
-"""Accept the names of a CRD unless another kind in its group uses them."""
+"""Check a CRD's names for conflicts with other kinds in its API group, and set its `NamesAccepted` condition."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def _with_name(
 
 
 def status(body: Raw, result: NamingResult, time: str) -> Raw:
-    """Return a CRD's status, updated with the result of the name check."""
+    """Return a CRD's status with `acceptedNames` and the conditions set from the result of the name conflict check."""
     updated: Raw = {**body["status"], "acceptedNames": result.names}
     mark = crds.condition("NamesAccepted", result.is_accepted, result.reason, result.message, time)
     updated = with_condition(updated, mark)
@@ -75,7 +75,7 @@ def status(body: Raw, result: NamingResult, time: str) -> Raw:
 
 
 def with_condition(status: Raw, mark: Raw) -> Raw:
-    """Return the status with a condition added or replaced."""
+    """Return a copy of a CRD's status with this condition added, or replacing the one of the same type."""
     conditions = _conditions(status)
     if all(item["type"] != mark["type"] for item in conditions):
         return {**status, "conditions": [*conditions, mark]}

@@ -37,7 +37,7 @@ def complete(body: Raw, old: Raw | None) -> None:
 
 
 def causes(body: Raw, old: Raw | None) -> Iterator[Cause]:
-    """Validate a CRD, except for its generic metadata."""
+    """Yield the validation errors of a CRD, except those of the metadata checks that apply to all kinds."""
     spec = body["spec"]
     known, plural = spec["names"], spec["names"].get("plural") or ""
     if old is None and body["metadata"].get("name") != f"{plural}.{spec.get('group') or ''}":

@@ -1,4 +1,4 @@
-"""Validate the defaults of a structural schema against that schema."""
+"""Check that each `default` in a CRD schema is valid according to that schema."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from opkit._core.api.body import Raw
 
 
 def causes(schema: Raw, path: str, *, is_root: bool = False) -> Iterator[Cause]:
-    """Validate all defaults in a schema, top-down."""
+    """Yield a validation error for each invalid `default` in a CRD schema and its subschemas."""
     if schema.get("default") is not None:
         yield from _default_causes(schema, f"{path}.default", is_root=is_root)
     if isinstance(schema.get("items"), dict):
@@ -41,7 +41,7 @@ def _default_causes(schema: Raw, path: str, *, is_root: bool) -> Iterator[Cause]
 
 
 def _as_compared(schema: Any) -> Any:
-    """Return the schema for validating defaults, where kube-apiserver ignores `x-kubernetes-int-or-string`."""
+    """Return a schema without `x-kubernetes-int-or-string`, which kube-apiserver ignores when it validates defaults."""
     if isinstance(schema, dict):
         return {key: _as_compared(below) for key, below in schema.items() if key != "x-kubernetes-int-or-string"}
     return [_as_compared(below) for below in schema] if isinstance(schema, list) else schema

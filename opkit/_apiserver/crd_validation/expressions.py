@@ -21,7 +21,7 @@ _CEL_TYPES = {"string": "string", "integer": "int", "number": "double", "boolean
 
 
 def key_causes(schema: Raw, path: str) -> Iterator[Cause]:
-    """Validate the keys of each rule, such as `message`, `reason` and `fieldPath`."""
+    """Validate the fields of each CEL validation rule in a schema, such as `message`, `reason` and `fieldPath`."""
     for index, rule in enumerate(schema.get(cel_rules.KEYWORD) or ()):
         place = f"{path}.{cel_rules.KEYWORD}[{index}]"
         text, message = (rule.get("rule") or "").strip(), rule.get("message") or ""
@@ -43,9 +43,9 @@ def key_causes(schema: Raw, path: str) -> Iterator[Cause]:
 
 def compile_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
     """
-    Report CEL rules that do not compile, or that use `oldSelf` where old and new values can't be matched.
+    Report CEL rules that do not compile, or that use `oldSelf` where old and new values can't be correlated.
 
-    `lost` is the path of the enclosing list or map that prevents the matching, or an empty string.
+    `uncorrelatable` is the path of the enclosing list or map that prevents the correlation, or an empty string.
     """
     for index, rule in enumerate(schema.get(cel_rules.KEYWORD) or ()):
         field = f"{path}.{cel_rules.KEYWORD}[{index}]"
@@ -63,14 +63,14 @@ def compile_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
 
 
 def _shown(rule: Raw) -> str:
-    """Format a rule as in kube-apiserver's messages."""
+    """Format a CEL validation rule as it appears in kube-apiserver's error messages."""
     texts = {name[0].upper() + name[1:]: rule.get(name) or "" for name in ("rule", "message", "messageExpression")}
     rest = {"Reason": rule.get("reason"), "FieldPath": rule.get("fieldPath") or ""}
     return show({**texts, **rest, "OptionalOldSelf": rule.get("optionalOldSelf")}, in_order=True)
 
 
 def _field_problem(text: str, schema: Raw) -> str | None:
-    """Return the compile error for the first unknown field of `self` in a rule, if any."""
+    """Return the compile error for the first field of `self` that a CEL rule uses and the schema lacks, if any."""
     # Blank out string literals, preserving positions.
     code = _TEXT.sub(lambda found: " " * len(found[0]), text)
     for found in _PATH.finditer(code):

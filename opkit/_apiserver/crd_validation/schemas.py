@@ -17,20 +17,20 @@ _QUADRATIC = "uniqueItems cannot be set to true since the runtime complexity bec
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _Place:
-    """Describe the position of a subschema."""
+    """Describe where a subschema is within a CRD schema."""
 
     path: str
     is_root: bool = False
     is_metadata: bool = False
     no_defaults: str = ""
-    """The reason why defaults are forbidden here, or an empty string."""
+    """The reason why this subschema may not have a `default`, or an empty string if it may."""
 
     def below(self, step: str) -> _Place:
         return dataclasses.replace(self, path=f"{self.path}{step}", is_root=False)
 
 
 def causes(schema: Raw, path: str) -> list[Cause]:
-    """Validate the schema of one version."""
+    """Return the validation errors of one CRD version's OpenAPI schema."""
     found: list[Cause] = []
     if schema.get("nullable"):
         found.append(forbidden_value(f"{path}.nullable", "nullable cannot be true at the root"))
@@ -42,7 +42,11 @@ def causes(schema: Raw, path: str) -> list[Cause]:
 
 
 def _rule_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
-    """Check CEL rules recursively. `lost` is the outermost path below which `oldSelf` is not available, if any."""
+    """
+    Check the CEL rules of a schema and its subschemas.
+
+    `uncorrelatable` is the path of the outermost list or map below which `oldSelf` is not available, if any.
+    """
     yield from expressions.compile_causes(schema, path, lost)
     for step, below in _below(schema):
         is_mixed = schema.get("x-kubernetes-list-type") != "map" if step == ".items" else False
@@ -169,7 +173,7 @@ def _keyed_causes(items: object, keys: list[str], path: str) -> Iterator[Cause]:
 
 
 def _key_causes(items: Raw, keys: list[str], path: str) -> Iterator[Cause]:
-    """Require each list map key to be non-nullable, and required or defaulted."""
+    """Require each field in `x-kubernetes-list-map-keys` to be non-nullable, and either required or defaulted."""
     for key in keys:
         known = (items.get("properties") or {}).get(key)
         if known is None:

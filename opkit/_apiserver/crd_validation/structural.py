@@ -143,7 +143,11 @@ def _nested_causes(schema: Raw, path: str, *, may_type: bool = False) -> Iterato
 
 
 def _missing_causes(schema: Raw, outer: Any, outer_path: str, path: str) -> Iterator[Cause]:
-    """Require fields in alternatives to be defined outside them too. kube-apiserver checks this only at the root."""
+    """
+    Require each field that `anyOf`, `allOf`, `oneOf` or `not` mentions to be defined outside those keywords too.
+
+    kube-apiserver checks this only at the root of the schema.
+    """
     if outer is None:
         yield required(outer_path, f"because it is defined in {path}")
         return

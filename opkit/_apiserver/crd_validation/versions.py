@@ -60,7 +60,11 @@ def _is_common(parts: list[Any]) -> bool:
 
 
 def _part_causes(version: Raw, paths: dict[str, str]) -> Iterator[Cause]:
-    """Validate the parts of a version that are in `paths`, which gives each part's path for errors."""
+    """
+    Validate a CRD version's schema, subresources, printer columns and selectable fields.
+
+    Only the keys in `paths` are validated. `paths` maps each to the field path that its errors report.
+    """
     schema = (version.get("schema") or {}).get("openAPIV3Schema")
     subresources = version.get("subresources") or {}
     if "schema" in paths and schema is not None:
@@ -153,7 +157,7 @@ def _selectable_causes(fields: list[Raw], schema: Raw, path: str) -> Iterator[Ca
 
 
 def _follow(schema: Raw, path: str) -> tuple[Any, str]:
-    """Return the subschema at a path, or an error message."""
+    """Return the subschema at a JSON path and an empty string, or `None` and an error message."""
     if not path.startswith("."):
         return None, f"expected [ or . but got: {path.partition('.')[0]}"
     if "[" in path:

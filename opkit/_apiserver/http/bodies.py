@@ -33,7 +33,7 @@ _PATCH_SHAPES: dict[str, tuple[type, str]] = {
     "strategic": (dict, ""),
     "apply": (dict, "error decoding patch: error unmarshaling JSON: while decoding JSON: "),
 }
-"""The required JSON type of each kind of patch, and the error prefix for other types."""
+"""The JSON type that each kind of patch must have, and the prefix of the error message if it has another type."""
 
 _OPERATION = frozenset({"op", "path", "from", "value"})
 
@@ -55,7 +55,7 @@ def media_type(request: web.BaseRequest) -> str:
 
 
 async def read(request: web.BaseRequest) -> bytes:
-    """Return the raw body. Raises 413 before more than the limit is buffered."""
+    """Return the raw request body. Raises 413 as soon as it exceeds the size limit."""
     if (request.content_length or 0) > LIMIT:
         raise errors.too_large(f"Request entity too large: limit is {LIMIT}")
     if request.headers.get("Expect", "").lower() == "100-continue" and request.transport is not None:
@@ -113,7 +113,11 @@ def _depth_limit() -> Iterator[None]:
 
 
 def _check_depth(body: Any) -> None:
-    """Check an object's nesting depth. `managedFields` may be three levels deeper, because it mirrors the object."""
+    """
+    Raise `LimitError` if an object is nested too deeply.
+
+    `managedFields` may be three levels deeper than the limit, because it mirrors the object's structure.
+    """
     meta = body.get("metadata") if isinstance(body, dict) else None
     if isinstance(meta, dict) and "managedFields" in meta:
         limits.check_depth(meta["managedFields"], below=-3)
@@ -122,7 +126,9 @@ def _check_depth(body: Any) -> None:
 
 
 def _check_json_patch_depth(patch: list[Any]) -> None:
-    """Check the nesting depth of each value in a JSON patch, counting the depth of the path that it is written to."""
+    """
+    Raise `LimitError` if a JSON patch would nest an object too deeply, counting each value's depth plus its path's.
+    """
     for operation in patch:
         if isinstance(operation, dict) and isinstance(path := operation.get("path"), str):
             limits.check_depth({**operation, "value": None})
@@ -244,7 +250,7 @@ def _from_yaml(data: bytes, where: str = "") -> RequestBody:
 
 
 def _line(error: yaml.MarkedYAMLError) -> str:
-    """Format an error's line number as kube-apiserver does, which omits it for the first line."""
+    """Format a YAML error's line number as kube-apiserver does, which omits it for the first line."""
     lines = [mark.line for mark in (error.problem_mark, error.context_mark) if mark is not None and mark.line]
     return f"line {lines[0] + isinstance(error, yaml.scanner.ScannerError)}: " if lines else ""
 
@@ -263,7 +269,7 @@ def _unknown_format(accepted: Iterable[str]) -> ApiError:
 
 
 def _unrecognized(kind: str, problem: str, data: bytes) -> ApiError:
-    """Return a 400 that quotes the start of the body."""
+    """Return the 400 error for a request body that is not an object of this kind. It quotes the start of the body."""
     shown = data[:_SHOWN].decode("utf-8", "replace") if data.startswith(b"{") else data[:_SHOWN].hex()
     shown = f"{shown} ..." if len(data) > _SHOWN else shown or "<empty>"
     return errors.bad_request(f"the object provided is unrecognized (must be of type {kind}): {problem} ({shown})")

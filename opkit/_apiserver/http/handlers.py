@@ -1,4 +1,4 @@
-"""Handle resource requests by calling the store. The server converts each `ApiError` to a Status."""
+"""Handle HTTP requests for API resources by calling the in-memory store. Failures are raised as `ApiError`."""
 
 from __future__ import annotations
 
@@ -194,7 +194,7 @@ class ResourceHandlers:
 
 
 def _check_type(route: Route, patch: Any) -> None:
-    """Raise 400 unless an apply states the apiVersion and kind of its URL."""
+    """Raise 400 unless a server-side apply body has the apiVersion and kind that its URL implies."""
     endpoint = route.endpoint
     version, kind = patch.get("apiVersion") or "", patch.get("kind") or ""
     if (version, kind) != (endpoint.api_version, endpoint.kind.kind) and route.subresource != "scale":
@@ -203,7 +203,9 @@ def _check_type(route: Route, patch: Any) -> None:
 
 
 def _report_warnings(warnings: tuple[str, ...], options: Options) -> None:
-    """Handle an apply's decoding warnings according to `fieldValidation`."""
+    """
+    Reject, send as warnings or ignore the duplicate fields of a server-side apply, according to `fieldValidation`.
+    """
     if warnings and options.field_validation == "Strict":
         raise errors.bad_request(f"error strict decoding patch: {', '.join(warnings)}")
     for warning in warnings if options.field_validation == "Warn" else ():

@@ -33,7 +33,7 @@ class OutOfRange(ValueError):
 
 def load(data: bytes, *, is_typed: bool = False) -> tuple[Any, tuple[str, ...]]:
     """
-    Return the parsed value and its warnings, such as `duplicate field "spec.a"`.
+    Parse JSON, and return the value and its warnings, such as `duplicate field "spec.a"`.
 
     With `is_typed`, for built-in kinds, objects under a duplicate key are merged, as Go does for structs. Raises
     `NotJson`, `OutOfRange`, or `RecursionError` for excessive nesting.
@@ -60,7 +60,7 @@ def load(data: bytes, *, is_typed: bool = False) -> tuple[Any, tuple[str, ...]]:
 
 
 class _Pairs(list[tuple[str, Any]]):
-    """Store a JSON object as pairs, including duplicate keys."""
+    """Hold a JSON object as a list of (key, value) pairs, so that duplicate keys are kept."""
 
 
 def _decode(text: str, hook: Any) -> Any:
@@ -70,7 +70,9 @@ def _decode(text: str, hook: Any) -> Any:
 
 
 def _walk(value: Any, path: str, warnings: dict[str, None], is_typed: bool) -> Any:
-    """Convert pairs to dicts, recording duplicate keys in document order."""
+    """
+    Convert parsed (key, value) lists to dicts recursively, adding a warning for each duplicate key in document order.
+    """
     if isinstance(value, _Pairs):
         made: dict[str, Any] = {}
         for key, item in value:
@@ -153,7 +155,7 @@ def _place(text: str, problem: str, position: int) -> str:
 
 
 def _is_in_object(text: str) -> bool:
-    """Return whether the innermost open bracket at the end of the text is that of an object."""
+    """Return whether this incomplete JSON text ends inside an object rather than inside an array."""
     still_open: list[str] = []
     for token in _TOKEN.findall(text):
         if token in "{[":

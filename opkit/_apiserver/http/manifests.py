@@ -37,9 +37,9 @@ def load(paths: Iterable[str | Path]) -> list[Raw]:
 
 def after(definitions: Sequence[Raw], bodies: Sequence[Raw]) -> list[Raw]:
     """
-    Return the generated CRDs followed by the objects from files.
+    Return the CRDs that opkit generated, followed by the objects from manifest files.
 
-    A file's CRD with the same name as a generated one is dropped, because it may be outdated.
+    A manifest's CRD with the same name as a generated one is dropped, because it may be outdated.
     """
     names = {body["metadata"]["name"] for body in definitions}
     rest = [body for body in bodies if body["kind"] != _FIRST[0] or body["metadata"]["name"] not in names]
@@ -47,7 +47,9 @@ def after(definitions: Sequence[Raw], bodies: Sequence[Raw]) -> list[Raw]:
 
 
 def files_in(path: Path) -> list[Path]:
-    """Return the manifest files in a directory, or a file itself. Raises `ManifestError`."""
+    """
+    Return the manifest files below a directory, or `[path]` if the path is not a directory. Raises `ManifestError`.
+    """
     if not path.is_dir():
         return [path]
     files = []
@@ -77,7 +79,11 @@ def _read(path: Path) -> list[Raw]:
 
 
 def _objects(where: str, document: Any) -> list[Raw]:
-    """Return the objects of a document. Errors give its position and never its content, which may be a Secret."""
+    """
+    Return the objects in one YAML document.
+
+    Errors name the document's position but never quote its content, which may be a Secret.
+    """
     if not isinstance(document, dict):
         raise ManifestError(f"{where} is not an object; write a mapping with apiVersion, kind and metadata.name")
     if str(document.get("kind")).endswith("List") and "items" in document:

@@ -12,7 +12,7 @@ _warnings: ContextVar[dict[str, None]] = ContextVar("warnings")
 _MOST, _MOST_OF_ONE = 4096, 256
 
 YAML_ERRORS = "yaml: unmarshal errors:"
-"""The heading of a YAML warning, which is followed by one line per problem."""
+"""The first line of a YAML decoding warning, which is followed by one line per problem."""
 
 
 def begin() -> None:

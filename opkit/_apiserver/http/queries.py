@@ -45,7 +45,7 @@ class ListQuery:
 def parse_list(
     request: web.BaseRequest, namespace: str | None, shards: Callable[[str | None], ShardSelector | None]
 ) -> ListQuery:
-    """Parse the query of a list or watch. `shards` is the store's parser for `shardSelector`."""
+    """Parse the query parameters of a list or watch request. `shards` parses the `shardSelector` parameter."""
     query = request.query
     is_watch = parse_boolean(query.get("watch"))
     if problems := list(_watch_problems(query) if is_watch else _list_problems(query)):
@@ -151,7 +151,7 @@ def _integer(text: str | None) -> int | None:
 
 
 def _version(text: str, is_watch: bool) -> int | None:
-    """Parse a resourceVersion. Returns `None` if it is absent or 0, which are equivalent here."""
+    """Parse a resourceVersion parameter. Returns `None` if it is absent or 0, which this server treats alike."""
     if not re.fullmatch(r"\d{0,18}", text, re.ASCII):
         shown = errors.show(text)
         problem = f"resourceVersion: Invalid value: {shown}: strconv.ParseUint: parsing {shown}: invalid syntax"

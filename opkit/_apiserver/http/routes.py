@@ -24,7 +24,11 @@ class Route:
 
 
 def resolve(store: Store, parts: list[str]) -> Route:
-    """Resolve the parts of a path below /api or /apis. Raises `NoSuchPath`, or 404 in the core group."""
+    """
+    Resolve the segments of a URL path below /api or /apis to a resource, namespace, name and subresource.
+
+    Raises `NoSuchPath` for an unknown path, or a 404 `ApiError` for an unknown resource in the core group.
+    """
     if parts[0] == "api" and len(parts) > 2:
         return _resolve(store, "", parts[1], parts[2:])
     if parts[0] == "apis" and len(parts) > 3:

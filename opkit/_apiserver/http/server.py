@@ -66,7 +66,7 @@ def write_kubeconfig(path: str | os.PathLike[str], url: str, token: str) -> Path
 
 class ApiServer:
     """
-    Serve a store over HTTP.
+    Serve an in-memory Kubernetes API over HTTP.
 
     Use it with `async with`, inside which `url` is valid. Port 0 selects a free port, and `sock` is a bound socket to
     use instead. Without `token`, a random one is generated.

@@ -71,7 +71,7 @@ def load(path: Path, store: Store) -> bool:
 
 
 def _parse(path: Path, text: bytes) -> tuple[Raw, list[Raw]]:
-    """Return the header and the entries of a state file, with CRDs first."""
+    """Return the header and the saved objects of an embedded API server's state file, with CRDs first."""
     first, _, rest = text.partition(b"\n")
     header, lines = json.loads(first), rest.splitlines()
     number = header["opkit-state"]
@@ -83,13 +83,15 @@ def _parse(path: Path, text: bytes) -> tuple[Raw, list[Raw]]:
             "and is left unchanged; upgrade opkit, or pass another path to --data"
         )
     if header["objects"] != len(lines):
-        raise ValueError(f"it has {len(lines)} objects instead of {header['objects']}")
+        raise ValueError(f"the file contains {len(lines)} objects, but its header says {header['objects']}")
     entries = [json.loads(line) for line in lines]
     return header, sorted(entries, key=lambda entry: (entry["group"], entry["plural"]) != crds.KEY)
 
 
 def _back_up(path: Path, text: bytes) -> Path:
-    """Copy a state file to a name derived from its content, so that no other backup is overwritten."""
+    """
+    Back up a state file. The backup's name includes a hash of the content, so that no other backup is overwritten.
+    """
     backup = path.with_name(f"{path.name}.{hashlib.sha256(text).hexdigest()[:8]}.bak")
     try:
         _replace(backup, text)
@@ -103,9 +105,10 @@ def _back_up(path: Path, text: bytes) -> Path:
 
 def open_store(path: Path | None, make: Callable[[bool], Store]) -> Store:
     """
-    Return a store restored from a state file, or a new one. Raises `StateError`.
+    Return an in-memory store with the objects of a state file, or a new store if there is no file.
 
-    `make` creates the store. Its argument is true if the store must be empty for restoring.
+    `make` creates the store; its argument is true if the store must omit the default namespaces, because they will be
+    restored. Raises `StateError`.
     """
     if path is not None and path.exists():
         store = make(True)
@@ -115,7 +118,7 @@ def open_store(path: Path | None, make: Callable[[bool], Store]) -> Store:
 
 
 def save(path: Path, version: int, records: Iterable[tuple[Kind, Record]]) -> None:
-    """Write a state file atomically. Raises `StateError`."""
+    """Write the embedded API server's objects to a state file, atomically. Raises `StateError`."""
     lines = [_line(kind, record) for kind, record in records]
     header = {"opkit-state": _FORMAT, "version": version, "objects": len(lines)}
     text = b"\n".join([json.dumps(header).encode(), *lines, b""])
@@ -149,7 +152,9 @@ def _replace(path: Path, text: bytes) -> None:
 
 
 class StateKeeper:
-    """Save a store to a file on entering the `async with` block, after changes, and on exit."""
+    """
+    Save the embedded API server's objects to a file on entering the `async with` block, after changes, and on exit.
+    """
 
     def __init__(self, store: Store, path: Path) -> None:
         self._store = store
@@ -181,7 +186,9 @@ class StateKeeper:
                 # Do not interrupt a save in progress; the final save waits for it.
                 await asyncio.shield(self._save())
             except StateError as error:
-                logger.error("%s; retrying with the next change", error)
+                logger.error(
+                    "Failed to save the embedded API server's objects, and will retry after the next change: %s", error
+                )
 
     async def _save(self) -> None:
         async with self._writing:

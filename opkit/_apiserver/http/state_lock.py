@@ -1,4 +1,4 @@
-"""Keep a second process from using a state file, which it would overwrite."""
+"""Lock the embedded API server's state file, so that a second process can't overwrite it."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def locked(path: Path) -> Iterator[None]:
 
 
 def _acquire(lock: Path) -> int | None:
-    """Return the locked descriptor, or None if the previous holder removed the file meanwhile."""
+    """Lock a file and return its descriptor, or `None` if the previous holder deleted the file before it was locked."""
     with contextlib.ExitStack() as stack:
         handle = os.open(lock, os.O_RDWR | os.O_CREAT, 0o600)
         stack.callback(os.close, handle)

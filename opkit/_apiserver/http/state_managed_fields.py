@@ -1,8 +1,8 @@
 """
-Migrate the `managedFields` of an object from state file format 1.
+Migrate an object's `managedFields` from version 1 of the embedded API server's state file format.
 
-Early format 1 files used other list keys and treated other values as atomic. Without migration, server-side apply would
-consider those fields dropped by their manager and remove them.
+Some version 1 files identified list items by different keys, and recorded some lists and maps as atomic. Without
+migration, server-side apply would consider those fields dropped by their manager and remove them.
 """
 
 from __future__ import annotations
@@ -21,7 +21,11 @@ _FORMERLY_ATOMIC = ("f:selector", "f:nodeSelector", "f:resources")
 
 
 def migrate_managed_fields(body: Raw, endpoints: Iterable[Endpoint]) -> None:
-    """Rewrite each manager's paths in place, by the current merge rules of the API version that it used."""
+    """
+    Rewrite an object's `managedFields` in place, so that its field paths follow the current list keys and atomic types.
+
+    Each entry is rewritten by the rules of the API version that it names.
+    """
     entries = body["metadata"].get("managedFields") or ()
     owned = [fieldsets.from_json(entry.get("fieldsV1")) for entry in entries]
     versions = {endpoint.api_version: rules_of(endpoint) for endpoint in endpoints}
@@ -36,7 +40,7 @@ def migrate_managed_fields(body: Raw, endpoints: Iterable[Endpoint]) -> None:
 
 def _translate(done: Path, rest: Path, value: Any, rules: MergeRules, unowned: Fields) -> Iterator[Path]:
     """
-    Translate the stored field path `done + rest` into current paths.
+    Yield the current equivalents of `done + rest`, a `managedFields` path from an old state file.
 
     `done` is the prefix that is already translated. `value` and `rules` are the value and the merge rules at `done`.
     """

@@ -1,8 +1,8 @@
 """
-Migrate the objects of a state file from format 1.
+Migrate objects from version 1 of the embedded API server's state file format.
 
-A format 1 file can mix built-in objects stored almost as they were sent with objects in the current form. Every step
-therefore leaves a current object unchanged.
+Such a file can mix built-in objects that lack defaults with objects that are already in the current form, so every
+migration step leaves a current object unchanged.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ logger = logging.getLogger("opkit.apiserver.state")
 
 
 class Migration:
-    """Migrate the objects of one file, and count those that change. A CRD must come before its objects."""
+    """Migrate the objects of one state file, and count those that change. Pass each CRD before its custom objects."""
 
     def __init__(self) -> None:
         self.changed = 0
@@ -51,7 +51,11 @@ class Migration:
 
 
 def _with_defaults(endpoint: Endpoint, body: Raw) -> Raw:
-    """Complete a built-in object as an update would, so that the next update changes no immutable field."""
+    """
+    Apply defaults to a built-in object from an old state file.
+
+    Otherwise its next update would add them, and could be rejected for changing an immutable field.
+    """
     kind, meta = endpoint.kind.kind, body["metadata"]
     name = "/".join(filter(None, (meta.get("namespace"), meta["name"])))
     if kind == "HorizontalPodAutoscaler":

@@ -75,14 +75,20 @@ class Messages:
 
 
 def choose(request: web.BaseRequest, on_close: Callable[[], None]) -> WatchTransport:
-    """Return the transport that the client requests. Raises 400 or 403 for an invalid WebSocket handshake."""
+    """
+    Return a chunked-response or WebSocket transport for a watch, as the client requests.
+
+    Raises 400 or 403 for an invalid WebSocket handshake.
+    """
     if not is_websocket(request):
         return Lines()
     if "://" not in request.headers.get("Origin", ""):
         raise ApiError.of(403, "Forbidden", "a WebSocket needs an Origin header that is a URL")
     protocols = tuple(name for name in _protocols(request) if not name.startswith(_BEARER))
     if len(protocols) > 1 or not web.WebSocketResponse(protocols=protocols).can_prepare(request):
-        raise ApiError.of(400, "BadRequest", "the handshake of the WebSocket is malformed, or names several protocols")
+        raise ApiError.of(
+            400, "BadRequest", "the WebSocket handshake is malformed, or offers more than one subprotocol"
+        )
     return Messages(protocols, on_close)
 
 
@@ -92,7 +98,11 @@ def is_websocket(request: web.BaseRequest) -> bool:
 
 
 def token(request: web.BaseRequest) -> str | None:
-    """Return the token from the WebSocket subprotocols. It is ignored unless another subprotocol is offered too."""
+    """
+    Return the bearer token that a WebSocket client sent as a subprotocol.
+
+    The token is ignored unless the client offers another subprotocol too.
+    """
     names = _protocols(request) if is_websocket(request) else []
     found = [name.removeprefix(_BEARER) for name in names if name.startswith(_BEARER)]
     if len(found) != 1 or len(names) < 2:

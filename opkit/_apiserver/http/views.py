@@ -27,7 +27,7 @@ _DUMPER = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 
 
 class ObjectView(Protocol):
-    """Render the objects of one endpoint."""
+    """Render the objects of one kind in one response format: in full, as a Table or as metadata only."""
 
     def one(self, record: Record) -> bytes: ...
 
@@ -37,7 +37,7 @@ class ObjectView(Protocol):
 
 
 class Plain:
-    """Render full objects."""
+    """Render objects in full, as JSON."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
@@ -103,7 +103,9 @@ class Partial:
 
 
 def choose(request: web.BaseRequest, endpoint: Endpoint, is_stream: bool = False) -> ObjectView:
-    """Return the first view that the client accepts. Raises 406 if there is none."""
+    """
+    Return the renderer for the first supported format in the request's Accept header. Raises 406 if there is none.
+    """
     for media, shape in _accepted(request):
         if media == YAML and is_stream:
             continue

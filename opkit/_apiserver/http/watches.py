@@ -105,5 +105,8 @@ class WatchStream:
         return min(_BOOKMARK_INTERVAL, left - _LAST_BOOKMARK if left > _LAST_BOOKMARK else left)
 
     def _is_bookmark_due(self, left: float) -> bool:
-        """Return whether a bookmark is wanted and the store has changed since the watch started."""
+        """
+        Return whether to send a bookmark: the client allows bookmarks, and an object has changed since the watch
+        started.
+        """
         return self._query.bookmarks and left > 0 and self._store.version > self._start

@@ -84,7 +84,7 @@ COUNTED_METADATA: Mapping[tuple[str, str], str] = {
     ("apps", "deployments"): "annotations",
     ("discovery.k8s.io", "endpointslices"): "labels",
 }
-"""The metadata field whose changes also increase the generation, by resource."""
+"""For each resource that has one, the metadata field whose changes also increase `metadata.generation`."""
 
 _OTHER_SUBRESOURCES = {"namespaces": {"finalize"}, "pods": {"eviction"}}
 
@@ -123,7 +123,7 @@ _FIELDS: Mapping[str, tuple[str, ...]] = {
 
 
 def builtin_kinds() -> Iterator[Kind]:
-    """Yield new instances of all built-in kinds, so that stores share no state."""
+    """Yield a new `Kind` for each built-in kind, so that two simulated API servers share no state."""
     for line in _TABLE.strip().splitlines():
         group, versions, plural, kind, marks, short_names = line.split()
         group = "" if group == "-" else group

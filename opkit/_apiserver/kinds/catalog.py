@@ -1,4 +1,4 @@
-"""Track the served kinds and their storage collections."""
+"""Track the kinds that the simulated API server currently serves."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from opkit._core.api.body import Raw
 
 
 class Catalog:
-    """Look up the served kinds by group and plural, URL or body."""
+    """
+    Hold the kinds that the API server serves, and look them up by API group and plural, or by apiVersion and kind.
+    """
 
     def __init__(self, storage: Storage, kinds: Iterable[Kind]) -> None:
         self._storage = storage
@@ -31,12 +33,15 @@ class Catalog:
         return list(self._kinds.values())
 
     def stored(self) -> list[Kind]:
-        """Return the kinds that have their own storage."""
+        """Return the kinds that have their own storage, which excludes access reviews and events.k8s.io Events."""
         # Reviews are not stored, and events.k8s.io Events share the storage of core Events.
         return [kind for kind in self._kinds.values() if kind.verbs != ("create",) and not kind.storage[1]]
 
     def endpoint(self, group: str, version: str, plural: str) -> Endpoint:
-        """Return the endpoint for a group, version and plural. Raises 404."""
+        """
+        Return the `Endpoint` (a kind in one API version) for a group, version and plural. Raises 404 if it is not
+        served.
+        """
         names = (group, version, plural)
         if (known := self._endpoints.get(names)) is not None:
             return known
@@ -48,7 +53,10 @@ class Catalog:
         return endpoint
 
     def endpoint_of(self, body: Raw) -> Endpoint:
-        """Return the endpoint for a body's apiVersion and kind. Raises 404."""
+        """
+        Return the `Endpoint` (a kind in one API version) for a body's apiVersion and kind. Raises 404 if it is not
+        served.
+        """
         group, _, version = str(body.get("apiVersion") or "").rpartition("/")
         for kind in self._kinds.values():
             if kind.group == group and body.get("kind") in (kind.kind, *kind.aliases) and kind.endpoint(version):
@@ -56,7 +64,7 @@ class Catalog:
         raise errors.no_such_resource()
 
     def install(self, kind: Kind) -> None:
-        """Serve a new or updated kind."""
+        """Start serving a kind in the API, or replace its definition if it is already served."""
         self._kinds[(kind.group, kind.plural)] = kind
         self._forget(kind)
         self._storage.open(kind.key)
@@ -68,6 +76,6 @@ class Catalog:
         self._storage.drop(kind.key)
 
     def _forget(self, kind: Kind) -> None:
-        """Drop the cached endpoints of a kind."""
+        """Drop the cached `Endpoint` objects of a kind, because its definition changed or was removed."""
         for names in [names for names in self._endpoints if (names[0], names[2]) == (kind.group, kind.plural)]:
             del self._endpoints[names]

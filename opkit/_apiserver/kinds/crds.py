@@ -1,4 +1,4 @@
-"""Convert a stored CRD to a kind, and read and build its status conditions."""
+"""Convert a CRD to a `Kind` description, and read and build a CRD's status conditions."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def _version(version: Raw, spec: Raw, kind: str) -> KindVersion:
 
 
 def _warning(version: Raw, group: str, kind: str, newer: list[str]) -> str:
-    """Return the warning for a deprecated version. `newer` lists the replacements, preferred first."""
+    """Return the warning for a deprecated CRD version. `newer` lists the versions to use instead, preferred first."""
     better = f"; use {group}/{newer[0]} {kind}" if newer else ""
     return str(version.get("deprecationWarning") or f"{group}/{version['name']} {kind} is deprecated{better}")
 

@@ -26,7 +26,7 @@ Conversion = Callable[[Raw], Raw]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class PrinterColumn:
-    """Describe a printer column."""
+    """Describe one column that `kubectl get` prints, as in a CRD's `additionalPrinterColumns`."""
 
     name: str
     type: str
@@ -63,11 +63,11 @@ class KindVersion:
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Kind:
     """
-    Describe a kind: its names, versions and verbs.
+    Describe a Kubernetes kind: its names, versions and verbs.
 
-    `has_generation` is whether `metadata.generation` is maintained. `storage` names another kind's collection to share,
-    as for Events. `fields` are the paths that field selectors support. `revised` is the resourceVersion of the last
-    schema change; older objects may not match the schema.
+    `has_generation` is whether `metadata.generation` is maintained. `storage` is the (group, plural) of another kind
+    whose stored objects this kind shares, as for Events. `fields` are the paths that field selectors support. `revised`
+    is the resourceVersion of the last schema change; older objects may not match the schema.
     """
 
     group: str
@@ -86,11 +86,15 @@ class Kind:
     storage: tuple[str, str] = ("", "")
     revised: int = 0
     aliases: frozenset[str] = frozenset()
-    """Other spellings of `kind` that requests may use, if a test fixture guessed the CRD from a resource name."""
+    """
+    Other spellings of the kind's name that requests may use.
+
+    A test fixture that has to guess a CRD from a plural may get the spelling wrong, such as `Webapp` for `WebApp`.
+    """
 
     @property
     def key(self) -> tuple[str, str]:
-        """Return the key of the storage collection."""
+        """Return the (API group, plural) under which this kind's objects are stored."""
         return self.storage if self.storage[1] else (self.group, self.plural)
 
     @property
@@ -105,7 +109,7 @@ class Kind:
         return sorted(names, key=version_rank, reverse=True)
 
     def endpoint(self, version: str) -> Endpoint | None:
-        """Return the endpoint for a version, or `None` if it is not served."""
+        """Return this kind in one API version, or `None` if that version is not served."""
         for candidate in self.versions:
             if candidate.name == version and candidate.served:
                 return Endpoint(self, candidate)
@@ -120,7 +124,9 @@ class Kind:
 
 @dataclasses.dataclass(frozen=True, eq=False)
 class Endpoint:
-    """Convert the objects of a kind between storage and one served version."""
+    """
+    Represent a kind in one served API version, and convert its objects between that version and their stored form.
+    """
 
     kind: Kind
     version: KindVersion
@@ -145,7 +151,10 @@ class Endpoint:
         return self.version.from_storage is None and not self._converts and record.version >= self.kind.revised
 
     def view(self, body: Raw, version: int) -> Raw:
-        """Convert a stored body to this version, pruning and defaulting it if the schema differs."""
+        """
+        Convert a stored object to this API version, pruning and defaulting it if it was stored under a different
+        schema.
+        """
         if self.version.from_storage is not None:
             return self.version.from_storage(body)
         if self._stored is not None and version < self.kind.revised:
@@ -153,7 +162,12 @@ class Endpoint:
         return self.version.schema.complete(body, []) if self._converts and self.version.schema is not None else body
 
     def kept(self, body: Raw) -> Raw:
-        """Convert a defaulted body of this version to its stored form."""
+        """
+        Return a custom object as it is stored: pruned and defaulted by the storage version's schema, with 1.0 written
+        as 1.
+
+        A built-in object is returned unchanged.
+        """
         if self._stored is None:
             return body
         kept = self._stored.complete(body, []) if self._converts else body
@@ -161,7 +175,7 @@ class Endpoint:
 
     @functools.cached_property
     def prefix(self) -> bytes:
-        """Return the JSON prefix, with apiVersion and kind, to put before a record's fields."""
+        """Return the opening bytes of an object's JSON, with `apiVersion` and `kind`, which the stored JSON omits."""
         head = json.dumps({"apiVersion": self.api_version, "kind": self.kind.kind}, separators=(",", ":"))
         return head[:-1].encode() + b","
 
@@ -176,20 +190,23 @@ class Endpoint:
         return self.kind.list_kind or f"{self.kind.kind}List"
 
     def encode(self, record: Record) -> bytes:
-        """Return an object as JSON in this version."""
+        """Return a stored object as JSON in this API version."""
         if not self._is_as_kept(record):
             return encode(self.decode(record))
         # Reuse the stored JSON, so that large lists need no parsing.
         return self.prefix + record.data[1:]
 
     def encode_item(self, record: Record) -> bytes:
-        """Return an object as JSON for a list, in which built-in kinds omit apiVersion and kind."""
+        """
+        Return a stored object as the JSON of a list item. As in kube-apiserver, built-in kinds omit apiVersion and
+        kind.
+        """
         if not self.kind.is_builtin:
             return self.encode(record)
         return record.data if self._is_as_kept(record) else encode(self.view(decode(record.data), record.version))
 
     def decode(self, record: Record) -> Raw:
-        """Return an object as a new dict in this version."""
+        """Return a stored object as a new dict in this API version."""
         body = self.view(decode(record.data), record.version)
         return {"apiVersion": self.api_version, "kind": self.kind.kind, **body}
 
@@ -203,7 +220,7 @@ class Endpoint:
         return b'{"type":"' + type.encode() + b'","object":' + self.encode(record) + b"}\n"
 
     def resource(self) -> Resource:
-        """Return this endpoint as an `opkit.Resource`."""
+        """Describe this kind and API version as an `opkit.Resource`."""
         kind = self.kind
         return Resource(
             group=kind.group,

@@ -13,14 +13,14 @@ from opkit._core.api.body import Raw
 
 
 class MergeRules(Protocol):
-    """Describe how the value at one position of an object is merged."""
+    """Describe how server-side apply merges one field of an object, such as whether a list is keyed or atomic."""
 
     def field(self, name: str) -> MergeRules: ...
 
     def item(self) -> MergeRules: ...
 
     def declares(self, name: str) -> bool:
-        """Return whether the object at this position may have the field."""
+        """Return whether the schema or Go type allows a field with this name."""
 
     @property
     def expects(self) -> str:
@@ -29,20 +29,20 @@ class MergeRules(Protocol):
     @property
     def keys(self) -> Mapping[str, Any]:
         """
-        Return this list's merge keys with their defaults (`None` for no default). Empty unless it is a keyed list.
+        Return the list's `x-kubernetes-list-map-keys`, each with its default or `None`. Empty for other list types.
         """
 
     @property
     def is_set(self) -> bool:
-        """Return whether this list is a set."""
+        """Return whether the value is a list with `x-kubernetes-list-type: set`."""
 
     @property
     def is_atomic(self) -> bool:
-        """Return whether this object is replaced as a whole."""
+        """Return whether the value is an atomic map, which server-side apply replaces as a whole."""
 
 
 class SchemaRules:
-    """Provide merge rules from a CRD schema. Metadata uses the rules of ObjectMeta."""
+    """Derive server-side apply's merge rules from a CRD schema. Metadata uses the rules of ObjectMeta."""
 
     def __init__(self, schema: Raw, is_root: bool = False) -> None:
         self._schema = schema
@@ -90,7 +90,7 @@ class SchemaRules:
 
 
 _OPEN = SchemaRules({})
-"""The rules of fields that neither a schema nor a type describes."""
+"""The merge rules for fields that no CRD schema or Go type describes."""
 
 
 _SCHEMA_TYPES = {
@@ -113,7 +113,7 @@ _PLAIN_TYPES = {
 
 class TypeRules:
     """
-    Provide merge rules from a built-in type and the field that holds it.
+    Derive merge rules from a built-in Go type and the struct field that holds it.
 
     For strategic merge patches, `is_merged` is whether a list is merged, `merge_key` is its key (empty for a set), and
     `is_replaced` is whether an object is replaced as a whole.
@@ -145,7 +145,7 @@ class TypeRules:
         return "map" if "." in self._type or self._type.startswith("{}") else _PLAIN_TYPES.get(self._type, "")
 
     def below(self, name: str) -> TypeRules | None:
-        """Return the rules of a field, or `None` if the type lacks it."""
+        """Return the merge rules of a child field, or `None` if the Go type has no such field."""
         if self._type.startswith("{}"):
             return self._only("{}", _NO_FIELD)
         if name not in self._below:
@@ -160,7 +160,7 @@ class TypeRules:
         return self._only("[]", Field("", "", atomic=self._field.atomic))
 
     def _only(self, start: str, field: Field) -> TypeRules:
-        """Return the rules of the elements of a list or map."""
+        """Return the merge rules of the elements of a list or map."""
         if start not in self._below:
             self._below[start] = TypeRules(self._type.removeprefix(start), field)
         return self._below[start]
@@ -171,12 +171,12 @@ _NO_FIELD = Field("", "")
 
 @functools.cache
 def type_rules(type: str) -> TypeRules:
-    """Return the rules of a named type."""
+    """Return the merge rules of a built-in Go type, such as `meta.v1.ObjectMeta`."""
     return TypeRules(type, _NO_FIELD)
 
 
 def rules_of(endpoint: Endpoint) -> MergeRules:
-    """Return the merge rules of an endpoint's kind."""
+    """Return the server-side apply merge rules of a built-in or custom kind in one API version."""
     if endpoint.version.schema is not None:
         return SchemaRules(endpoint.version.schema.source, is_root=True)
     return builtin_rules(endpoint.api_version, endpoint.kind.kind)

@@ -28,19 +28,23 @@ _encode = json.JSONEncoder(
 
 
 def of(body: Raw, rules: MergeRules) -> Fields:
-    """Return the fields that a body sets, excluding its identity and server-managed metadata."""
+    """
+    Return the paths of the fields that an object sets, excluding apiVersion, kind and metadata that no manager owns.
+    """
     return frozenset(path for path, _ in _leaves(body, rules))
 
 
 def changed(old: Raw, new: Raw, rules: MergeRules) -> tuple[Fields, Fields]:
-    """Return the added or changed fields, and the removed fields."""
+    """
+    Compare two versions of an object, and return the paths of the added or changed fields and of the removed fields.
+    """
     before, after = values(old, rules), values(new, rules)
     different = frozenset(path for path, value in after.items() if path not in before or not same(before[path], value))
     return different, frozenset(before.keys() - after.keys())
 
 
 def values(body: Raw, rules: MergeRules) -> dict[Path, Any]:
-    """Return the value of each field, by path."""
+    """Return the value of each leaf field of an object, by its `managedFields` path."""
     return dict(_leaves(body, rules))
 
 
@@ -90,18 +94,18 @@ def _have_keys(items: list[Any], keys: Mapping[str, Any]) -> bool:
 
 
 def _keys_of(item: Raw, keys: Mapping[str, Any]) -> Raw:
-    """Return an item's key fields, using defaults for missing ones."""
+    """Return the values of a list item's merge keys, using the defaults for missing ones."""
     found = {key: item.get(key, default) for key, default in keys.items()}
     return {key: value for key, value in found.items() if value is not None}
 
 
 def item_step(item: Raw, keys: Mapping[str, Any]) -> str:
-    """Return the path step for an item of a keyed list."""
+    """Return the `managedFields` path segment for an item of a keyed list, such as `k:{"name":"a"}`."""
     return "k:" + _encode(_keys_of(item, keys))
 
 
 def value_step(value: Any) -> str:
-    """Return the path step for a value in a set."""
+    """Return the `managedFields` path segment for a value in a set, such as `v:"x"`."""
     return f"v:{json.dumps(value)}"
 
 
@@ -116,7 +120,7 @@ def to_json(fields: Fields) -> Raw:
 
 
 def from_json(tree: Any) -> Fields:
-    """Parse `fieldsV1`. A node with children is itself in the set only if it has a `.` entry."""
+    """Parse `fieldsV1` into a set of field paths. A field with children is itself included only if it has a `.` key."""
     return frozenset(_paths(tree, ())) if isinstance(tree, dict) else frozenset()
 
 

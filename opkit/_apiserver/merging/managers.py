@@ -21,7 +21,7 @@ UPDATE, APPLY = "Update", "Apply"
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ManagerEntry:
-    """Store one manager's fields."""
+    """Hold one `managedFields` entry: a field manager and the fields that it owns."""
 
     manager: str
     operation: str
@@ -32,7 +32,7 @@ class ManagerEntry:
 
     @property
     def owner(self) -> tuple[str, str, str]:
-        """Return the key that identifies this entry."""
+        """Return the (manager, operation, subresource) that identifies this `managedFields` entry."""
         return (self.manager, self.operation, self.subresource)
 
     def as_json(self) -> Raw:
@@ -48,12 +48,12 @@ class ManagerEntry:
 
 
 def read(meta: Raw) -> list[ManagerEntry]:
-    """Parse an object's entries. An unreadable field set counts as empty."""
+    """Parse an object's `managedFields`. An entry with an unreadable `fieldsV1` owns no fields."""
     return [_read_entry(entry) for entry in meta.get("managedFields") or ()]
 
 
 def are_valid(entries: list[Raw] | None) -> bool:
-    """Return whether a server accepts these entries from a client, in place of the stored ones."""
+    """Return whether the `managedFields` that a client sent are valid, and so replace the stored ones."""
     return bool(entries) and all(
         one.get("operation") in (UPDATE, APPLY) and one.get("apiVersion") and one.get("fieldsType") == "FieldsV1"
         for one in entries or ()
@@ -72,7 +72,7 @@ def _read_entry(entry: dict[str, Any]) -> ManagerEntry:
 
 
 def write(meta: Raw, entries: list[ManagerEntry]) -> None:
-    """Store the entries that have any fields left."""
+    """Set `managedFields` in an object's metadata, omitting the entries that own no fields."""
     kept = [entry.as_json() for entry in in_order(entries) if entry.fields]
     if kept:
         meta["managedFields"] = kept
@@ -81,7 +81,7 @@ def write(meta: Raw, entries: list[ManagerEntry]) -> None:
 
 
 def in_order(entries: list[ManagerEntry]) -> list[ManagerEntry]:
-    """Sort entries as kube-apiserver does, so that a no-op write keeps their order."""
+    """Sort `managedFields` entries as kube-apiserver does, so that a no-op write keeps their order."""
 
     def place(entry: ManagerEntry) -> tuple[str, ...]:
         return (entry.operation, entry.time, entry.manager, entry.api_version, entry.subresource)
@@ -90,13 +90,17 @@ def in_order(entries: list[ManagerEntry]) -> list[ManagerEntry]:
 
 
 def created(endpoint: Endpoint, body: Raw, manager: str, time: str) -> list[ManagerEntry]:
-    """Return the entries for a newly created object."""
+    """Return the `managedFields` entries of a newly created object, all of whose fields belong to `manager`."""
     fields = fieldsets.of(body, rules_of(endpoint))
     return [ManagerEntry(manager, UPDATE, endpoint.api_version, "", fields, time)]
 
 
 def updated(endpoint: Endpoint, old: Raw, new: Raw, manager: str, subresource: str, time: str) -> list[ManagerEntry]:
-    """Return the entries after an update. Its manager owns the changed fields, and removed fields lose their owners."""
+    """
+    Return the `managedFields` entries after an update.
+
+    `manager` becomes the owner of the changed fields, and removed fields lose their owners.
+    """
     entries = read((new if are_valid(new["metadata"].get("managedFields")) else old)["metadata"])
     changed, removed = fieldsets.changed(old, new, rules_of(endpoint))
     if not changed and not removed:

@@ -19,7 +19,7 @@ _SIZE_LIMIT = 3 * 1024 * 1024
 
 def merge(document: Any, patch: Any) -> Any:
     """
-    Merge by RFC 7386: null deletes, objects merge, and other values replace.
+    Apply a JSON merge patch (RFC 7386): null deletes a field, objects are merged, and other values replace the old one.
 
     As in kube-apiserver, nulls are also removed from objects in a new list, unless the list replaces an object.
     """
@@ -62,16 +62,22 @@ def apply_json_patch(document: Raw, patch: Any) -> Raw:
         # The library does not validate types, so malformed operations raise various errors.
         raise errors.invalid_patch() from error
     if not isinstance(patched, dict):
-        raise errors.invalid_patch("the result is not an object")
+        raise errors.invalid_patch("the result of the JSON patch is not an object")
     return patched
 
 
 def _apply(document: Any, patch: Sequence[Raw]) -> Any:
-    """Apply operations, checking the size after each copy: a few dozen doubling copies would exhaust memory."""
+    """
+    Apply the operations of a JSON patch, checking the document's size after each `copy`.
+
+    Each copy can double the size, so a few dozen would otherwise exhaust memory.
+    """
     if not any(operation.get("op") == "copy" for operation in patch):
         return jsonpatch.JsonPatch(patch).apply(document, in_place=True)
     for operation in patch:
         document = jsonpatch.JsonPatch([operation]).apply(document, in_place=True)
         if operation.get("op") == "copy" and len(encode(document)) > _SIZE_LIMIT:
-            raise errors.too_large(f"the copies in the JSON patch make more than {_SIZE_LIMIT} bytes")
+            raise errors.too_large(
+                f"the copy operations in the JSON patch make the object larger than {_SIZE_LIMIT} bytes"
+            )
     return document

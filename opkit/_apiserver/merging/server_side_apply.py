@@ -130,7 +130,7 @@ def _step(item: Any, rules: MergeRules) -> str:
 
 def _remove(body: Raw, fields: Fields, owned: Fields) -> None:
     """
-    Remove the previously applied fields that no manager owns any more, in place.
+    Remove the fields that an earlier server-side apply set and that no field manager owns any more, in place.
 
     A field is removed together with the defaults inside it, which have no owner.
     """
@@ -146,7 +146,7 @@ def _remove(body: Raw, fields: Fields, owned: Fields) -> None:
 
 
 def _is_key(path: Path) -> bool:
-    """Return whether a path is a merge key of its list item."""
+    """Return whether a field path ends at one of the merge keys of a list item, such as a container's `name`."""
     is_below_item = len(path) > 1 and path[-2].startswith("k:")
     return is_below_item and path[-1][2:] in json.loads(path[-2][2:])
 
@@ -172,7 +172,7 @@ def _at(node: Any, path: Path) -> Any:
 
 
 def _place(node: Any, step: str) -> Any:
-    """Return the dict key or list index that a step refers to, or `None`."""
+    """Return the dict key or list index in `node` that one `managedFields` path segment refers to, or `None`."""
     if step.startswith("f:"):
         return step[2:] if isinstance(node, dict) and step[2:] in node else None
     if not isinstance(node, list):

@@ -14,7 +14,11 @@ _ORDER, _DELETE_ITEMS = "$setElementOrder/", "$deleteFromPrimitiveList/"
 
 
 def apply_strategic_patch(document: Raw, patch: Any, rules: TypeRules) -> Raw:
-    """Apply a patch. Raises 400 if it is not an object and, like kube-apiserver, 500 if an item lacks its merge key."""
+    """
+    Apply a strategic merge patch.
+
+    Raises 400 if the patch is not an object and, like kube-apiserver, 500 if a list item lacks its merge key.
+    """
     if not isinstance(patch, dict):
         raise errors.bad_request("a strategic merge patch must be an object")
     return _merge_object(document, patch, rules)
@@ -75,7 +79,7 @@ def _merge_field(merged: Raw, key: str, value: Any, rules: TypeRules | None, ord
 
 
 def _put(merged: Raw, key: str, value: Any) -> None:
-    """Set a field to a patch value, without its directives and nulls."""
+    """Replace a field with the patch's value, after removing nulls and directives such as `$patch` from that value."""
     if isinstance(value, dict) and "$patch" in value:
         merged.pop(key, None)
     else:
@@ -97,7 +101,9 @@ def _is_directive(value: Any) -> bool:
 
 
 def _merge_list(known: list[Any], patch: list[Any], rules: TypeRules) -> list[Any]:
-    """Merge items by their key, or values as a set."""
+    """
+    Merge a patch's list into the current list: objects are matched by their merge key, and scalars are merged as a set.
+    """
     if not any(isinstance(item, dict) for item in [*known, *patch]):
         return _in_order(_unique([*known, *patch]), patch, known, "")
     if not all(isinstance(item, dict) for item in [*known, *patch]):
@@ -131,10 +137,10 @@ def _key_of(item: Any, key: str) -> Any:
 
 def _in_order(items: Iterable[Any], order: Any, known: Sequence[Any], key: str) -> list[Any]:
     """
-    Sort the items that `order` names into that order.
+    Sort list items as a `$setElementOrder` directive does, putting those that `order` names into that order.
 
-    Other items keep their relative order. They stay before the named items that they preceded in `known`, or else go
-    last.
+    Other items keep their relative order. They stay before the named items that they preceded in the original list
+    `known`, or else go last.
     """
     if not isinstance(order, list):
         raise errors.bad_request("invalid patch format of setElementOrder list")

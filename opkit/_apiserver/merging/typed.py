@@ -1,4 +1,4 @@
-"""Reject apply configurations with undeclared fields or wrong types, which other writes would prune or decode."""
+"""Reject server-side apply bodies that have undeclared fields or wrong types. Other writes prune undeclared fields."""
 
 from __future__ import annotations
 

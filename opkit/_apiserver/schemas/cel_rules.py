@@ -48,14 +48,18 @@ _SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0
 
 
 def blocked(found: list[Cause]) -> list[Cause]:
-    """Return the "rules were not checked" error if the errors in `found` prevent evaluating the CEL rules."""
+    """
+    Return kube-apiserver's "some validation rules were not checked" error if the CEL rules must be skipped.
+
+    They are skipped if `found` has a schema error such as a wrong type or a missing required field.
+    """
     if any(cause.reason in _BLOCKING for cause in found):
         return [Cause("FieldValueInvalid", "<nil>", f"Invalid value: null: {_NOT_CHECKED}")]
     return []
 
 
 def causes(place: Structure, value: Any, old: Any = NOTHING, path: str = "") -> Iterator[Cause]:
-    """Yield the violated rules, top-down. `old` is the value before an update."""
+    """Yield an error for each CEL rule that a value or its children violate. `old` is the value before an update."""
     if value is None:
         return
     if place.schema.get(KEYWORD):
@@ -72,7 +76,7 @@ def causes(place: Structure, value: Any, old: Any = NOTHING, path: str = "") -> 
 
 
 def _counterpart(item: Any, old: Any, schema: Raw) -> Any:
-    """Return the old version of a list item. Only items of keyed lists can be correlated."""
+    """Return the item of the old list that has the same list-map keys as `item`, for `oldSelf`, or else `NOTHING`."""
     keys = schema.get("x-kubernetes-list-map-keys")
     if not keys or not isinstance(old, list) or not isinstance(item, dict):
         return NOTHING
@@ -86,7 +90,7 @@ def is_about_change(text: str) -> bool:
 
 
 def _causes_here(place: Structure, value: Any, old: Any, path: str) -> Iterator[Cause]:
-    """Yield the violated rules of one schema node."""
+    """Yield an error for each CEL rule of one schema node that a value violates, without checking its children."""
     has_old = old is not NOTHING
     is_new = not (has_old and same(old, value))
     # Transition rules need an old value. Other rules are skipped for unchanged values (ratcheting).
@@ -172,7 +176,7 @@ def escape(name: str) -> str:
 
 
 def syntax_problem(text: str) -> str | None:
-    """Return an expression's syntax error, or `None` if it is valid or can't be checked."""
+    """Return a CEL expression's syntax error, or `None` if it is valid or can't be checked."""
     try:
         if (library := _library()) is not None:
             library.compile(text)
@@ -248,4 +252,4 @@ def _is_network(text: str) -> bool:
 
 @functools.cache
 def _name_once(text: str, problem: str) -> None:
-    logger.warning("A validation rule is not checked: %s (%s)", " ".join(text.split()), problem)
+    logger.warning("Skipping a CEL validation rule that can't be evaluated: %s (%s)", " ".join(text.split()), problem)

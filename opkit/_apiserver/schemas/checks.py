@@ -1,8 +1,8 @@
 """
 Validate values against an OpenAPI schema, with the error messages of kube-apiserver.
 
-Each result has a score that counts the passed checks: if all alternatives fail, the errors of the best match are
-reported. On update, unchanged values are allowed to stay invalid (ratcheting).
+Each result has a score that counts the passed checks: if all `anyOf` or `oneOf` branches fail, the errors of the branch
+with the best score are reported. On update, unchanged values may stay invalid (validation ratcheting).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from opkit._core.api.body import Raw
 ValidationResult = tuple[list[Cause], int]
 
 NOTHING: Any = object()
-"""The sentinel for a missing old value, because `None` is a valid value."""
+"""The sentinel for "no previous value", which can't be `None` because null is a valid JSON value."""
 
 # The OpenAPI type and implicit format of each Python type.
 _TYPES: Mapping[type, tuple[str, str]] = {
@@ -36,15 +36,16 @@ _ANNOTATIONS = frozenset({"type", "description", "default", "title", "example", 
 
 
 def whole_object(path: str, message: str) -> Cause:
-    """Return an error that belongs to no single field."""
+    """Return a validation error that kube-apiserver reports for the whole object instead of for one field."""
     return Cause("FieldValueInvalid", "<nil>", f'Invalid value: "": {errors.show(path)} {message}')
 
 
 class Checks:
     """
-    Validate the values of one schema node. Child validators are created on first use.
+    Validate values against one node of an OpenAPI schema. Validators for child nodes are created on first use.
 
-    With `any_format`, used for defaults, a format applies even if it is unknown or does not suit the type.
+    With `any_format`, which is set to validate a CRD's defaults, `format` applies even if it is unknown or does not
+    suit the type.
     """
 
     def __init__(self, schema: Raw, *, any_format: bool = False) -> None:
@@ -63,7 +64,9 @@ class Checks:
         self._additional = schema.get("additionalProperties")
         self._has_alternatives = any(schema.get(word) not in (None, []) for word in ("anyOf", "oneOf", "allOf", "not"))
         self.plain = _PLAIN.get(kind or "") if schema.keys() <= _ANNOTATIONS else None
-        """The Python type that is valid without further checks, if the schema has only a type."""
+        """
+        For a schema that constrains only the type, the Python type whose values need no further checks, or else `None`.
+        """
 
     def validate(self, value: Any, path: str, old: Any = NOTHING) -> ValidationResult:
         """
@@ -96,7 +99,9 @@ class Checks:
 
     def is_unchanged(self, old: Any, new: Any) -> bool:
         """
-        Return whether a value is unchanged. As in kube-apiserver, fields without a schema always count as changed.
+        Return whether an update leaves a value unchanged, in which case its validation errors are ignored.
+
+        As in kube-apiserver, fields without a schema always count as changed.
         """
         if isinstance(old, dict) and isinstance(new, dict):
             return old.keys() == new.keys() and all(
@@ -176,7 +181,9 @@ class Checks:
         return self._at(("additionalProperties",), self._additional) if isinstance(self._additional, dict) else None
 
     def _at(self, place: Any, schema: Raw) -> Checks:
-        """Return a cached child validator. Properties are keyed by name, and other keywords by a tuple."""
+        """
+        Return the validator for a subschema, cached under `key`: a property name, or a tuple such as `("anyOf", 0)`.
+        """
         known = self._below.get(place)
         if known is None:
             known = self._below[place] = Checks(schema, any_format=self._any_format)
@@ -203,7 +210,9 @@ class Checks:
         return score
 
     def _items_by_key(self, old: Any) -> dict[str, Any]:
-        """Index the items of an old keyed list, so that new items can be correlated with them."""
+        """
+        Index the old items of an `x-kubernetes-list-type: map` list by key, so that new items can be matched with them.
+        """
         if not self._map_keys or not isinstance(old, list):
             return {}
         return {self._key(item): item for item in old}
@@ -212,7 +221,7 @@ class Checks:
         return errors.show([item.get(name) for name in self._map_keys] if isinstance(item, dict) else item)
 
     def _validate_alternatives(self, value: Any, path: str, causes: list[Cause]) -> int:
-        """Validate `anyOf`, `oneOf`, `allOf` and `not`. There is no ratcheting inside them."""
+        """Validate `anyOf`, `oneOf`, `allOf` and `not`. Inside these, even unchanged values must be valid."""
         score = 0
         for word, validate in (("anyOf", _validate_any_of), ("oneOf", _validate_one_of), ("allOf", _validate_all_of)):
             if parts := self._schema.get(word):
@@ -276,7 +285,7 @@ def _have_same_types(one: Any, other: Any) -> bool:
 
 
 def _add(causes: list[Cause], found: list[Cause]) -> None:
-    """Add errors without duplicates, because alternatives often report the same ones."""
+    """Append validation errors without duplicates, because `anyOf` and `oneOf` branches often report the same ones."""
     causes += [cause for cause in dict.fromkeys(found) if cause not in causes]
 
 
@@ -285,7 +294,7 @@ def _wrong_type(path: str, expected: str, actual: str) -> Cause:
 
 
 def _supported_format(name: str, types: tuple[str, ...]) -> str:
-    """Return the format if it applies to the type, or else an empty string."""
+    """Return an OpenAPI `format` name if kube-apiserver checks it for these types, or else an empty string."""
     kind = types[0] if len(types) == 1 else ""
     if kind == "integer":
         return name if name in ("int32", "int64") else ""

@@ -124,7 +124,7 @@ def _is_uri(text: str) -> bool:
 
 
 def _is_mac(text: str) -> bool:
-    """Accept 6, 8 or 20 bytes, with one separator between all bytes, between pairs of bytes, or nowhere."""
+    """Return whether a string is a MAC address of 6, 8 or 20 bytes, with colons, hyphens, dots or no separators."""
     return _MAC.fullmatch(text) is not None and len(re.sub("[:.-]", "", text)) in (12, 16, 40)
 
 

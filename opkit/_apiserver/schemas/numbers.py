@@ -20,12 +20,12 @@ def read(value: float) -> float:
 
 
 def stored(value: float) -> float:
-    """Convert an integral float to an integer for storage."""
+    """Convert a float such as 3.0 to an integer, as kube-apiserver does when it stores a custom object."""
     return int(value) if isinstance(value, float) and abs(value) <= _SAFE and value == int(value) else value
 
 
 def is_whole(value: float) -> bool:
-    """Return whether a float is accepted as an integer."""
+    """Return whether a float is close enough to a whole number for kube-apiserver to accept it as an integer."""
     if not abs(value) <= _SAFE:
         return False
     nearest = round(value)
@@ -51,7 +51,7 @@ def causes(value: float, schema: Raw, types: tuple[str, ...], format: str, path:
 
 
 def _range_causes(value: float, kind: str, format: str, what: str, path: str) -> list[Cause]:
-    """Check that a value, bound or factor is within the range of its format."""
+    """Check that a number fits its OpenAPI format, such as int32. `what` names the number in the error message."""
     if kind != "integer":
         fits = format != "float" or abs(value) < 3.4028235677973366e38
     elif isinstance(value, float) and value != int(value):

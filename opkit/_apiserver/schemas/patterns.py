@@ -51,7 +51,7 @@ def _compiled(pattern: str) -> Any:
 
 
 def find(pattern: str, text: str) -> str:
-    """Return the first match, or an empty string."""
+    """Return the first match of a regular expression in a string, or an empty string."""
     compiled = _compiled(pattern)
     found = None if isinstance(compiled, str) else compiled.search(text)
     return "" if found is None else str(found.group())

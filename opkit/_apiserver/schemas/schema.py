@@ -16,7 +16,7 @@ from opkit._core.api.names import kind_problem
 
 
 class Schema:
-    """Apply the schema of one CRD version to objects, without modifying them."""
+    """Prune, default and validate custom objects by the schema of one CRD version. The arguments are never modified."""
 
     def __init__(self, source: Raw) -> None:
         self.source = clone(source)
@@ -29,7 +29,9 @@ class Schema:
         return completed
 
     def causes(self, body: Raw, old: Raw | None = None) -> list[Cause]:
-        """Validate a defaulted body. Values that are unchanged from `old` are accepted."""
+        """
+        Return the validation errors of a defaulted custom object. Values that are unchanged from `old` are accepted.
+        """
         before: Any = NOTHING if old is None else old
         found, _ = self._checks.validate(body, "", before)
         return self._more_causes(found, body, before)

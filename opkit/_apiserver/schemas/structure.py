@@ -16,7 +16,9 @@ Unknown = list[str]
 
 
 class Structure:
-    """Prune and default the values of one schema node. Child nodes are created on first use."""
+    """
+    Prune unknown fields and apply defaults for one node of a structural schema. Child nodes are created on first use.
+    """
 
     __slots__ = ("_additional", "_below", "_defaulted", "_properties", "is_embedded", "is_nullable", "keeps", "schema")
 
@@ -32,7 +34,7 @@ class Structure:
         self._defaulted = [name for name, below in self._properties.items() if below.get("default") is not None]
 
     def at(self, name: str) -> Structure | None:
-        """Return the structure of a field, or `None` if the schema lacks it."""
+        """Return the schema node of a child field, or `None` if the schema has no such field."""
         if (known := self._below.get(name)) is not None:
             return known
         if (schema := self._properties.get(name)) is not None:
@@ -54,7 +56,11 @@ class Structure:
         return known
 
     def complete(self, value: Any, unknown: Unknown, path: str = "", *, keeps: bool = False) -> Any:
-        """Return a pruned and defaulted copy. `keeps` means that the enclosing list preserves unknown fields."""
+        """
+        Return a copy of a value with unknown fields pruned and defaults applied.
+
+        `preserves_unknown` means that the enclosing list has `x-kubernetes-preserve-unknown-fields`.
+        """
         if isinstance(value, dict):
             return self._complete_object(value, unknown, path, keeps or self.keeps)
         if isinstance(value, list):
@@ -97,17 +103,20 @@ class Structure:
         ]
 
     def default(self) -> Any:
-        """Return a copy of the default with nested defaults applied, or `None`."""
+        """
+        Return a copy of this schema's `default` with the defaults of its own fields applied, or `None` if there is
+        none.
+        """
         value = self.schema.get("default")
         return self.complete(clone(value), []) if value is not None else None
 
 
 _BARE = Structure({"nullable": True})
-"""The structure of values without a schema, all of whose fields are pruned."""
+"""The schema node for values that have no schema. It prunes all of their fields."""
 
 
 def plain(value: Any) -> Any:
-    """Copy a value without pruning, converting integers that overflow int64."""
+    """Copy a JSON value without pruning it, converting integers that overflow int64 to floats."""
     if isinstance(value, dict):
         return {key: plain(item) for key, item in value.items()}
     if isinstance(value, list):
@@ -116,7 +125,7 @@ def plain(value: Any) -> Any:
 
 
 def stored(value: Any) -> Any:
-    """Copy a value for storage, converting integral floats to integers."""
+    """Copy a JSON value for storage, converting floats such as 3.0 to integers."""
     if isinstance(value, dict):
         return {key: stored(item) for key, item in value.items()}
     if isinstance(value, list):
@@ -133,7 +142,9 @@ class SchemaValue(NamedTuple):
 
 
 def places(value: Any, structure: Structure, path: str = "") -> Iterator[SchemaValue]:
-    """Yield all values of an object that have a schema, top-down."""
+    """
+    Yield a value and each nested value that the schema describes, parents first, each with its path and schema node.
+    """
     yield SchemaValue(path, value, structure)
     if isinstance(value, dict):
         for key, item in value.items():

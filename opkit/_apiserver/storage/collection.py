@@ -12,10 +12,10 @@ from opkit._apiserver.storage.watchers import Seen, Selection, Watcher
 
 class Collection:
     """
-    Store the objects of one kind, sorted by key.
+    Store the objects of one kind, sorted by namespace and name, with their recent changes.
 
-    `floor` is the oldest version from which the history is complete. The history is trimmed to `history_limit` changes
-    when it exceeds twice that.
+    `floor` is the oldest resourceVersion from which a watch can start. The change history is trimmed to `history_limit`
+    changes when it exceeds twice that.
     """
 
     def __init__(self, floor: int, history_limit: int, buffer_limit: int) -> None:
@@ -38,7 +38,7 @@ class Collection:
         return self._records.get(f"{namespace}/{name}" if namespace else name)
 
     def put(self, change: StoredChange) -> None:
-        """Apply a change, add it to the history and notify the watchers."""
+        """Store or delete an object, add the change to the history, and notify the watchers."""
         record = change.record
         key = record.key
         if change.type == "DELETED":
@@ -57,7 +57,7 @@ class Collection:
             watcher.offer(change)
 
     def compact(self, version: int) -> None:
-        """Discard the history up to this version."""
+        """Discard the change history, so that watches from before this resourceVersion get 410."""
         self._history.clear()
         self.floor = version
 
@@ -66,16 +66,16 @@ class Collection:
         del self._history[:-keep]
 
     def since(self, version: int) -> list[StoredChange]:
-        """Return the changes after this version. Raises 410 if the history is incomplete."""
+        """Return the changes after this resourceVersion. Raises 410 if some of them were already discarded."""
         if version < self.floor:
             raise errors.expired(version, self.floor)
         return self._history[bisect.bisect_right(self._history, version, key=_version_of) :]
 
     def at(self, version: int, namespace: str | None = None, start: str = "") -> Iterator[Record]:
         """
-        Return the objects as of this version, sorted by key and starting after `start`.
+        Return the objects as of this resourceVersion, sorted by `namespace/name` and starting after `start`.
 
-        Raises 410 immediately if the version has been compacted.
+        Raises 410 immediately if that resourceVersion has been compacted.
         """
         changes = self.since(version)
         if not changes:
@@ -90,7 +90,9 @@ class Collection:
         return self._in_order(records, sorted(records), namespace, start)
 
     def all(self, namespace: str | None = None) -> Iterator[Record]:
-        """Return the current objects, sorted by key. Do not write while iterating."""
+        """
+        Iterate over the current objects, sorted by namespace and name. Do not modify the collection while iterating.
+        """
         return self._in_order(self._records, self._keys, namespace, "")
 
     @staticmethod

@@ -1,7 +1,7 @@
 """
-Paginate lists, so that all pages show the state at the first page's version.
+Paginate lists, so that all pages show the objects as of the first page's resourceVersion.
 
-A continue token holds that version and the last key. It expires when the history is compacted.
+A continue token holds that resourceVersion and the last object's key. It expires when the history is compacted.
 """
 
 from __future__ import annotations
@@ -21,24 +21,24 @@ from opkit.errors import ApiError
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ListPage:
-    """Store one page of a list: its objects, the list's version and the continue token, if any."""
+    """Hold one page of a list response: its objects, its resourceVersion and the continue token, if any."""
 
     records: list[Record]
     version: int
     token: str = ""
     remaining: int | None = None
     shards: str = ""
-    """The shard selector to report in `shardInfo`, if any."""
+    """The request's `shardSelector`, to be echoed in the list's `metadata.shardInfo`, or an empty string."""
 
 
 def page(
     collection: Collection, selection: Selection, version: int, *, limit: int = 0, token: str = "", exact: bool = False
 ) -> ListPage:
     """
-    Return one page of at most `limit` objects, where 0 means no limit.
+    Return one page of a list, with at most `limit` objects, where 0 means no limit.
 
-    `version` is the current version, or an older one with `exact`. Raises 400 for an invalid token, and 410 for an
-    expired one.
+    `version` is the current resourceVersion, or an older one with `exact`. Raises 400 for an invalid continue token,
+    and 410 for an expired one.
     """
     start = ""
     if token:

@@ -35,7 +35,9 @@ def decode(data: bytes) -> Any:
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Record:
-    """Store one version of an object. `data` is its JSON, starting with the metadata."""
+    """
+    Hold one revision of a stored object. `data` is its JSON, without apiVersion and kind, starting with the metadata.
+    """
 
     namespace: str
     name: str
@@ -46,7 +48,7 @@ class Record:
 
     @classmethod
     def of(cls, body: Raw, version: int) -> Record:
-        """Create a record from a body without apiVersion and kind, setting its resourceVersion."""
+        """Serialize an object that has no apiVersion and kind for storage, setting its resourceVersion to `version`."""
         meta = body["metadata"]
         meta["resourceVersion"] = str(version)
         return cls(
@@ -61,7 +63,9 @@ class Record:
     @classmethod
     def preview(cls, body: Raw, version: str = "") -> Record:
         """
-        Create a record that is not stored, such as a dry-run result. `version` is the resourceVersion to show, if any.
+        Serialize an object that is returned but not stored, such as a dry-run result.
+
+        `version` is the resourceVersion to show, if any.
         """
         meta = body["metadata"]
         if version:
@@ -84,7 +88,7 @@ class Record:
 
 @dataclasses.dataclass(slots=True, eq=False)
 class StoredChange:
-    """Record one change. `record` is the new state, or the final state of a deleted object."""
+    """Describe one change to a stored object. `record` is the new state, or the final state of a deleted object."""
 
     type: str
     record: Record
@@ -97,7 +101,11 @@ class StoredChange:
 
     @property
     def departed(self) -> Record:
-        """Return the previous state at this change's version, for watches whose selector no longer matches."""
+        """
+        Return the object as it was before this change, but with this change's resourceVersion.
+
+        A watch whose selector no longer matches the object receives this in a DELETED event.
+        """
         if self._departed is None:
             self._departed = (self.previous or self.record).at(self.version)
         return self._departed

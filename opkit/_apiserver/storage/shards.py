@@ -15,13 +15,17 @@ class Sharding(enum.Enum):
     """Select which Kubernetes version's `shardSelector` support to simulate."""
 
     OFF = "off"
-    """Silently ignored, as in 1.37 and earlier without the feature gate."""
+    """The `shardSelector` parameter is silently ignored, as in Kubernetes 1.37 and earlier without the feature gate."""
 
     SILENT = "silent"
-    """Applied but not reported in lists, as for custom resources in 1.36 and 1.37 with the feature gate."""
+    """
+    The `shardSelector` parameter is applied, but list responses omit `shardInfo`.
+
+    Kubernetes 1.36 and 1.37 behave like this for custom resources when the feature gate is on.
+    """
 
     ON = "on"
-    """Applied and reported in lists, as in 1.38 and later."""
+    """The `shardSelector` parameter is applied, and list responses report it in `shardInfo`, as in Kubernetes 1.38."""
 
 
 _RANGE = re.compile(r"shardRange\(object\.metadata\.(uid|namespace), *'0x([0-9a-f]{16})', *'0x(10{16}|[0-9a-f]{16})'\)")
@@ -29,16 +33,16 @@ _RANGE = re.compile(r"shardRange\(object\.metadata\.(uid|namespace), *'0x([0-9a-
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ShardSelector:
-    """Store the half-open hash ranges of a shard selector."""
+    """Hold a parsed `shardSelector`: the ranges of UID or namespace hashes to select, each excluding its end."""
 
     text: str
     is_reported: bool
-    """Whether lists report the selector in `shardInfo`."""
+    """Whether list responses echo the selector in `metadata.shardInfo`."""
     ranges: tuple[tuple[str, int, int], ...]
 
     @classmethod
     def parse(cls, text: str, *, is_reported: bool = True) -> ShardSelector:
-        """Parse a selector. Like kube-apiserver, this raises 500 for an invalid one."""
+        """Parse a `shardSelector` parameter. Like kube-apiserver, this raises HTTP 500 for an invalid one."""
         found = [_RANGE.fullmatch(part.strip()) for part in text.split("||")]
         if None in found:
             raise ApiError.of(500, message=f"invalid shard selector {text!r}")
@@ -46,7 +50,7 @@ class ShardSelector:
         return cls(text, is_reported, ranges)
 
     def selects(self, record: Record) -> bool:
-        """Return whether an object is in one of the ranges."""
+        """Return whether the hash of an object's UID or namespace is in one of the selected ranges."""
         hashes = {"uid": _hash(record.uid), "namespace": _hash(record.namespace)}
         return any(start <= hashes[field] < end for field, start, end in self.ranges)
 

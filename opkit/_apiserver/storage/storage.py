@@ -14,15 +14,15 @@ from opkit._core.api.body import Raw
 _MOST_BYTES = 1536 * 1024
 
 FIRST_VERSION = 500
-"""The initial version. Lower ones are expired, so that clients that invent a version fail immediately."""
+"""The initial resourceVersion. Lower ones count as expired, so that a client that invents one fails immediately."""
 
 Key = tuple[str, str]
-"""The key of a collection: API group and plural."""
+"""The (API group, plural) under which the objects of one kind are stored."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Commit:
-    """Describe a committed change. For a deletion, `body` is `None` and `record` is the final state."""
+    """Describe a stored create, update or delete. For a deletion, `body` is `None` and `record` is the final state."""
 
     key: Key
     record: Record
@@ -34,7 +34,10 @@ Subscriber = Callable[[Commit], None]
 
 
 class Storage:
-    """Store all collections. Each keeps `history_limit` changes, and each watcher buffers `buffer_limit` events."""
+    """
+    Store the objects of all kinds. Each kind keeps `history_limit` changes, and each watch buffers `buffer_limit`
+    events.
+    """
 
     def __init__(self, history_limit: int, buffer_limit: int) -> None:
         self.version = FIRST_VERSION
@@ -44,9 +47,10 @@ class Storage:
 
     def subscribe(self, subscriber: Subscriber) -> None:
         """
-        Register a callback for each change. Subscribers are called in order, after the watchers.
+        Register a callback for each stored change. Callbacks run in registration order, after watches are notified.
 
-        A subscriber may write. Its changes reach all subscribers before the original change reaches the next one.
+        A callback may itself write. All callbacks then see that write before the next callback sees the original
+        change.
         """
         self._subscribers.append(subscriber)
 
@@ -54,17 +58,19 @@ class Storage:
         return self._collections[key]
 
     def open(self, key: Key) -> None:
-        """Create a collection if it does not exist."""
+        """Create the empty storage for a kind, unless it exists."""
         if key not in self._collections:
             # Its history starts now, so a watch from an earlier version must relist.
             self._collections[key] = Collection(self.version, *self._limits)
 
     def drop(self, key: Key) -> None:
-        """Delete a collection and end its watches."""
+        """Delete all stored objects of a kind, and end its watches."""
         self._collections.pop(key).close_watchers()
 
     def commit(self, key: Key, body: Raw, previous: Record | None) -> Record:
-        """Store a body under a new version and notify watchers. `previous` is the record that it replaces."""
+        """
+        Store an object under a new resourceVersion and notify watchers. `previous` is the revision that it replaces.
+        """
         # Encode before incrementing, so that a rejected write uses up no version.
         record = Record.of(body, self.version + 1)
         if len(record.data) > _MOST_BYTES:
@@ -85,7 +91,9 @@ class Storage:
         return last
 
     def put_back(self, key: Key, record: Record) -> None:
-        """Restore an object at its old version, without notifying subscribers."""
+        """
+        Store an object from a state file under its saved resourceVersion, without running the simulated controllers.
+        """
         # The old version breaks the order of the history, so the caller must compact afterwards.
         self._collections[key].put(StoredChange("ADDED", record, None))
 
@@ -94,12 +102,12 @@ class Storage:
             subscriber(commit)
 
     def compact(self) -> None:
-        """Discard all history, so that older watches and continue tokens get 410."""
+        """Discard all change history, so that watches and continue tokens from older resourceVersions get 410."""
         for collection in self._collections.values():
             collection.compact(self.version)
 
     def statistics(self) -> dict[str, int]:
-        """Return the numbers of objects and watchers, and the current version."""
+        """Return the numbers of stored objects and open watches, and the current resourceVersion."""
         return {
             "objects": sum(len(collection) for collection in self._collections.values()),
             "watchers": sum(collection.watchers for collection in self._collections.values()),

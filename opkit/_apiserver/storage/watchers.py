@@ -20,7 +20,7 @@ Seen = tuple[str, Record]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Selection:
-    """Select the objects of a list or watch."""
+    """Hold the namespace and the label, field and shard selectors of a list or watch request."""
 
     namespace: str | None = None
     labels: LabelSelector = dataclasses.field(default_factory=LabelSelector)
@@ -33,7 +33,7 @@ class Selection:
         return bool(self.labels or self.fields or self.shards)
 
     def selects(self, record: Record) -> bool:
-        """Return whether a record matches."""
+        """Return whether a stored object matches the namespace and all selectors."""
         if self.namespace is not None and record.namespace != self.namespace:
             return False
         if self.labels and not self.labels.matches(record.labels):
@@ -43,7 +43,11 @@ class Selection:
         return not self.fields or self._matches_fields(record)
 
     def sees(self, change: StoredChange) -> Seen | None:
-        """Return the watch event for a change, if any. Entering the selection is ADDED, and leaving it is DELETED."""
+        """
+        Return the watch event that a change causes under these selectors, if any.
+
+        An object that starts to match is ADDED, and one that stops matching is DELETED.
+        """
         record = change.record
         if not self.is_narrow:
             is_here = self.namespace is None or record.namespace == self.namespace
@@ -84,7 +88,7 @@ class Watcher:
         self._pending: list[Seen] = []
 
     def offer(self, change: StoredChange) -> None:
-        """Buffer a change if it matches the selection."""
+        """Buffer the watch event for a change, if the object matches the watch's selectors."""
         seen = self.selection.sees(change)
         if seen is None or self.is_closed:
             return
@@ -96,7 +100,7 @@ class Watcher:
             self._notify()
 
     def preload(self, seen: list[Seen]) -> None:
-        """Buffer the initial events, without a limit or a notification."""
+        """Buffer a watch's initial events, ignoring the buffer limit and without calling `notify`."""
         self._pending.extend(seen)
 
     def drain(self) -> list[Seen]:

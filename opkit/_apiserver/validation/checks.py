@@ -1,8 +1,8 @@
 """
-Validate a value of a built-in type recursively.
+Validate a value of a built-in Go type recursively.
 
-Required fields and enums come from the type table, and other rules from the sibling modules. A cached plan for each
-type lists the fields that have rules, so most of a body is never visited.
+Required fields and enums come from `types.json`, and other rules from the modules of this package. The fields that have
+rules are cached for each type, so most of an object is never visited.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _CHECKS: dict[str, Check] = {
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _CheckPlan:
-    """List the checks for one type."""
+    """Hold the validation rules that apply to the fields of one built-in Go type."""
 
     values: tuple[tuple[str, bool, tuple[str, ...], Format | None], ...]
     below: tuple[tuple[str, str, str], ...]
@@ -42,7 +42,9 @@ class _CheckPlan:
 
 
 def check(type: str, value: Raw, at: str, found: Found) -> None:
-    """Add a value's validation errors to `found`. `at` is its path, with a trailing dot."""
+    """
+    Append the validation errors of a value of a built-in Go type to `found`. `at` is its field path, ending in a dot.
+    """
     plan = _plan(type)
     for name, is_required, supported, problem in plan.values:
         item = value.get(name)
@@ -117,5 +119,7 @@ def _is_required(type: str, field: Field) -> bool:
 
 
 def _is_checked(type: str) -> bool:
-    """Return whether a type is validated here. Statuses are not, and metadata and CRDs have their own checks."""
+    """
+    Return whether this module validates a Go type. Statuses are not validated, and ObjectMeta and CRDs are elsewhere.
+    """
     return not type.endswith("Status") and not type.startswith(("meta.v1.ObjectMeta", "apiextensions."))

@@ -123,7 +123,7 @@ def resource_problems(name: str) -> list[str]:
 
 
 def check_amount(name: str, amount: str, at: str, found: Found) -> None:
-    """Validate one resource name and quantity of a container or Pod."""
+    """Validate one entry of a container's or Pod's resource list, such as `cpu: 100m`."""
     found += [bad_value(at, name, problem) for problem in resource_problems(name)]
     if quantities.value(amount) < 0:
         found.append(bad_value(at, amount, "must be greater than or equal to 0"))

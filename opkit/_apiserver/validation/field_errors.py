@@ -14,7 +14,7 @@ Check = Callable[[Raw, str, Found], None]
 
 
 def only(found: Found, path: str, cause: Cause) -> None:
-    """Replace all errors below a path with one error."""
+    """Replace all validation errors for the fields below `path` with the single error `cause`."""
     found[:] = [other for other in found if not other.field.startswith((f"{path}.", f"{path}["))]
     found.append(cause)
 

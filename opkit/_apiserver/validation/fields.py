@@ -1,7 +1,7 @@
 """
-List the validation rules of individual fields of built-in types.
+List the validation rules of individual fields of built-in Go types.
 
-Required fields and enums come from the type table, and appear here only where kube-apiserver deviates from it.
+Required fields and enums come from `types.json`, and appear here only where kube-apiserver deviates from that file.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ REQUIRED = frozenset(
         "networking.v1.IngressClassSpec.controller",
     }
 )
-"""Required fields that the type table does not mark as required."""
+"""The fields that kube-apiserver requires although `types.json` does not mark them as required."""
 
 OPTIONAL = frozenset(
     {
@@ -61,7 +61,7 @@ OPTIONAL = frozenset(
         "rbac.v1.RoleRef.kind",
     }
 )
-"""Fields that the type table marks as required, but that kube-apiserver checks differently or not at all."""
+"""The fields that `types.json` marks as required, but that kube-apiserver checks differently or not at all."""
 
 SUPPORTED: Mapping[str, tuple[str, ...]] = {
     "apps.v1.StatefulSetPersistentVolumeClaimRetentionPolicy.whenDeleted": ("Delete", "Retain"),
@@ -75,7 +75,7 @@ SUPPORTED: Mapping[str, tuple[str, ...]] = {
     "core.v1.ServiceSpec.trafficDistribution": ("PreferClose", "PreferSameZone", "PreferSameNode"),
     "storage.v1.StorageClass.reclaimPolicy": ("Delete", "Retain"),
 }
-"""The allowed values of fields that have no enum in the type table."""
+"""The allowed values of the fields whose enum is missing from `types.json`."""
 
 UNIQUE: Mapping[str, str] = {
     "core.v1.Container.ports": "name",
@@ -84,7 +84,7 @@ UNIQUE: Mapping[str, str] = {
     "core.v1.ServiceSpec.ports": "name",
     "core.v1.LimitRangeSpec.limits": "type",
 }
-"""Lists whose items must be unique in the given field."""
+"""The list fields whose items must be unique, each with the item field that must not repeat."""
 
 ITEMS: Mapping[str, Format] = {
     "core.v1.HostAlias.hostnames": domain_problems,

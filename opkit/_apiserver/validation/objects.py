@@ -103,7 +103,7 @@ def _secret(secret: Raw, at: str, found: Found) -> None:
         if key not in data:
             found.append(required(f"data[{key}]"))
         elif "docker" in type and not _is_object(data[key]):
-            found.append(bad_value(f"data[{key}]", "<secret contents redacted>", "it is not a JSON object"))
+            found.append(bad_value(f"data[{key}]", "<secret contents redacted>", "the value is not a JSON object"))
     if type == "kubernetes.io/basic-auth" and not {"username", "password"} & data.keys():
         found += [required("data[username]"), required("data[password]")]
     if type == "kubernetes.io/service-account-token" and not (secret["metadata"].get("annotations") or {}).get(
@@ -302,7 +302,7 @@ def _event(event: Raw, at: str, found: Found) -> None:
 
 
 def check_new_event(event: Raw, old: Raw | None, found: Found) -> None:
-    """Run the stricter checks of events.k8s.io, where an update may change only the series."""
+    """Run the stricter Event checks of events.k8s.io, where an update may change only `series`."""
     found[:] = [
         dataclasses.replace(cause, field="reportingController") if cause.field == "reportingComponent" else cause
         for cause in found

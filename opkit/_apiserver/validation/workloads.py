@@ -21,7 +21,7 @@ _METRICS = {
 
 
 def _selecting(spec: Raw, at: str, found: Found) -> None:
-    """Check that a workload's selector matches its template, and that its Pods are long-running."""
+    """Check that a workload's selector matches its Pod template, and that the template's Pods always restart."""
     selector, template = spec["selector"], spec["template"]
     labels = template["metadata"].get("labels", {})
     is_daemon_set = "updateStrategy" in spec and "podManagementPolicy" not in spec
@@ -120,7 +120,9 @@ def _pod_template(template: Raw, at: str, found: Found) -> None:
 
 
 def _job(job: Raw, at: str, found: Found) -> None:
-    """Validate a Job's selector, which Job templates lack because it is generated on creation."""
+    """
+    Validate a Job's selector. Job templates skip this check, because the selector is generated when the Job is created.
+    """
     spec = job["spec"]
     if spec.get("selector") is None:
         found.append(required(f"{at}spec.selector"))
@@ -184,7 +186,7 @@ def _success_rule(rule: Raw, at: str, found: Found) -> None:
 
 
 def _check_ending(spec: Raw, at: str, found: Found) -> None:
-    """Check a Job's restart and replacement policies, which must let it finish."""
+    """Check a Job's `restartPolicy`, which may not be `Always`, and its `podReplacementPolicy`."""
     if "podFailurePolicy" in spec and spec.get("podReplacementPolicy", "Failed") != "Failed":
         found.append(unsupported(f"{at}podReplacementPolicy", spec["podReplacementPolicy"], ("Failed",)))
     policy = spec["template"]["spec"]["restartPolicy"]
@@ -240,7 +242,7 @@ def _object_metric(source: Raw, at: str, found: Found) -> None:
 
 
 def _metric_source(targets: tuple[str, ...]) -> Check:
-    """Return a validator that requires exactly one of these target fields."""
+    """Return a validator that requires an autoscaler metric's `target` to set exactly one of these fields."""
 
     def check(source: Raw, at: str, found: Found) -> None:
         if not any(name in source["target"] for name in targets):

@@ -18,7 +18,9 @@ from opkit._core.api.body import Raw
 def apply(
     backend: Backend, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
 ) -> tuple[Record, bool]:
-    """Apply a body, and return the record and whether it was created. Raises 409 on field conflicts."""
+    """
+    Run a server-side apply, and return the stored object and whether it was created. Raises 409 on field conflicts.
+    """
     check_subresource(endpoint, name, options)
     bodies.check_type(endpoint, body)
     with errors.reading(endpoint):

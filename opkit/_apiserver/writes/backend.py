@@ -12,12 +12,12 @@ from opkit._apiserver.storage.storage import Storage
 from opkit._apiserver.writes.stamps import Stamps
 
 NAMESPACES = ("", "namespaces")
-"""The storage key of Namespaces."""
+"""The (API group, plural) under which Namespaces are stored."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Backend:
-    """Give writes and controllers access to the store's internals."""
+    """Give the write functions and simulated controllers the storage, the served kinds, and new timestamps and UIDs."""
 
     storage: Storage
     catalog: Catalog
@@ -27,14 +27,14 @@ class Backend:
         return self.storage[endpoint.kind.key].get(namespace or "", name)
 
     def get(self, endpoint: Endpoint, name: str, namespace: str | None = None) -> Record:
-        """Return an object's record. Raises 404."""
+        """Return a stored object. Raises 404 if it does not exist."""
         record = self.find(endpoint, name, namespace)
         if record is None:
             raise errors.not_found(endpoint.kind, name)
         return record
 
     def records(self, endpoint: Endpoint, namespace: str | None = None) -> list[Record]:
-        """Return the current records, sorted by key."""
+        """Return the stored objects of one kind, sorted by namespace and name."""
         return list(self.storage[endpoint.kind.key].all(namespace))
 
     def namespace(self, name: str) -> Record | None:

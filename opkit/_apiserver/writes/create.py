@@ -26,7 +26,7 @@ def create(
     options: Options,
     entries: list[ManagerEntry] | None = None,
 ) -> Record:
-    """Create an object. A server-side apply passes its managed fields as `entries`."""
+    """Create an object. A server-side apply passes the new object's `managedFields` as `entries`."""
     kind = endpoint.kind
     bodies.check_type(endpoint, body)
     unknown: list[str] = []
@@ -121,12 +121,16 @@ def _complete_metadata(backend: Backend, endpoint: Endpoint, meta: Raw, namespac
 
 
 def _review(endpoint: Endpoint, body: Raw) -> Record:
-    """Respond to an access review without storing it. Every authenticated request is allowed."""
+    """Respond to a SelfSubjectAccessReview without storing it. Every authenticated request is allowed."""
     spec = body.get("spec")
     if not isinstance(spec, dict):
         raise errors.invalid(endpoint.kind, "", [errors.required("spec")])
     if bool(spec.get("resourceAttributes")) == bool(spec.get("nonResourceAttributes")):
-        cause = bad_value("spec.resourceAttributes", None, "exactly one of resource and nonResource is needed")
+        cause = bad_value(
+            "spec.resourceAttributes",
+            None,
+            "exactly one of resourceAttributes and nonResourceAttributes must be specified",
+        )
         raise errors.invalid(endpoint.kind, "", [cause])
     review = {
         "metadata": {},

@@ -1,4 +1,4 @@
-"""Delete an object, or set its `deletionTimestamp` if it has finalizers. Cascading is left to the controllers."""
+"""Delete an object, or set its `deletionTimestamp` if it has finalizers. The garbage collector deletes dependents."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ _LASTING_NAMESPACES = frozenset({"default", "kube-public", "kube-system"})
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Deleted:
-    """Store the result of a delete request. Unless `is_gone`, the object is waiting for finalizers."""
+    """
+    Hold the result of a delete request. If `is_gone` is false, the object still exists and waits for its finalizers.
+    """
 
     record: Record
     is_gone: bool

@@ -17,13 +17,13 @@ from opkit.errors import ApiError
 
 _KIND = Kind(group="policy", plural="evictions", kind="Eviction", versions=(KindVersion("v1"), KindVersion("v1beta1")))
 EVICTION = _KIND.preferred
-"""The type of the request body. No URL serves it."""
+"""The kind and version of an eviction request's body. Evictions have no URL of their own."""
 
 _STATUS = Options(manager="kube-apiserver", subresource="status")
 
 
 def evict(backend: Backend, pods: Endpoint, name: str, namespace: str | None, body: Raw, options: Options) -> Raw:
-    """Evict a Pod and return the Status. Raises 429 if its budget allows no disruption."""
+    """Evict a Pod and return the Status. Raises 429 if its PodDisruptionBudget allows no disruption."""
     deletion = _read(body, name, namespace)
     deletion = dataclasses.replace(deletion, dry_run=deletion.dry_run or options.dry_run)
     record = backend.get(pods, name, namespace)
@@ -48,7 +48,7 @@ def evict(backend: Backend, pods: Endpoint, name: str, namespace: str | None, bo
 
 
 def _read(body: Raw, name: str, namespace: str | None) -> DeleteOptions:
-    """Check an Eviction and return its options. Raises 400."""
+    """Validate an Eviction and return its `deleteOptions`. Raises 400 if it is invalid."""
     version, kind = body.get("apiVersion") or EVICTION.api_version, body.get("kind") or _KIND.kind
     if kind != _KIND.kind or version not in ("policy/v1", "policy/v1beta1"):
         raise errors.bad_request(f'{kind} in version "{version}" cannot be handled as a Eviction')
@@ -62,7 +62,11 @@ def _read(body: Raw, name: str, namespace: str | None) -> DeleteOptions:
 
 
 def _charge_budget(backend: Backend, pod: Raw, dry_run: bool) -> None:
-    """Count the disruption in the status of the Pod's budget, which no controller updates here. Raises 429."""
+    """
+    Subtract an eviction from `disruptionsAllowed` in the Pod's PodDisruptionBudget. Raises 429 if none is allowed.
+
+    This server has no disruption controller, so nothing else updates that status.
+    """
     endpoint, meta = backend.catalog["policy", "poddisruptionbudgets"].preferred, pod["metadata"]
     budgets = [record.body() for record in backend.records(endpoint, meta["namespace"])]
     budgets = [one for one in budgets if _selects(one, meta.get("labels"))]
@@ -90,7 +94,9 @@ def _charge_budget(backend: Backend, pod: Raw, dry_run: bool) -> None:
 
 
 def _selects(budget: Raw, labels: Raw | None) -> bool:
-    """Return whether a budget covers a Pod. An empty selector matches all Pods, and a missing one none."""
+    """
+    Return whether a PodDisruptionBudget selects a Pod. An empty selector matches all Pods, and a missing one none.
+    """
     selector = (budget.get("spec") or {}).get("selector")
     return selector is not None and LabelSelector.parse(selector).matches(labels)
 

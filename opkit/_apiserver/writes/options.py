@@ -29,15 +29,17 @@ class Options:
     subresource: str = ""
     dry_run: bool = False
     force: bool = False
-    """Apply only: take fields from other managers."""
+    """Whether a server-side apply takes ownership of fields that other field managers own, instead of failing."""
     drops_nulls: bool = False
-    """Apply only: drop the nulls that a schema does not allow, as a client-side `kubectl apply` does."""
+    """
+    Whether a server-side apply drops the nulls that the schema does not allow, as a client-side `kubectl apply` does.
+    """
     field_validation: str = "Warn"
     """How to handle unknown and duplicate fields: `Ignore`, `Warn` or `Strict`, which rejects them."""
     warnings: tuple[str, ...] = ()
     """The warnings from decoding the body, such as `duplicate field "spec.a"`."""
     warn: Callable[[str], None] = _ignore_warning
-    """The callback for each warning to the client."""
+    """The callback that sends a warning to the client."""
 
     def warn_about_finalizers(self, endpoint: Endpoint, new: Raw, old: Raw | None = None) -> None:
         """Warn about new finalizers that are not domain-qualified."""
@@ -49,7 +51,7 @@ class Options:
         """
         Reject or warn about unknown and duplicate fields, according to `field_validation`.
 
-        If `patched`, the result of a patch, is given, the error refers to the patch.
+        For a patch request, pass the patched object as `patched`, so that the error blames the patch.
         """
         warnings = [*self.warnings, *(f'unknown field "{path}"' for path in unknown)]
         if not warnings or self.field_validation == "Ignore":
@@ -101,7 +103,11 @@ def check_propagation(policy: Any) -> str | None:
 
 
 def check_dry_run(values: Any, verb: str = "Delete") -> bool:
-    """Return whether a dry run is requested. Raises 422 unless the value is `All`; `verb` names the options kind."""
+    """
+    Return whether a `dryRun` option requests a dry run. Raises 422 for any value but `All`.
+
+    `verb` names the options in that error, such as `Delete` for DeleteOptions.
+    """
     if values in (None, [], ""):
         return False
     if values not in ("All", ["All"]):

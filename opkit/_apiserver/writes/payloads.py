@@ -13,7 +13,9 @@ _ESCAPE = re.compile(rb"\\\\|\\u(d[89a-f])")
 
 
 def decode(data: bytes, *, is_apply: bool = False) -> Any:
-    """Return the value of a body from `opkit._core.api.body.serialize`. Raises 400."""
+    """
+    Parse the JSON request body that `SimulatedCluster` serialized. Raises 400 where kube-apiserver would reject it.
+    """
     if not is_apply:
         return json.loads(data, parse_constant=_reject)
     # An apply is read as YAML, in which NaN and Infinity are strings.

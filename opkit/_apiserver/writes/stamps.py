@@ -12,7 +12,7 @@ _NAME_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 
 
 class Stamps:
-    """Generate the server-assigned values of a write. `clock` must return timezone-aware times."""
+    """Generate timestamps, UIDs and `generateName` suffixes. `clock` must return timezone-aware times."""
 
     def __init__(self, clock: Callable[[], datetime.datetime], rng: random.Random) -> None:
         self._clock = clock

@@ -76,8 +76,8 @@ def update(
     """
     Update an object to a new body.
 
-    A no-op write returns the stored record and causes no event. Removing the last finalizer of a terminating object
-    deletes it. A server-side apply passes its managed fields as `entries`.
+    A no-op write returns the stored object and causes no watch event. Removing the last finalizer of a terminating
+    object deletes it. A server-side apply passes the new `managedFields` as `entries`.
     """
     bodies.check_type(endpoint, body)
     stored = record.body()
@@ -121,7 +121,7 @@ def _check_identity(endpoint: Endpoint, record: Record, meta: Raw, is_patch: boo
 
 
 def require_version(endpoint: Endpoint, name: str) -> None:
-    """Raise 422 for an update without a resource version, which only some built-in kinds allow."""
+    """Raise 422 for an update that lacks a resourceVersion, unless its kind is a built-in one that allows this."""
     if not endpoint.kind.is_builtin or endpoint.kind.plural in LOCKED:
         cause = bad_value("metadata.resourceVersion", 0, "must be specified for an update")
         # Here, kube-apiserver names the resource instead of the kind.
@@ -177,7 +177,7 @@ def _next_state(
 
 
 def _with_subresource(old: Raw, given: Raw, subresource: str) -> Raw:
-    """Apply a subresource write, ignoring the rest of the body."""
+    """Return the old object with only its status (or, for `finalize`, its `spec.finalizers`) taken from the request."""
     new = {**old, "metadata": dict(old["metadata"])}
     if subresource == "finalize":
         spec = given.get("spec")
@@ -194,7 +194,9 @@ def _with_subresource(old: Raw, given: Raw, subresource: str) -> Raw:
 
 
 def _with_body(endpoint: Endpoint, old: Raw, meta: Raw, given: Raw) -> Raw:
-    """Apply a write to the main resource, preserving the status if it has a subresource."""
+    """
+    Return the object after a write to the main resource. If the kind has a status subresource, the old status is kept.
+    """
     new = {"metadata": meta, **bodies.rest(given)}
     if endpoint.version.has_status:
         new.pop("status", None)

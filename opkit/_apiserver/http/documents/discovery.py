@@ -48,7 +48,7 @@ def _group(store: Store, name: str) -> Raw | None:
 
 
 def endpoints(store: Store, group: str, version: str) -> list[Endpoint]:
-    """Return the endpoints of one group version."""
+    """Return an `Endpoint` for each kind that is served in this API group and version."""
     found = [kind.endpoint(version) for kind in store.kinds() if kind.group == group]
     return [endpoint for endpoint in found if endpoint is not None]
 

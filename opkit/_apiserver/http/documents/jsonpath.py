@@ -51,11 +51,11 @@ _MOST_VALUES = 100_000
 
 
 class _MismatchError(Exception):
-    """Signal that a path does not fit the document."""
+    """Signal that a JSONPath can't be evaluated on a document, for example because an index is out of range."""
 
 
 def find(document: Any, path: str, *, nulls: bool = False) -> list[Any]:
-    """Return the values at a path, with nulls only if requested. An invalid path finds nothing."""
+    """Return the values that a JSONPath selects, including nulls only with `nulls`. An invalid path selects nothing."""
     try:
         values = _evaluate(_parse(path), [document])
     except (ValueError, _MismatchError):
@@ -64,7 +64,7 @@ def find(document: Any, path: str, *, nulls: bool = False) -> list[Any]:
 
 
 def is_valid(path: str) -> bool:
-    """Return whether Kubernetes can parse a path."""
+    """Return whether a string is valid in the JSONPath dialect of Kubernetes."""
     try:
         _parse(path)
     except ValueError:
@@ -73,7 +73,7 @@ def is_valid(path: str) -> bool:
 
 
 def show(value: Any) -> str:
-    """Format a value other than a string as Go does in a string column."""
+    """Format a non-string value as kube-apiserver does in a printer column of type `string`."""
     if isinstance(value, float):
         digits = decimal.Decimal(repr(value)).normalize(decimal.Context(prec=17))
         if _type(value) is int or -4 <= digits.adjusted() < 6:
@@ -98,7 +98,7 @@ def _evaluate(steps: Iterable[_Step], values: list[Any]) -> list[Any]:
 
 @functools.lru_cache(maxsize=256)
 def _parse(path: str) -> tuple[_Step, ...]:
-    """Return the steps of a path. Raises `ValueError`."""
+    """Compile a JSONPath to a sequence of evaluation functions. Raises `ValueError` if it is invalid."""
     steps: list[_Step] = []
     position = 0
     while position < len(path):
@@ -143,11 +143,15 @@ def _subscript(text: str) -> tuple[_Step, ...]:
 
 
 class _FloatLiteral(float):
-    """Mark a number that a path writes with a decimal point: `80.0` does not compare with an integer."""
+    """
+    Mark a JSONPath number that is written with a decimal point, because Go does not compare `80.0` with an integer.
+    """
 
 
 def _type(value: Any) -> type:
-    """Return the type that Go sees. A whole float in an object has become an integer in storage."""
+    """
+    Return the type that a value has in Go's JSONPath comparisons, where a stored float such as 80.0 is an integer.
+    """
     if type(value) is float and value.is_integer() and abs(value) < 2**63:
         return int
     return float if isinstance(value, float) else type(value)

@@ -54,7 +54,7 @@ def _schemas(endpoints: Iterable[Endpoint], dialect: int) -> Raw:
 
 
 def _name(endpoint: Endpoint) -> str:
-    """Return the schema name of a custom resource, which starts with its reversed group."""
+    """Return the OpenAPI schema name of a custom resource, such as `com.example.v1.Widget`."""
     domain = ".".join(reversed(endpoint.kind.group.split(".")))
     return f"{domain}.{endpoint.version.name}.{endpoint.kind.kind}"
 

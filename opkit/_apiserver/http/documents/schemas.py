@@ -49,7 +49,7 @@ _SCALARS: dict[str, tuple[str, Raw, Raw]] = {
 
 
 def name_of(type: str) -> str:
-    """Return the OpenAPI schema name of a type."""
+    """Return the OpenAPI schema name of a built-in Go type, such as `io.k8s.api.core.v1.Pod`."""
     if type in _SCALARS:
         return _SCALARS[type][0]
     group, _, rest = type.partition(".")
@@ -58,13 +58,13 @@ def name_of(type: str) -> str:
 
 
 def kind(api_version: str, name: str) -> str | None:
-    """Return the type name of a built-in kind, or `None` for other kinds."""
+    """Return the Go type name of a built-in kind, or `None` for other kinds."""
     found = types.kind_type(api_version, name)
     return found.name if found is not None else None
 
 
 def collect(roots: Iterator[str], dialect: int) -> dict[str, Raw]:
-    """Return the schemas of these types and all types that they refer to, by name."""
+    """Return the OpenAPI schemas, by name, of these Go types and of all types that they refer to."""
     made: dict[str, Raw] = {}
     waiting = list(roots)
     while waiting:
@@ -77,14 +77,14 @@ def collect(roots: Iterator[str], dialect: int) -> dict[str, Raw]:
 
 
 def _named(field: Field) -> str | None:
-    """Return the non-primitive type of a field or its items, or `None`."""
+    """Return the Go type name of a field or of its elements, or `None` if that is a primitive type."""
     type = field.type.replace("[]", "").replace("{}", "")
     return None if type in _PRIMITIVES else type
 
 
 @functools.cache
 def _schema(type: str, dialect: int) -> Raw:
-    """Return the schema of a type. The result is cached, so callers must not modify it."""
+    """Return the OpenAPI schema of a Go type. The result is cached, so callers must not modify it."""
     if type in _SCALARS:
         _, second, third = _SCALARS[type]
         return second if dialect == 2 else third

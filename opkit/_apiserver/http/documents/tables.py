@@ -98,7 +98,7 @@ def _row(columns: tuple[PrinterColumn, ...], body: Raw, now: datetime.datetime, 
 
 
 def _cell(column: PrinterColumn, body: Raw, now: datetime.datetime) -> Any:
-    """Return the first value at a column's path, or `None` if it has the wrong type."""
+    """Return an object's table cell for a printer column, or `None` if the value is missing or has the wrong type."""
     if column.path == _INVOLVED:
         about = body.get("involvedObject") or {}
         return f"{about.get('kind', '').lower()}/{about.get('name', '')}"

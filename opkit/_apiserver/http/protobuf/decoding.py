@@ -1,8 +1,8 @@
 """
-Decode protobuf bodies of built-in kinds to JSON values.
+Decode protobuf request bodies of built-in kinds to JSON values.
 
-This reuses the type table, whereas the protobuf library would need descriptors for every kind. Responses are always
-JSON, which all clients accept.
+The field numbers come from `types.json`, whereas the protobuf library would need descriptors for every kind. Responses
+are always JSON, which all clients accept.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class UnknownKind(ValueError):
 
 
 def decode(data: bytes) -> Raw:
-    """Decode a body. Raises `UnknownKind`, or `ValueError` if it is malformed."""
+    """Decode a protobuf request body to a JSON object. Raises `UnknownKind`, or `ValueError` if it is malformed."""
     if not data.startswith(MAGIC):
         shown = " ".join(str(byte) for byte in MAGIC)
         raise ValueError(f"provided data does not appear to be a protobuf message, expected prefix [{shown}]")
@@ -69,12 +69,14 @@ def _message(data: bytes, type: Type, depth: int) -> Raw:
 
 
 def _is_left_out(value: Any, field: Field) -> bool:
-    """Return whether a value means unset. Go encodes all non-pointer fields, even at their zero value."""
+    """
+    Return whether a decoded value stands for an unset field. Go encodes non-pointer fields even at their zero value.
+    """
     return value is None or (not field.pointer and value in ("", 0, {}))
 
 
 def _entry(value: wire.Value | None, type: str, depth: int) -> Any:
-    """Decode one map value. A zero value may be missing."""
+    """Decode the value of one protobuf map entry. A missing value means the type's zero value."""
     if type.startswith("[]"):
         # A list in a map is wrapped in a message.
         return [_value(item, type[2:], depth) for _, item in wire.fields(_bytes(value or b""))]
@@ -131,7 +133,7 @@ def _time(data: bytes, format: str = "%Y-%m-%dT%H:%M:%SZ") -> str | None:
     try:
         time = _EPOCH + datetime.timedelta(seconds=seconds, microseconds=nanoseconds // 1000)
     except OverflowError:
-        raise ValueError("a time is out of range") from None
+        raise ValueError("a timestamp in the protobuf body is out of range") from None
     # The C library does not zero-pad years before 1000.
     return time.strftime(format.replace("%Y", f"{time.year:04}"))
 

@@ -14,11 +14,11 @@ from opkit._apiserver.http.protobuf.wire import field
 from opkit._core.api.body import Raw
 
 MEDIA_TYPE = "application/com.github.proto-openapi.spec.v2"
-"""The prefix of the media type. Clients spell the version suffix in different ways."""
+"""The prefix of the media type of OpenAPI v2 in protobuf. Clients spell the version suffix in different ways."""
 
 
 def encode(document: Raw) -> bytes:
-    """Encode the whole document."""
+    """Encode an OpenAPI v2 document as protobuf."""
     info = field(1, document["info"]["title"]) + field(2, document["info"]["version"])
     paths = _all(2, _named(document["paths"], _path))
     definitions = _all(1, _named(document["definitions"], _schema))
@@ -34,7 +34,7 @@ def _named(values: Raw, encode: Any) -> Iterator[bytes]:
 
 
 def _any(value: Any) -> bytes:
-    """Encode an arbitrary value as YAML text. JSON is valid YAML."""
+    """Encode a JSON value as OpenAPI's protobuf `Any` message, which holds YAML text. JSON is valid YAML."""
     return field(2, json.dumps(value))
 
 
