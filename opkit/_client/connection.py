@@ -22,7 +22,7 @@ from opkit._client.permissions import explained
 from opkit._client.transport.fence import Fence, is_write
 from opkit._client.transport.http import Response
 from opkit._client.transport.kopf_logins import call_login_handlers
-from opkit._client.transport.responses import error_message, is_transient, response_error, unreadable
+from opkit._client.transport.responses import error_message, is_transient, response_error, unreadable_response_error
 from opkit._client.transport.retries import has_unknown_outcome, is_repeatable, is_version_on_create
 from opkit._client.transport.server_warnings import ServerWarnings
 from opkit._client.transport.sessions import LiveCredentials, Session, Sessions
@@ -56,7 +56,7 @@ _HANGING = 10.0
 _LOGIN_PAUSE = 5.0
 
 # The maximum number of logins for one request.
-_LOGINS_OF_A_REQUEST = 3
+_MAX_LOGINS_PER_REQUEST = 3
 
 
 class Connection:
@@ -112,7 +112,7 @@ class Connection:
             )
         self._sessions.open(infos)
         self._used = infos
-        is_from_handlers = not self._login.is_blocking
+        is_from_handlers = not self._login.works_without_loop
         has_proxy = getattr(infos[0], "proxy_url", None) or self._sessions.current[0].transport.session.trust_env
         if self._trust_env and is_from_handlers and not has_proxy:
             logger.warning(
@@ -131,7 +131,7 @@ class Connection:
 
     def credentials(self) -> LiveCredentials:
         """Return self-refreshing credentials for the `kubernetes` and pykube clients that handlers use."""
-        return LiveCredentials(self._cache, None if self._login.is_blocking else self._loop)
+        return LiveCredentials(self._cache, None if self._login.works_without_loop else self._loop)
 
     async def _in_thread(self, function: Callable[..., Infos | None], *arguments: Any) -> Infos | None:
         """
@@ -165,7 +165,7 @@ class Connection:
         """Return whether the credentials need a refresh, or an HTTP session with old credentials needs closing."""
         return self._cache.is_due() or self._cache.value is not self._used or bool(self._sessions.retired)
 
-    async def _freshen(self) -> None:
+    async def _refresh_credentials(self) -> None:
         """Reload the credentials if they changed or expired, and replace the HTTP sessions that use the old ones."""
         if self._cache.is_due() and not self._is_closed:
             async with self._logging_in:
@@ -177,7 +177,7 @@ class Connection:
         if self._sessions.retired:
             await self._sessions.sweep()
 
-    async def _log_in_again(self, rejected: Infos) -> bool:
+    async def _reload_after_401(self, rejected: Infos) -> bool:
         """Reload the credentials after a 401, and return whether that produced different ones."""
         async with self._logging_in:
             if self._is_closed:
@@ -205,7 +205,7 @@ class Connection:
         could apply a write twice. `total` limits the whole response and `read_timeout` each wait for data, in seconds.
         With `is_list`, the default total timeout is longer, as long as data keeps arriving.
         """
-        target = f"{path}?{_query(tuple(params.items()))}" if params else path
+        target = f"{path}?{_encode_query(tuple(params.items()))}" if params else path
         body = None if payload is None else serialize(payload)
         headers = {} if body is None else {"Content-Type": media_type}
         if accept:
@@ -218,13 +218,13 @@ class Connection:
         unconfirmed: ApiError | None = None
         while True:
             if self._is_stale():
-                await self._freshen()
+                await self._refresh_credentials()
             used = self._used
             try:
                 response = await self._send(method, target, body, headers, total, read_timeout)
             except ApiError as error:
                 # A new login does not count as a retry, because the server is reachable.
-                if error.status == 401 and logins < _LOGINS_OF_A_REQUEST and await self._log_in_again(used):
+                if error.status == 401 and logins < _MAX_LOGINS_PER_REQUEST and await self._reload_after_401(used):
                     logins += 1
                     continue
                 is_safe = is_repeatable(method, payload) or not has_unknown_outcome(error)
@@ -310,13 +310,13 @@ class Connection:
             found: Raw = decode(await response.read())
             return found
         except (OSError, ValueError) as error:
-            raise unreadable(error, f"{method} {path}") from error
+            raise unreadable_response_error(error, f"{method} {path}") from error
         finally:
             response.close()
 
 
 @functools.lru_cache(maxsize=256)
-def _query(params: tuple[tuple[str, str], ...]) -> str:
+def _encode_query(params: tuple[tuple[str, str], ...]) -> str:
     """Encode a query string. Cached, because most requests use the same few queries."""
     return urllib.parse.urlencode(params)
 

@@ -134,7 +134,7 @@ def _entries(document: Any, key: str) -> list[Mapping[str, Any]]:
 _NAMESPACES = Resource(group="", version="v1", plural="namespaces", kind="Namespace", namespaced=False)
 
 # The initial backoff in seconds for the CRD and namespace watches.
-PAUSE = 1.0
+INITIAL_BACKOFF = 1.0
 
 
 async def watch_namespaces(
@@ -143,7 +143,7 @@ async def watch_namespaces(
     namespaces: set[str | None],
     changed: asyncio.Event,
     known: asyncio.Event,
-    note: Callable[[str, str], None],
+    warn_once: Callable[[str, str], None],
 ) -> None:
     """
     Keep `namespaces` up to date with the namespaces that match the patterns, until cancelled.
@@ -157,19 +157,19 @@ async def watch_namespaces(
         namespaces.update(exact)
         known.set()
         await asyncio.Event().wait()
-    backoff = Backoff(PAUSE, random.random)
+    backoff = Backoff(INITIAL_BACKOFF, random.random)
     clock = asyncio.get_running_loop().time
     while True:
         started = clock()
         try:
-            await _follow(cluster, patterns, namespaces, changed, known)
+            await _sync_namespaces(cluster, patterns, namespaces, changed, known)
             pause = backoff.ended(clock() - started)
         except ApiError as error:
             if error.status != 403 and not known.is_set():
                 # There are no namespaces to fall back on, so let the caller report the error and retry.
                 raise
             if error.status == 403:
-                note(
+                warn_once(
                     "namespaces",
                     "Namespaces can't be watched, so the operator handles only the namespaces "
                     f"{sorted(exact)}: {error}",
@@ -179,7 +179,7 @@ async def watch_namespaces(
                     namespaces.update(exact)
                     changed.set()
             elif backoff.failures == 1:
-                note(
+                warn_once(
                     "namespaces",
                     f"Namespaces can't be watched, so the operator continues with those that it already knows: {error}",
                 )
@@ -187,7 +187,7 @@ async def watch_namespaces(
         await asyncio.sleep(pause)
 
 
-async def _follow(
+async def _sync_namespaces(
     cluster: Watchable,
     patterns: frozenset[str],
     namespaces: set[str | None],
@@ -207,13 +207,13 @@ async def _follow(
         elif not isinstance(batch, Mark):
             for type_, raw in batch:
                 name = str(metadata(raw).get("name") or "")
-                is_meant = any(namespace_patterns.matches(name, pattern) for pattern in patterns)
-                if type_ == "LISTED" and is_meant:
+                is_selected = any(namespace_patterns.matches(name, pattern) for pattern in patterns)
+                if type_ == "LISTED" and is_selected:
                     listed.add(name)
                 elif type_ == "DELETED" and name in namespaces:
                     namespaces.discard(name)
                     changed.set()
-                elif type_ in ("ADDED", "MODIFIED") and is_meant and name not in namespaces:
+                elif type_ in ("ADDED", "MODIFIED") and is_selected and name not in namespaces:
                     namespaces.add(name)
                     changed.set()
 
@@ -223,14 +223,14 @@ _CRDS = ResourceSelector(name="customresourcedefinitions", group="apiextensions.
 # The debounce delay in seconds and its maximum. CRDs arrive in bursts, and a new one changes three times before it is
 # served.
 _SETTLE = 0.1
-_LONGEST_SETTLE = 1.0
+_MAX_DEBOUNCE = 1.0
 
 # Rescan delays in seconds, because discovery lags behind CRD changes. If CRDs can't be watched, the last value is the
 # polling interval.
 _RESCAN_DELAYS = (0.5, 1.0, 2.0, 5.0, 10.0, 30.0)
 
 # The minimum and maximum seconds between on-demand rescans of a group.
-_RENEW_AGAIN = (0.25, 5.0)
+_GROUP_RESCAN_INTERVALS = (0.25, 5.0)
 
 # The minimum and maximum seconds between full rescans after a 404 for an unknown path.
 _RESCAN_INTERVALS = (0.5, 30.0)
@@ -238,10 +238,10 @@ _RESCAN_INTERVALS = (0.5, 30.0)
 # No response or bad credentials: all other requests would fail too.
 _FATAL_STATUSES = (0, 401)
 
-_SERVABLE = frozenset({"list", "watch"})
+_REQUIRED_VERBS = frozenset({"list", "watch"})
 
 
-class Scannable(Watchable, Protocol):
+class DiscoveryClient(Watchable, Protocol):
     """Provide the API requests that discovery needs. All of them raise `ApiError` on failure."""
 
     async def groups(self) -> Sequence[str]:
@@ -260,14 +260,14 @@ class Scannable(Watchable, Protocol):
 class Discovery:
     """Discover and cache the resources and namespaces of one server."""
 
-    def __init__(self, cluster: Scannable) -> None:
+    def __init__(self, cluster: DiscoveryClient) -> None:
         self._cluster = cluster
         self._known: dict[str, Sequence[Resource]] = {}
         self._failed: set[str] = set()
         self._stale: set[str] = set()
-        self._renewals: dict[str, RateLimit] = {}
+        self._rescan_limits: dict[str, RateLimit] = {}
         self._rescans = RateLimit(*_RESCAN_INTERVALS)
-        self._noted: set[tuple[str, str]] = set()
+        self._warned: set[tuple[str, str]] = set()
         self._resolved: dict[ResourceSelector, tuple[Sequence[Resource], Resource]] = {}
         """
         The resource that each selector resolved to, with the list of discovered resources that it was chosen from.
@@ -277,8 +277,8 @@ class Discovery:
         self._claims: dict[ResourceSelector, Resource] = {}
         self._namespaces: dict[frozenset[str], frozenset[str | None]] = {}
         """The namespaces that last matched each set of namespace patterns."""
-        self._followers: set[asyncio.Event] = set()
-        self._definitions: dict[str, str] | None = None
+        self._change_events: set[asyncio.Event] = set()
+        self._crd_versions: dict[str, str] | None = None
         self._is_polling = False
         self._has_groups = False
 
@@ -301,9 +301,9 @@ class Discovery:
                 return found[0]
             if len(found) > 1:
                 break
-        raise resolution_error(selector, known, failed | self._incomplete())
+        raise resolution_error(selector, known, failed | self._incomplete_groups())
 
-    def _incomplete(self) -> set[str]:
+    def _incomplete_groups(self) -> set[str]:
         """Return the API groups in which the discovery of at least one version failed."""
         return {group for group, found in self._known.items() if isinstance(found, Found) and found.failed}
 
@@ -312,8 +312,8 @@ class Discovery:
         Mark an API group's cached resources as outdated, because the server returned 404 for one of the group's URLs.
         """
         self._stale.add(group)
-        if self._followers and self._rescans.passes(_now()):
-            for changed in self._followers:
+        if self._change_events and self._rescans.passes(_now()):
+            for changed in self._change_events:
                 changed.set()
 
     async def _find(self, selector: ResourceSelector, fresh: bool) -> tuple[list[Resource], set[str]]:
@@ -325,19 +325,19 @@ class Discovery:
         found: list[Resource] = []
         for group in groups:
             known = self._known.get(group)
-            if known is None or ((fresh or group in self._stale) and self._may_renew(group)):
+            if known is None or ((fresh or group in self._stale) and self._may_rescan(group)):
                 try:
                     known = await self._scan(group)
                 except ApiError as error:
                     if known is None and selector.group is not None:
                         raise
                     failed.add(group)
-                    self._note(group, f"The group {group} can't be discovered and is skipped: {error}")
+                    self._warn_once(group, f"The group {group} can't be discovered and is skipped: {error}")
             found += known or ()
         return found, failed
 
-    def _may_renew(self, group: str) -> bool:
-        return self._renewals.setdefault(group, RateLimit(*_RENEW_AGAIN)).passes(_now())
+    def _may_rescan(self, group: str) -> bool:
+        return self._rescan_limits.setdefault(group, RateLimit(*_GROUP_RESCAN_INTERVALS)).passes(_now())
 
     async def _scan(self, group: str) -> Sequence[Resource]:
         found = self._known[group] = await self._cluster.scan(group)
@@ -353,20 +353,20 @@ class Discovery:
         Yield the resources and namespaces that the operator can watch: once at the start, and again after each change.
         """
         changed = asyncio.Event()
-        self._followers.add(changed)
+        self._change_events.add(changed)
         # Start with the previous namespaces, so that they stay watched until the new list arrives.
         namespaces: set[str | None] = {None} if clusterwide else set(self._namespaces.get(patterns, ()))
         watchers = [asyncio.ensure_future(self._watch_crds(changed))]
         try:
             if not clusterwide:
                 known = asyncio.Event()
-                following = watch_namespaces(self._cluster, patterns, namespaces, changed, known, self._note)
+                following = watch_namespaces(self._cluster, patterns, namespaces, changed, known, self._warn_once)
                 watchers.append(asyncio.ensure_future(following))
                 # Wait for the namespaces, even if a CRD changes first: a topology without them would make their objects
                 # look deleted.
                 await self._wait(known, watchers, None)
             last: Topology | None = None
-            looks, settle = iter(_RESCAN_DELAYS), _SETTLE
+            rescan_delays, debounce = iter(_RESCAN_DELAYS), _SETTLE
             has_changed = True
             while True:
                 changed.clear()
@@ -374,22 +374,22 @@ class Discovery:
                     await self._scan_all(selectors)
                 else:
                     await self._scan_groups(self._groups_of(selectors))
-                claims = await self._served(selectors)
+                claims = await self._resolve_watchable(selectors)
                 current = Topology.of(claims, namespaces, self._unresolved(selectors - claims.keys()))
                 if current != last:
                     last = current
                     yield current
-                wait = next(looks, _RESCAN_DELAYS[-1] if self._is_unsettled(selectors) else None)
+                wait = next(rescan_delays, _RESCAN_DELAYS[-1] if self._must_poll(selectors) else None)
                 if has_changed := await self._wait(changed, watchers, wait):
-                    looks = iter(_RESCAN_DELAYS)
+                    rescan_delays = iter(_RESCAN_DELAYS)
                     self._stale |= self._known.keys()  # so that `resolve` also sees the change
-                    await asyncio.sleep(settle)
-                    settle = min(2 * settle, _LONGEST_SETTLE)
-                elif wait is None or wait > _LONGEST_SETTLE:
+                    await asyncio.sleep(debounce)
+                    debounce = min(2 * debounce, _MAX_DEBOUNCE)
+                elif wait is None or wait > _MAX_DEBOUNCE:
                     # The burst is over, so reset the debounce delay.
-                    settle = _SETTLE
+                    debounce = _SETTLE
         finally:
-            self._followers.discard(changed)
+            self._change_events.discard(changed)
             if not clusterwide:
                 self._namespaces[patterns] = frozenset(namespaces)
             for watcher in watchers:
@@ -398,10 +398,10 @@ class Discovery:
 
     def _unresolved(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, str]:
         known = [resource for found in self._known.values() for resource in found]
-        failed = self._failed | self._incomplete() | (set() if self._has_groups else {"/apis"})
+        failed = self._failed | self._incomplete_groups() | (set() if self._has_groups else {"/apis"})
         return unresolved(selectors, known, failed)
 
-    def _is_unsettled(self, selectors: Iterable[ResourceSelector]) -> bool:
+    def _must_poll(self, selectors: Iterable[ResourceSelector]) -> bool:
         """
         Return whether discovery must poll, because a resource that the operator needs may appear or change without a
         watch event for its CRD.
@@ -411,7 +411,7 @@ class Discovery:
         groups = self._groups_of(selectors)
         # The group of a CRD always contains a dot.
         is_unwatched = self._is_polling and any("." in group for group in groups)
-        return is_unwatched or not groups.isdisjoint(self._failed | self._incomplete())
+        return is_unwatched or not groups.isdisjoint(self._failed | self._incomplete_groups())
 
     def _groups_of(self, selectors: Iterable[ResourceSelector]) -> set[str]:
         """
@@ -420,7 +420,9 @@ class Discovery:
         groups = (self._claims[one].group if one in self._claims else one.group for one in selectors)
         return {group for group in groups if group is not None}
 
-    async def _wait(self, event: asyncio.Event, watchers: Sequence[asyncio.Future[None]], within: float | None) -> bool:
+    async def _wait(
+        self, event: asyncio.Event, watchers: Sequence[asyncio.Future[None]], timeout: float | None
+    ) -> bool:
         """
         Wait up to `timeout` seconds for an `asyncio.Event`, and return whether it is set.
 
@@ -429,7 +431,7 @@ class Discovery:
         waiting = asyncio.ensure_future(event.wait())
         both: list[asyncio.Future[Any]] = [waiting, *watchers]
         try:
-            await asyncio.wait(both, timeout=within, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(both, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
         finally:
             waiting.cancel()
         for watcher in watchers:
@@ -437,7 +439,7 @@ class Discovery:
                 watcher.result()
         return event.is_set()
 
-    async def _served(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, Resource]:
+    async def _resolve_watchable(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, Resource]:
         """Resolve each selector to the resource to watch, omitting the selectors that match no watchable resource."""
         served: dict[ResourceSelector, Resource] = {}
         for selector in sorted(selectors, key=str):
@@ -460,7 +462,7 @@ class Discovery:
             except ApiError as error:
                 errors.append(error)
                 groups |= self._known.keys()
-                self._note(
+                self._warn_once(
                     "groups", f"The list of API groups can't be fetched, so new groups are not discovered: {error}"
                 )
         self._failed &= groups
@@ -488,7 +490,7 @@ class Discovery:
         if errors and ((is_required and self._failed >= groups) or any(error.status == 401 for error in errors)):
             raise errors[0]
         for group in self._failed:
-            self._note(
+            self._warn_once(
                 group, f"The API group {group} can't be discovered; opkit continues with its last known resources."
             )
 
@@ -502,31 +504,31 @@ class Discovery:
         known = [resource for found in self._known.values() for resource in found]
         before = self._claims.get(selector)
         if before is not None:
-            if self._is_unsure(before):
+            if self._is_discovery_failing(before):
                 return before
             if (found_again := selector.follow(known, before)) is not None:
                 return found_again
             return None if await self._is_gone(before, selector.version is not None) else before
         found = selector.select(known)
         if not found:
-            self._note(
+            self._warn_once(
                 str(selector),
                 f"{selector} is not served by the API server yet; opkit waits for it. "
                 "Apply its CustomResourceDefinition if it is missing.",
             )
         elif len(found) > 1:
             names = ", ".join(sorted(map(str, found)))
-            self._note(
+            self._warn_once(
                 str(selector),
                 f"{selector} is ambiguous ({names}), so opkit does not watch it: specify its group and version.",
             )
-        elif not found[0].verbs >= _SERVABLE:
-            self._note(str(selector), f"{found[0]} can't be listed and watched, so its handlers are not called.")
+        elif not found[0].verbs >= _REQUIRED_VERBS:
+            self._warn_once(str(selector), f"{found[0]} can't be listed and watched, so its handlers are not called.")
         else:
             return found[0]
         return None
 
-    def _is_unsure(self, resource: Resource) -> bool:
+    def _is_discovery_failing(self, resource: Resource) -> bool:
         """Return whether discovery is failing for a resource's group or version."""
         found = self._known.get(resource.group)
         return resource.group in self._failed or (isinstance(found, Found) and resource.version in found.failed)
@@ -551,14 +553,14 @@ class Discovery:
         # A selector without a version switches to another one once discovery lists it.
         return not any(not in_this_version or one.get("name") == resource.version for one in versions)
 
-    def _note(self, what: str, message: str) -> None:
-        if (what, message) not in self._noted:
-            self._noted.add((what, message))
+    def _warn_once(self, what: str, message: str) -> None:
+        if (what, message) not in self._warned:
+            self._warned.add((what, message))
             logger.warning("%s", message)
 
     async def _watch_crds(self, changed: asyncio.Event) -> None:
         """Set the `changed` event whenever a CRD changes. If CRDs can't be watched, make discovery poll instead."""
-        backoff = Backoff(PAUSE, random.random)
+        backoff = Backoff(INITIAL_BACKOFF, random.random)
         while True:
             started = _now()
             try:
@@ -571,7 +573,7 @@ class Discovery:
                 pause = backoff.failed(_now() - started)
                 if error.status == 410 and backoff.failures == 1:
                     continue  # the resourceVersion expired: relist immediately
-                self._note(
+                self._warn_once(
                     "crds", f"CustomResourceDefinitions can't be watched, so new ones are noticed more slowly: {error}"
                 )
                 if not self._is_polling:
@@ -585,9 +587,9 @@ class Discovery:
             if batch is Mark.BEGIN_LIST:
                 listed = {}
             elif batch is Mark.END_LIST:
-                if self._is_polling or (self._definitions is not None and self._definitions != listed):
+                if self._is_polling or (self._crd_versions is not None and self._crd_versions != listed):
                     changed.set()  # changed between two watches
-                self._definitions, self._is_polling = listed, False
+                self._crd_versions, self._is_polling = listed, False
             elif not isinstance(batch, Mark):
                 for type_, raw in batch:
                     name, version = _name_and_version(raw)
@@ -595,10 +597,10 @@ class Discovery:
                         listed[name] = version
                     elif type_ != "BOOKMARK":
                         changed.set()
-                        if self._definitions is not None:
-                            self._definitions.pop(name, None)
+                        if self._crd_versions is not None:
+                            self._crd_versions.pop(name, None)
                             if type_ != "DELETED":
-                                self._definitions[name] = version
+                                self._crd_versions[name] = version
 
 
 def _now() -> float:

@@ -12,14 +12,14 @@ from collections.abc import Sequence
 from typing import Any
 
 from opkit._client.decoding import Decode, decode
-from opkit._client.undecodable import containers, with_stubs
+from opkit._client.undecodable import container_spans, with_stubs
 from opkit._core.api.body import Raw
 
 # The start of the items in the compact JSON that API servers write. Other formats are decoded at the end.
 _ITEMS = b'"items":['
 
 # The prefix that all items of a list share.
-_BEGINNING = re.compile(rb'\{(?:"apiVersion":"[^"\\]*",)?(?:"kind":"[^"\\]*",)?"metadata":\{')
+_ITEM_PREFIX = re.compile(rb'\{(?:"apiVersion":"[^"\\]*",)?(?:"kind":"[^"\\]*",)?"metadata":\{')
 
 # The minimum number of bytes per decoder call: a few hundred small objects.
 _ENOUGH = 2**17
@@ -38,7 +38,7 @@ class ListDecoder:
         self._decode_items = decode_items
         self._pieces: list[bytes] = []
         self._size = 0
-        self._enough = _ENOUGH
+        self._min_size = _ENOUGH
         self._head = b""
         self._separator = b""
 
@@ -49,7 +49,7 @@ class ListDecoder:
         """
         self._pieces.append(chunk)
         self._size += len(chunk)
-        if self._size < self._enough:
+        if self._size < self._min_size:
             return ()
         text = b"".join(self._pieces)
         if not self._head:
@@ -57,7 +57,7 @@ class ListDecoder:
         items, rest = self._split(text) if self._head else ((), text)
         self._pieces, self._size = [rest], len(rest)
         # Retry a huge object only after it grows by half, which keeps the total time linear.
-        self._enough = max(_ENOUGH, self._size * 3 // 2)
+        self._min_size = max(_ENOUGH, self._size * 3 // 2)
         return items
 
     def end(self) -> Any:
@@ -66,15 +66,15 @@ class ListDecoder:
 
         Raises `ValueError` for invalid JSON.
         """
-        return _with_stubs(decode, b"".join((self._head, *self._pieces)), depth=2)
+        return _decode_with_stubs(decode, b"".join((self._head, *self._pieces)), depth=2)
 
     def _begin(self, text: bytes) -> bytes:
         """
         Save the JSON that precedes the `items` array, work out which bytes separate two items, and return the rest.
         """
         before, items, rest = text.partition(_ITEMS)
-        beginning = _BEGINNING.match(rest)
-        if beginning is None or not _is_whole(before + items + b"]}"):
+        beginning = _ITEM_PREFIX.match(rest)
+        if beginning is None or not _is_valid_json(before + items + b"]}"):
             return text
         self._head, self._separator = before + items, b"," + beginning.group()
         return rest
@@ -92,13 +92,13 @@ class ListDecoder:
                 items: Sequence[Raw] = self._decode_items(b"[" + text[:cut] + b"]")
                 return items, text[cut + 1 :]
             except ValueError:
-                cut = _end_of_whole_objects(text)
+                cut = _end_of_complete_items(text)
         if cut <= 0:
             return (), text
-        return _with_stubs(self._decode_items, b"[" + text[:cut] + b"]", depth=1), text[cut + 1 :]
+        return _decode_with_stubs(self._decode_items, b"[" + text[:cut] + b"]", depth=1), text[cut + 1 :]
 
 
-def _with_stubs(decoder: Decode, text: bytes, depth: int) -> Any:
+def _decode_with_stubs(decoder: Decode, text: bytes, depth: int) -> Any:
     """Decode JSON, replacing each undecodable object at nesting level `depth` with a metadata-only stub."""
     try:
         return decoder(text)
@@ -106,17 +106,17 @@ def _with_stubs(decoder: Decode, text: bytes, depth: int) -> Any:
         return decoder(with_stubs(text, depth))
 
 
-def _end_of_whole_objects(text: bytes) -> int:
+def _end_of_complete_items(text: bytes) -> int:
     """Return the offset of the comma after the last complete list item in `text`, or 0 if there is no such comma."""
     found = 0
-    for _, end in containers(text, 0):
+    for _, end in container_spans(text, 0):
         if text[end : end + 1] != b",":
             break
         found = end
     return found
 
 
-def _is_whole(text: bytes) -> bool:
+def _is_valid_json(text: bytes) -> bool:
     try:
         decode(text)
     except ValueError:

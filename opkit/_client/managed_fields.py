@@ -16,7 +16,7 @@ _LIST = b'"managedFields":['
 _CUT = b'"managedFields":0'
 
 # Errors from a wrong cut or unexpected items. The plain decoder then takes over.
-_ODD = (ValueError, LookupError, TypeError, AttributeError)
+_FAST_PATH_ERRORS = (ValueError, LookupError, TypeError, AttributeError)
 
 # `managedFields` contains no nested lists. A cut at a bracket inside a string yields invalid JSON, which is detected.
 _END = b"]"
@@ -30,7 +30,7 @@ def decode_items(text: bytes) -> Any:
             items = decode(_CUT.join([before, *(after.partition(_END)[2] for after in others)]))
             if sum(map(_drop, items)) == len(others):
                 return items
-        except _ODD:
+        except _FAST_PATH_ERRORS:
             pass
     return decode(text)
 

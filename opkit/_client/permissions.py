@@ -24,15 +24,15 @@ _RESOURCE = re.compile(
 _PATH = re.compile(r'cannot (?P<verb>\S+) path "(?P<path>[^"]+)"')
 
 # Older servers give no reason when a second authorization check fails.
-_SILENT = re.compile(r"(^|is forbidden:)\s*$")
+_NO_REASON = re.compile(r"(^|is forbidden:)\s*$")
 
 _OWNER = "cannot set blockOwnerDeletion"
 
 # Subresources of a Namespace, whose paths look like those of namespaced resources.
-_OF_NAMESPACES = ("status", "finalize")
+_NAMESPACE_SUBRESOURCES = ("status", "finalize")
 
 # Verbs that are needed together: a watch starts with a list.
-_TOGETHER = {"watch": ("list", "watch")}
+_IMPLIED_VERBS = {"watch": ("list", "watch")}
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -83,14 +83,14 @@ def _hint(message: str, required: _Permission | None, is_apply: bool, payload: A
         return f"add to a ClusterRole: {{nonResourceURLs: [{found['path']}], verbs: [{found['verb']}]}}"
     if found := _RESOURCE.search(message):
         required = _Permission((found["verb"],), found["group"] or "", found["resource"], found["namespace"])
-    elif required is None or not _SILENT.search(message):
+    elif required is None or not _NO_REASON.search(message):
         return None
     # An apply may create the object, so the server checks both permissions in turn.
     if is_apply and "/" not in required.resource and required.verbs[0] in ("patch", "create"):
         permission = dataclasses.replace(required, verbs=("patch", "create"))
-        why = "create is missing" if not found else f"{found['verb']} is missing"
-        return f"server-side apply needs both patch and create ({why}): {permission.rule()}"
-    permission = dataclasses.replace(required, verbs=_TOGETHER.get(required.verbs[0], required.verbs))
+        missing = "create is missing" if not found else f"{found['verb']} is missing"
+        return f"server-side apply needs both patch and create ({missing}): {permission.rule()}"
+    permission = dataclasses.replace(required, verbs=_IMPLIED_VERBS.get(required.verbs[0], required.verbs))
     return permission.rule()
 
 
@@ -106,7 +106,7 @@ def _required_permission(method: str, path: str, params: Mapping[str, str]) -> _
     namespace: str | None = None
     if rest[0] == "namespaces" and len(rest) > 1:
         namespace = rest[1]
-        if len(rest) > 2 and rest[2] not in _OF_NAMESPACES:
+        if len(rest) > 2 and rest[2] not in _NAMESPACE_SUBRESOURCES:
             rest = rest[2:]
     has_name = len(rest) > 1
     resource = "/".join((rest[0], *rest[2:]))

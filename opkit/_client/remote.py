@@ -16,7 +16,7 @@ from opkit._client.discovery import Discovery, scan_group, scan_groups
 from opkit._client.listing import ListDecoder
 from opkit._client.transport import kopf_adapter
 from opkit._client.transport.http import Response
-from opkit._client.transport.responses import unreadable
+from opkit._client.transport.responses import unreadable_response_error
 from opkit._client.undecodable import reason_of
 from opkit._core.api.body import Raw, reference
 from opkit._core.api.protocol import Batch, EventType, Mark, PatchType, Propagation, Topology, WatchScope
@@ -116,7 +116,7 @@ class RemoteCluster(Connection):
         subresource: str | None = None,
     ) -> Raw:
         """Create an object, or post `body` to the `subresource` of the object `name`."""
-        params = {**(_managed_by(manager) or {}), **({"dryRun": "All"} if dry_run else {})}
+        params = {**(_field_manager_params(manager) or {}), **({"dryRun": "All"} if dry_run else {})}
         path = resource.path(namespace, name, subresource) if subresource else resource.path(namespace)
         # Not retried: a lost response would turn into AlreadyExists.
         return await self.json("POST", path, payload=body, params=params, backoffs=_NO_RETRIES)
@@ -148,7 +148,7 @@ class RemoteCluster(Connection):
             "PATCH",
             resource.path(namespace, name, subresource),
             payload=patch,
-            params=_managed_by(manager),
+            params=_field_manager_params(manager),
             media_type=_MEDIA_TYPES[type],
         )
 
@@ -161,7 +161,9 @@ class RemoteCluster(Connection):
         *,
         manager: str | None = None,
     ) -> Raw:
-        return await self.json("PUT", resource.path(namespace, name), payload=body, params=_managed_by(manager))
+        return await self.json(
+            "PUT", resource.path(namespace, name), payload=body, params=_field_manager_params(manager)
+        )
 
     async def delete(
         self,
@@ -194,7 +196,7 @@ class RemoteCluster(Connection):
         Raises 410 if a continue token expires. The next page is prefetched, because the server needs about as long to
         produce a page as opkit needs to process it.
         """
-        path, params = scope.resource.path(scope.namespace), _selecting(scope)
+        path, params = scope.resource.path(scope.namespace), _selector_params(scope)
         if self._chunk_size and is_paged:
             params["limit"] = str(self._chunk_size)
 
@@ -204,14 +206,14 @@ class RemoteCluster(Connection):
             return asyncio.ensure_future(kopf_adapter.list_page(send, path, {**params, **more}))
 
         # A server with a watch cache ignores the limit here; one without still paginates.
-        coming = fetch(resourceVersion="0") if cached else fetch()
+        next_page = fetch(resourceVersion="0") if cached else fetch()
         token: str | None = None
         tokens: set[str] = set()
         empty = 0
         try:
             while True:
                 found = False
-                async with contextlib.aclosing(_parts(await coming, f"GET {path}", decode_items)) as parts:
+                async with contextlib.aclosing(_page_batches(await next_page, f"GET {path}", decode_items)) as parts:
                     async for items, meta in parts:
                         found = found or bool(items)
                         if token := meta.get("continue"):
@@ -223,14 +225,14 @@ class RemoteCluster(Connection):
                                     status=502,
                                 )
                             tokens.add(token)
-                            coming = fetch(**{"continue": token})
+                            next_page = fetch(**{"continue": token})
                         yield _with_kind(items, scope.resource), meta
                         del items  # free the batch before decoding the next one
                 if not token:
                     return
         finally:
-            coming.cancel()
-            for response in await asyncio.gather(coming, return_exceptions=True):
+            next_page.cancel()
+            for response in await asyncio.gather(next_page, return_exceptions=True):
                 if not isinstance(response, BaseException):
                     response.close()
 
@@ -238,7 +240,7 @@ class RemoteCluster(Connection):
         self, scope: WatchScope, *, since: str | None = None, cached: bool = False, patience: float | None = None
     ) -> AsyncGenerator[Batch, None]:
         if since is None:
-            own: Raw = {}
+            first_meta: Raw = {}
             is_paged = scope not in self._expired
             self._expired.discard(scope)
             yield Mark.BEGIN_LIST
@@ -250,16 +252,16 @@ class RemoteCluster(Connection):
                         yield [(EventType.LISTED, item) for item in items]
                         count = len(items)
                         del items
-                        await _let_others_work(count)
+                        await _yield_to_reconciles(count)
                         # Some servers read each page at a different version. Watching from the first misses nothing.
-                        own = meta if own.get("resourceVersion") is None else own
+                        first_meta = meta if first_meta.get("resourceVersion") is None else first_meta
             except ApiError as error:
                 if error.status == 410:
                     self._expired.add(scope)
                 raise
             yield Mark.END_LIST
-            since = own.get("resourceVersion")
-            shown = {"shardInfo": own["shardInfo"]} if "shardInfo" in own else {}
+            since = first_meta.get("resourceVersion")
+            shown = {"shardInfo": first_meta["shardInfo"]} if "shardInfo" in first_meta else {}
             yield [(EventType.BOOKMARK, {"metadata": {"resourceVersion": since, **shown}})]
         timeout = self._server_timeout
         if patience:
@@ -290,7 +292,7 @@ class RemoteCluster(Connection):
         return await self.json("GET", path)
 
 
-async def _let_others_work(count: int) -> None:
+async def _yield_to_reconciles(count: int) -> None:
     """
     Yield to the event loop often enough that fast handlers can reconcile the `count` objects just listed.
 
@@ -301,7 +303,7 @@ async def _let_others_work(count: int) -> None:
         await asyncio.sleep(0)
 
 
-async def _parts(
+async def _page_batches(
     response: Response, request: str, decode_items: Decode
 ) -> AsyncGenerator[tuple[Sequence[Raw], Raw], None]:
     """Yield the objects of one list response in batches as they arrive. Only the last batch has the list's metadata."""
@@ -312,13 +314,13 @@ async def _parts(
                 yield items, {}
         rest = decoder.end()
     except (OSError, ValueError) as error:
-        raise unreadable(error, request) from error
+        raise unreadable_response_error(error, request) from error
     finally:
         response.close()
-    yield _contents(rest, request)
+    yield _items_and_metadata(rest, request)
 
 
-def _contents(response: Any, request: str) -> tuple[Sequence[Raw], Raw]:
+def _items_and_metadata(response: Any, request: str) -> tuple[Sequence[Raw], Raw]:
     """
     Return the items and metadata of a list response. Raises `ApiError` for anything else.
 
@@ -328,10 +330,12 @@ def _contents(response: Any, request: str) -> tuple[Sequence[Raw], Raw]:
         items, meta = response["items"], response.get("metadata")
         if isinstance(items, list | None) and isinstance(meta, dict | None):
             return items or [], meta or {}  # some servers send null for an empty list
-    raise ApiError(f"the response to {request} is not a Kubernetes list, but {_shape(response)}", status=502)
+    raise ApiError(
+        f"the response to {request} is not a Kubernetes list, but {_describe_response(response)}", status=502
+    )
 
 
-def _shape(response: Any) -> str:
+def _describe_response(response: Any) -> str:
     """Describe a response without its values, which may be secret."""
     if not isinstance(response, dict):
         return f"of the type {type(response).__name__}"
@@ -354,11 +358,11 @@ def _is_decoded(item: Raw) -> bool:
     return reason is None
 
 
-def _managed_by(manager: str | None) -> dict[str, str] | None:
+def _field_manager_params(manager: str | None) -> dict[str, str] | None:
     return {"fieldManager": manager} if manager else None
 
 
-def _selecting(scope: WatchScope) -> dict[str, str]:
+def _selector_params(scope: WatchScope) -> dict[str, str]:
     params = {}
     if scope.label_selector:
         params["labelSelector"] = scope.label_selector

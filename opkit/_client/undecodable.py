@@ -38,8 +38,8 @@ def with_stubs(text: bytes, depth: int) -> bytes:
     Only objects nested inside exactly `depth` levels of brackets are checked.
     """
     parts, position = [], 0
-    for start, end in containers(text, depth):
-        if (reason := _problem(text[start:end])) is not None:
+    for start, end in container_spans(text, depth):
+        if (reason := _undecodable_reason(text[start:end])) is not None:
             parts += [text[position:start], _stub(text[start:end], reason)]
             position = end
     return b"".join((*parts, text[position:]))
@@ -53,7 +53,7 @@ def reason_of(raw: Raw) -> str | None:
     return meta.get(UNDECODABLE) if isinstance(meta, dict) else None
 
 
-def containers(text: bytes, depth: int) -> Iterator[tuple[int, int]]:
+def container_spans(text: bytes, depth: int) -> Iterator[tuple[int, int]]:
     """
     Yield the start and end offsets of each complete JSON object or array nested inside `depth` levels of brackets.
     """
@@ -68,7 +68,7 @@ def containers(text: bytes, depth: int) -> Iterator[tuple[int, int]]:
                 yield start, token.end()
 
 
-def _problem(text: bytes) -> str | None:
+def _undecodable_reason(text: bytes) -> str | None:
     """Return why Python can't decode an object's JSON, or `None` if it can or if the JSON has a syntax error."""
     try:
         json.loads("[" * _MARGIN + text.decode() + "]" * _MARGIN)
@@ -90,7 +90,7 @@ def _stub(text: bytes, reason: str) -> bytes:
     Raises `ValueError` if the text is not JSON.
     """
     parts, position = [], 0
-    for start, end in containers(text, _STUB_DEPTH):
+    for start, end in container_spans(text, _STUB_DEPTH):
         parts += [text[position:start], b"null"]
         position = end
     shallow: Any = json.loads(b"".join((*parts, text[position:])).decode(errors="replace"), parse_int=float)

@@ -67,8 +67,8 @@ class ConnectionInfo:
         else:
             context = ssl.create_default_context()
         with contextlib.ExitStack() as stack:
-            certificate = self.certificate_path or _file(self.certificate_data, stack)
-            key = self.private_key_path or _file(self.private_key_data, stack)
+            certificate = self.certificate_path or _temporary_pem_file(self.certificate_data, stack)
+            key = self.private_key_path or _temporary_pem_file(self.private_key_data, stack)
             if certificate and key:
                 context.load_cert_chain(certificate, key)
         return context
@@ -130,7 +130,7 @@ def _pem_blocks(data: str | bytes) -> list[bytes]:
     return _PEM_BLOCK.findall(raw if b"-----BEGIN " in raw else base64.b64decode(raw))
 
 
-def _file(data: str | bytes | None, stack: contextlib.ExitStack) -> str | None:
+def _temporary_pem_file(data: str | bytes | None, stack: contextlib.ExitStack) -> str | None:
     """Write PEM data to a private temporary file, because `load_cert_chain` accepts only paths."""
     if not data:
         return None

@@ -24,14 +24,14 @@ logger = logging.getLogger("opkit.cluster")
 T = TypeVar("T")
 
 # Seconds after which files are reread regardless, because some file systems have no reliable modification time.
-_AGE = 60.0
+_MAX_AGE = 60.0
 
 # The maximum backoff in seconds after rejections. Files are cheap to read, but a plugin or login handler may prompt the
 # user or call a rate-limited service.
-_LONGEST, _LONGEST_OF_FILES = 60.0, 1.0
+_MAX_BACKOFF, _MAX_FILE_BACKOFF = 60.0, 1.0
 
 # The minimum seconds between reloads after one has succeeded.
-_SPACING = 1.0
+_MIN_RELOAD_INTERVAL = 1.0
 
 _Signature = tuple[tuple[int, int, int] | None, ...]
 
@@ -74,12 +74,12 @@ class CredentialCache(Generic[T]):
         self._reading: Reading[T] | None = None
         # The file signatures at the last successful read, and at the last attempt.
         self._signature: _Signature = ()
-        self._seen: _Signature = ()
+        self._attempted_signature: _Signature = ()
         self._has_failed = False
         self._must_check_files = False
         self._loaded_at = 0.0
         self._expires: float | None = None
-        self._pause = 0.0
+        self._backoff = 0.0
         self._not_before = 0.0
         self._last_error = ""
 
@@ -101,15 +101,15 @@ class CredentialCache(Generic[T]):
         if self._reading is None:
             return False
         reading, now = self._reading, self._now()
-        files = reading.all_files if self._must_check_files or now >= self._loaded_at + _AGE else reading.files
-        if files and _signature(files) != self._seen[: len(files)]:
+        files = reading.all_files if self._must_check_files or now >= self._loaded_at + _MAX_AGE else reading.files
+        if files and _signature(files) != self._attempted_signature[: len(files)]:
             return True
         self._must_check_files = False
-        if now < self._loaded_at + self._pause:
+        if now < self._loaded_at + self._backoff:
             return False
-        is_over = self._expires is not None and now >= self._expires
-        is_old = bool(files) and reading.is_cheap and now >= self._loaded_at + _AGE
-        return self._has_failed or is_over or is_old
+        is_expired = self._expires is not None and now >= self._expires
+        is_old = bool(files) and reading.is_cheap and now >= self._loaded_at + _MAX_AGE
+        return self._has_failed or is_expired or is_old
 
     def recheck_files(self) -> None:
         """
@@ -124,8 +124,8 @@ class CredentialCache(Generic[T]):
         Return the credentials, first reloading them if they changed or expired. If reloading fails, keep the old ones.
         """
         with self._lock:
-            if self.is_due() and not self._try():
-                self._grow()
+            if self.is_due() and not self._try_load():
+                self._increase_backoff()
             return self.value
 
     def after_rejection(self, rejected: T) -> T | None:
@@ -133,25 +133,25 @@ class CredentialCache(Generic[T]):
         with self._lock:
             if self.value is rejected and (self.is_due() or self._now() >= self._not_before):
                 # Increase the backoff first; `mark_accepted` resets it if the new credentials work.
-                self._grow()
-                self._not_before = self._now() + self._pause
-                self._try()
+                self._increase_backoff()
+                self._not_before = self._now() + self._backoff
+                self._try_load()
             return self.value if self.value is not rejected else None
 
     def mark_accepted(self, value: T) -> None:
         """Reset the delay between reloads, because the API server accepted the reloaded credentials."""
         with self._lock:
-            if self._reading is not None and value is self._reading.value and self._pause:
-                self._pause = 0.0
+            if self._reading is not None and value is self._reading.value and self._backoff:
+                self._backoff = 0.0
                 self._not_before = self._loaded_at + (
-                    0.0 if self._reading.is_cheap else min(_SPACING, self._first_pause)
+                    0.0 if self._reading.is_cheap else min(_MIN_RELOAD_INTERVAL, self._first_pause)
                 )
 
-    def _grow(self) -> None:
-        longest = _LONGEST_OF_FILES if self._reading is not None and self._reading.is_cheap else _LONGEST
-        self._pause = min(longest, self._pause * 2 or self._first_pause)
+    def _increase_backoff(self) -> None:
+        longest = _MAX_FILE_BACKOFF if self._reading is not None and self._reading.is_cheap else _MAX_BACKOFF
+        self._backoff = min(longest, self._backoff * 2 or self._first_pause)
 
-    def _try(self) -> bool:
+    def _try_load(self) -> bool:
         try:
             self._load()
         except CredentialsError as error:
@@ -165,7 +165,7 @@ class CredentialCache(Generic[T]):
     def _load(self) -> None:
         old = self._reading
         # Take the signature first, so that a change during the read causes another read.
-        self._seen = _signature(old.all_files) if old is not None else ()
+        self._attempted_signature = _signature(old.all_files) if old is not None else ()
         self._has_failed = True
         try:
             new = self._read()
@@ -173,13 +173,13 @@ class CredentialCache(Generic[T]):
             self._loaded_at = self._now()
         self._has_failed = False
         is_seen = old is not None and new.all_files == old.all_files
-        signature = self._seen if is_seen else _signature(new.all_files)
+        signature = self._attempted_signature if is_seen else _signature(new.all_files)
         if old is not None and new.value == old.value and signature == self._signature:
             new = dataclasses.replace(new, value=old.value)
-        self._reading, self._signature, self._seen = new, signature, signature
-        self._expires = self._end(new.expiration)
+        self._reading, self._signature, self._attempted_signature = new, signature, signature
+        self._expires = self._monotonic_expiry(new.expiration)
 
-    def _end(self, expiration: datetime.datetime | None) -> float | None:
+    def _monotonic_expiry(self, expiration: datetime.datetime | None) -> float | None:
         """
         Return the monotonic time at which credentials expire, or `None` if they have no expiry or it has already
         passed.

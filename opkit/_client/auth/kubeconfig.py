@@ -56,11 +56,11 @@ def read_fields(path: Path) -> dict[str, Any]:
     return checked
 
 
-def _reject(path: Path, field: str, why: str) -> NoReturn:
-    raise CredentialsError(f"the kubeconfig {path}: {field} {why}")
+def _reject(path: Path, field: str, reason: str) -> NoReturn:
+    raise CredentialsError(f"the kubeconfig {path}: {field} {reason}")
 
 
-def _is(wanted: type) -> _Check:
+def _type_validator(wanted: type) -> _Check:
     def check(value: Any, field: str, path: Path) -> Any:
         # Check the exact type, because `bool` is a subclass of `int`.
         if type(value) is not wanted:
@@ -70,17 +70,17 @@ def _is(wanted: type) -> _Check:
     return check
 
 
-_text, _truth, _mapping = _is(str), _is(bool), _is(dict)
+_string, _boolean, _mapping = _type_validator(str), _type_validator(bool), _type_validator(dict)
 
 
 def _list_of(item: _Check) -> _Check:
     def check(value: Any, field: str, path: Path) -> list[Any]:
-        return [item(one, f"{field}[{at}]", path) for at, one in enumerate(_is(list)(value, field, path))]
+        return [item(one, f"{field}[{at}]", path) for at, one in enumerate(_type_validator(list)(value, field, path))]
 
     return check
 
 
-def _fields(known: Mapping[str, _Check]) -> _Check:
+def _mapping_validator(known: Mapping[str, _Check]) -> _Check:
     """Return a validator for a kubeconfig mapping. It keeps unknown fields, which a newer kubectl may define."""
 
     def check(value: Any, field: str, path: Path) -> dict[str, Any]:
@@ -94,13 +94,15 @@ def _fields(known: Mapping[str, _Check]) -> _Check:
 
 
 def _lists_by_key(value: Any, field: str, path: Path) -> dict[str, Any]:
-    checked: dict[str, Any] = _fields(dict.fromkeys(_mapping(value, field, path), _list_of(_text)))(value, field, path)
+    checked: dict[str, Any] = _mapping_validator(dict.fromkeys(_mapping(value, field, path), _list_of(_string)))(
+        value, field, path
+    )
     return checked
 
 
 def _named(key: str, known: Mapping[str, _Check]) -> _Check:
     """Return a validator for a kubeconfig's `clusters`, `users` or `contexts` list, whose names must be unique."""
-    entry = _fields({"name": _text, key: _fields(known)})
+    entry = _mapping_validator({"name": _string, key: _mapping_validator(known)})
 
     def check(value: Any, field: str, path: Path) -> dict[str, dict[str, Any]]:
         found: dict[str, dict[str, Any]] = {}
@@ -120,53 +122,53 @@ def _named(key: str, known: Mapping[str, _Check]) -> _Check:
     return check
 
 
-_EXTENSIONS = _list_of(_fields({"name": _text}))
+_EXTENSIONS = _list_of(_mapping_validator({"name": _string}))
 
 _CLUSTER: dict[str, _Check] = {
-    "server": _text,
-    "tls-server-name": _text,
-    "insecure-skip-tls-verify": _truth,
-    "certificate-authority": _text,
-    "certificate-authority-data": _text,
-    "proxy-url": _text,
-    "disable-compression": _truth,
+    "server": _string,
+    "tls-server-name": _string,
+    "insecure-skip-tls-verify": _boolean,
+    "certificate-authority": _string,
+    "certificate-authority-data": _string,
+    "proxy-url": _string,
+    "disable-compression": _boolean,
     "extensions": _EXTENSIONS,
 }
 
 _PLUGIN: dict[str, _Check] = {
-    "command": _text,
-    "args": _list_of(_text),
-    "env": _list_of(_fields({"name": _text, "value": _text})),
-    "apiVersion": _text,
-    "installHint": _text,
-    "provideClusterInfo": _truth,
-    "interactiveMode": _text,
+    "command": _string,
+    "args": _list_of(_string),
+    "env": _list_of(_mapping_validator({"name": _string, "value": _string})),
+    "apiVersion": _string,
+    "installHint": _string,
+    "provideClusterInfo": _boolean,
+    "interactiveMode": _string,
 }
 
 _USER: dict[str, _Check] = {
-    "client-certificate": _text,
-    "client-certificate-data": _text,
-    "client-key": _text,
-    "client-key-data": _text,
-    "token": _text,
-    "tokenFile": _text,
-    "username": _text,
-    "password": _text,
-    "as": _text,
-    "as-uid": _text,
-    "as-groups": _list_of(_text),
+    "client-certificate": _string,
+    "client-certificate-data": _string,
+    "client-key": _string,
+    "client-key-data": _string,
+    "token": _string,
+    "tokenFile": _string,
+    "username": _string,
+    "password": _string,
+    "as": _string,
+    "as-uid": _string,
+    "as-groups": _list_of(_string),
     "as-user-extra": _lists_by_key,
     "auth-provider": _mapping,
-    "exec": _fields(_PLUGIN),
+    "exec": _mapping_validator(_PLUGIN),
 }
 
-_CONTEXT: dict[str, _Check] = {"cluster": _text, "user": _text, "namespace": _text}
+_CONTEXT: dict[str, _Check] = {"cluster": _string, "user": _string, "namespace": _string}
 
-_FILE = _fields(
+_FILE = _mapping_validator(
     {
-        "apiVersion": _text,
-        "kind": _text,
-        "current-context": _text,
+        "apiVersion": _string,
+        "kind": _string,
+        "current-context": _string,
         "clusters": _named("cluster", _CLUSTER),
         "users": _named("user", _USER),
         "contexts": _named("context", _CONTEXT),
@@ -225,18 +227,18 @@ def exists() -> bool:
 
 def is_selected() -> bool:
     """Return whether `KUBECONFIG` names a file with a cluster or a context. Raises `CredentialsError`."""
-    found = (read_fields(path) for path in paths() if _is_there(path)) if os.environ.get("KUBECONFIG") else ()
+    found = (read_fields(path) for path in paths() if _file_exists(path)) if os.environ.get("KUBECONFIG") else ()
     return any(content.get("clusters") or content.get("current-context") for content in found)
 
 
 def check(*, path: str | Path | None = None, context: str | None = None) -> None:
     """Check that the context, its cluster and its user exist, without running a plugin. Raises `CredentialsError`."""
-    _Merged(path, context)
+    _MergedKubeconfig(path, context)
 
 
 def needs_another_client(*, path: str | Path | None = None, context: str | None = None) -> bool:
     """Return whether the kubeconfig's user has an `auth-provider`, which opkit can use only through kopf's logins."""
-    return bool(_Merged(path, context).user.get("auth-provider"))
+    return bool(_MergedKubeconfig(path, context).user.get("auth-provider"))
 
 
 def overrides() -> dict[str, Any]:
@@ -245,7 +247,7 @@ def overrides() -> dict[str, Any]:
 
     Raises `CredentialsError`.
     """
-    return _overrides(_Merged(None, None))
+    return _overrides(_MergedKubeconfig(None, None))
 
 
 def load(*, path: str | Path | None = None, context: str | None = None) -> Credentials:
@@ -254,10 +256,10 @@ def load(*, path: str | Path | None = None, context: str | None = None) -> Crede
 
     `path` and `context` default to the standard files and the current context.
     """
-    merged = _Merged(path, context)
+    merged = _MergedKubeconfig(path, context)
     cluster, user, origin = merged.cluster, merged.user, merged.file_of(merged.user)
-    way = _connection_fields(cluster, merged.file_of(cluster))
-    identity, given = _identity(user, origin), {}
+    connection = _connection_fields(cluster, merged.file_of(cluster))
+    identity, given = _token_or_password(user, origin), {}
     # Static credentials take precedence over a plugin.
     if user.get("exec") and not identity:
         given = run_plugin(user["exec"], cluster, origin)
@@ -265,14 +267,14 @@ def load(*, path: str | Path | None = None, context: str | None = None) -> Crede
     return Credentials(
         namespace=merged.context.get("namespace"),
         context=merged.name,
-        **way,
+        **connection,
         **identity,
         **_overrides(merged),
         **_certificate({**user, **given}, origin, is_checked="client-certificate-data" not in given),
     )
 
 
-def _overrides(merged: _Merged) -> dict[str, Any]:
+def _overrides(merged: _MergedKubeconfig) -> dict[str, Any]:
     return {
         "tls_server_name": merged.cluster.get("tls-server-name") or None,
         "impersonation": _impersonation(merged.user, merged.file_of(merged.user)),
@@ -332,7 +334,7 @@ def _server(cluster: Mapping[str, Any], origin: str) -> str:
     raise CredentialsError(f"{origin}: the server field is not a valid URL; write it as https://HOST:PORT")
 
 
-def _identity(user: Mapping[str, Any], origin: str) -> dict[str, Any]:
+def _token_or_password(user: Mapping[str, Any], origin: str) -> dict[str, Any]:
     """Return a kubeconfig user's token, preferring `tokenFile`, or else that user's username and password."""
     path = user.get("tokenFile")
     token = user.get("token", "").strip()
@@ -342,7 +344,7 @@ def _identity(user: Mapping[str, Any], origin: str) -> dict[str, Any]:
         except (OSError, ValueError) as error:
             if not token:
                 raise CredentialsError(
-                    f"the token file {path} can't be read ({origin}: tokenFile): {_why(error)}"
+                    f"the token file {path} can't be read ({origin}: tokenFile): {_read_error_reason(error)}"
                 ) from None
         if not token:
             raise CredentialsError(f"the token file {path} is empty ({origin}: tokenFile)")
@@ -396,7 +398,7 @@ def _file_or_data(
             with open(path, "rb"):
                 pass
         except (OSError, ValueError) as error:
-            raise CredentialsError(f"{origin}: {field}: {path} can't be read: {_why(error)}") from None
+            raise CredentialsError(f"{origin}: {field}: {path} can't be read: {_read_error_reason(error)}") from None
     return path, None
 
 
@@ -418,11 +420,11 @@ def _check_authority(path: str | None, data: str | None, origin: str) -> None:
         raise CredentialsError(f"{origin}: {field} contains no usable certificate") from None
 
 
-def _why(error: Exception) -> str:
+def _read_error_reason(error: Exception) -> str:
     return (error.strerror if isinstance(error, OSError) else None) or "the file is not a text file"
 
 
-def _is_there(path: Path) -> bool:
+def _file_exists(path: Path) -> bool:
     """Return whether a file exists. An inaccessible path counts, so that reading it reports the error."""
     try:
         return path.exists()
@@ -430,25 +432,25 @@ def _is_there(path: Path) -> bool:
         return True
 
 
-class _Merged:
+class _MergedKubeconfig:
     """Merge the kubeconfig files and select a context with its cluster and user."""
 
     def __init__(self, path: str | Path | None, context: str | None) -> None:
-        looked_at = [Path(path)] if path is not None else paths()
-        self.names = os.pathsep.join(str(one) for one in looked_at)
+        candidates = [Path(path)] if path is not None else paths()
+        self.names = os.pathsep.join(str(one) for one in candidates)
         self.origin = f"the kubeconfig {self.names}"
         self._found: dict[str, dict[str, dict[str, Any]]] = {kind: {} for kind in _KINDS}
         self._files: dict[int, Path] = {}
         self.name = context
-        self._read(looked_at)
+        self._read(candidates)
         if not self.name:
             raise CredentialsError(f"{self.origin} has no current-context; set one: kubectl config use-context NAME")
         self.context = self._named("contexts", self.name)
-        self.cluster = self._named("clusters", self._needed("cluster"))
+        self.cluster = self._named("clusters", self._required_name("cluster"))
         self.user = self._named("users", self.context["user"]) if self.context.get("user") else {}
 
-    def _read(self, looked_at: Sequence[Path]) -> None:
-        read = [path for path in looked_at if _is_there(path)]
+    def _read(self, candidates: Sequence[Path]) -> None:
+        read = [path for path in candidates if _file_exists(path)]
         if not read:
             raise CredentialsError(f"{self.origin} does not exist")
         for path in read:
@@ -475,7 +477,7 @@ class _Merged:
         path = self._files.get(id(entry))
         return f"the kubeconfig {path}" if path is not None else self.origin
 
-    def _needed(self, field: str) -> str:
+    def _required_name(self, field: str) -> str:
         name: str = self.context.get(field, "")
         if not name:
             raise CredentialsError(f"{self.origin} names no {field} in its context {self.name!r}")

@@ -32,11 +32,11 @@ class Login:
     """
     Describe a source of credentials, which `read` loads.
 
-    `is_blocking` is false if `read` needs the event loop to be running, as login handlers do.
+    `works_without_loop` is false if `read` needs the event loop to be running, as login handlers do.
     """
 
     read: Callable[[], Reading[Infos]]
-    is_blocking: bool = True
+    works_without_loop: bool = True
 
 
 def login(
@@ -55,7 +55,7 @@ def login(
     """
     is_named = path is not None or context is not None
     if has_handlers and not is_named:
-        return Login(from_kopf, is_blocking=False)
+        return Login(from_kopf, works_without_loop=False)
     if not is_named and (SERVICE_ACCOUNT / "token").exists() and not kubeconfigs.is_selected():
         return Login(lambda: read_service_account(trust_env))
     if is_named or kubeconfigs.exists():
@@ -66,8 +66,8 @@ def login(
                 "the user of this kubeconfig logs in with an auth-provider, which only works with the current context "
                 "of KUBECONFIG: use a credential plugin (exec) instead"
             )
-        return Login(lambda: _with_overrides(from_kopf()), is_blocking=False)
-    return Login(from_kopf, is_blocking=False)
+        return Login(lambda: _with_overrides(from_kopf()), works_without_loop=False)
+    return Login(from_kopf, works_without_loop=False)
 
 
 def _with_overrides(reading: Reading[Infos]) -> Reading[Infos]:
@@ -85,8 +85,8 @@ def read_service_account(trust_env: bool = False) -> Reading[Infos]:
     info = ConnectionInfo(
         server=server,
         ca_path=str(authority) if authority.exists() else None,
-        token=_text(token),
-        default_namespace=_text(SERVICE_ACCOUNT / "namespace"),
+        token=_read_optional_file(token),
+        default_namespace=_read_optional_file(SERVICE_ACCOUNT / "namespace"),
         proxy_url=_proxy(server, trust_env),
     )
     return Reading((info,), files=(str(token),), is_cheap=True)
@@ -100,7 +100,7 @@ def _in_cluster_server() -> str:
     return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
 
 
-def _text(file: Path) -> str | None:
+def _read_optional_file(file: Path) -> str | None:
     try:
         return file.read_text(encoding="utf-8").strip() or None
     except FileNotFoundError:

@@ -26,7 +26,7 @@ _MODES = ("Never", "IfAvailable", "Always")
 _TIMEOUT = 120.0
 
 # Credentials are refreshed this many seconds before they expire.
-_EARLY = 10.0
+_EXPIRY_MARGIN = 10.0
 
 
 def run_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], origin: str) -> dict[str, Any]:
@@ -38,7 +38,7 @@ def run_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], origin: st
     command = plugin.get("command")
     if not command:
         raise CredentialsError(f"{origin}: exec.command is missing: there is no credential plugin to run")
-    version, interactive = _checked(plugin, command, origin)
+    version, interactive = _validate_exec_config(plugin, command, origin)
     spec: dict[str, Any] = {"interactive": interactive}
     if plugin.get("provideClusterInfo"):
         spec["cluster"] = _cluster_info(cluster)
@@ -55,11 +55,11 @@ def run_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], origin: st
         extra[entry["name"]] = entry.get("value", "")
     # This variable gives the plugin the API version to use, and whether it may prompt the user.
     environment = {**os.environ, **extra, "KUBERNETES_EXEC_INFO": request}
-    printed = _printed([command, *plugin.get("args", ())], environment, interactive, plugin.get("installHint", ""))
-    return _status(printed, command, version)
+    output = _run_command([command, *plugin.get("args", ())], environment, interactive, plugin.get("installHint", ""))
+    return _parse_exec_credential(output, command, version)
 
 
-def _checked(plugin: Mapping[str, Any], command: str, origin: str) -> tuple[str, bool]:
+def _validate_exec_config(plugin: Mapping[str, Any], command: str, origin: str) -> tuple[str, bool]:
     """Validate the `exec` entry, and return its API version and whether the plugin may prompt the user."""
     version, mode = plugin.get("apiVersion", _VERSIONS[0]), plugin.get("interactiveMode")
     if version not in _VERSIONS:
@@ -105,7 +105,7 @@ def _cluster_info(cluster: Mapping[str, Any]) -> dict[str, Any]:
     return info
 
 
-def _printed(command: list[str], environment: dict[str, str], interactive: bool, hint: str) -> bytes:
+def _run_command(command: list[str], environment: dict[str, str], interactive: bool, hint: str) -> bytes:
     # Interactive plugins need the terminal. Otherwise, hide stderr, which may contain secrets.
     streams: dict[str, Any] = {} if interactive else {"stdin": subprocess.DEVNULL, "stderr": subprocess.PIPE}
     try:
@@ -113,13 +113,13 @@ def _printed(command: list[str], environment: dict[str, str], interactive: bool,
             command, env=environment, stdout=subprocess.PIPE, timeout=_TIMEOUT, check=False, **streams
         )
     except (OSError, ValueError) as error:
-        why = (
+        reason = (
             error.strerror
             if isinstance(error, OSError)
             else ("exec.command, exec.args or exec.env contains an invalid character")
         )
-        how = f"; {' '.join(hint.split())}" if hint.strip() else ""
-        raise CredentialsError(f"the credential plugin {command[0]} can't be run: {why}{how}") from None
+        install_hint = f"; {' '.join(hint.split())}" if hint.strip() else ""
+        raise CredentialsError(f"the credential plugin {command[0]} can't be run: {reason}{install_hint}") from None
     except subprocess.TimeoutExpired:
         raise CredentialsError(f"the credential plugin {command[0]} did not respond within {_TIMEOUT:g} s") from None
     if done.returncode != 0:
@@ -127,9 +127,9 @@ def _printed(command: list[str], environment: dict[str, str], interactive: bool,
     return done.stdout
 
 
-def _status(printed: bytes, command: str, version: str) -> dict[str, Any]:
+def _parse_exec_credential(output: bytes, command: str, version: str) -> dict[str, Any]:
     try:
-        credential = json.loads(printed)
+        credential = json.loads(output)
         status = credential["status"]
         returned_version = credential.get("apiVersion", version)
         texts = {name: status.get(name) or "" for name in ("token", "clientCertificateData", "clientKeyData")}
@@ -165,4 +165,4 @@ def _expiration(stamp: str | None) -> datetime.datetime | None:
     if not stamp:
         return None
     found = datetime.datetime.fromisoformat(stamp)
-    return (found if found.tzinfo else found.replace(tzinfo=datetime.UTC)) - datetime.timedelta(seconds=_EARLY)
+    return (found if found.tzinfo else found.replace(tzinfo=datetime.UTC)) - datetime.timedelta(seconds=_EXPIRY_MARGIN)

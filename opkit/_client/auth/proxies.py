@@ -42,7 +42,7 @@ def ignored_proxy_hint(info: ConnectionInfo, environment: Mapping[str, str]) -> 
     """
     if hasattr(info, "aiohttp_session") or info.proxy_url or info.trust_env:
         return None
-    variable, host, port = _variable(info.server, environment)
+    variable, host, port = _proxy_variable(info.server, environment)
     if variable is None or _is_excluded(host, port, environment):
         return None
     if _is_loopback(host):
@@ -55,7 +55,7 @@ def ignored_proxy_hint(info: ConnectionInfo, environment: Mapping[str, str]) -> 
 
 def proxy_of_environment(server: str, environment: Mapping[str, str]) -> str | None:
     """Return the proxy for a server from `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, in upper or lower case."""
-    variable, host, port = _variable(server, environment)
+    variable, host, port = _proxy_variable(server, environment)
     # As in Go, loopback addresses are never proxied: they would refer to the proxy's machine.
     if variable is None or _is_loopback(host) or _is_excluded(host, port, environment):
         return None
@@ -64,7 +64,7 @@ def proxy_of_environment(server: str, environment: Mapping[str, str]) -> str | N
     return checked_proxy(url if "://" in url else f"http://{url}", f"the variable {variable}")
 
 
-def _variable(server: str, environment: Mapping[str, str]) -> tuple[str | None, str, int]:
+def _proxy_variable(server: str, environment: Mapping[str, str]) -> tuple[str | None, str, int]:
     """
     Return the name of the environment variable, such as `HTTPS_PROXY`, that sets a proxy for a server URL.
 
@@ -86,10 +86,12 @@ def _is_loopback(host: str) -> bool:
 def _is_excluded(host: str, port: int, environment: Mapping[str, str]) -> bool:
     """Return whether `NO_PROXY` covers a host."""
     entries = (environment.get("NO_PROXY") or environment.get("no_proxy") or "").lower().split(",")
-    return any(_means(entry.strip(), host, port, _address(host)) for entry in entries if entry.strip())
+    return any(_no_proxy_entry_matches(entry.strip(), host, port, _address(host)) for entry in entries if entry.strip())
 
 
-def _means(entry: str, host: str, port: int, address: ipaddress.IPv4Address | ipaddress.IPv6Address | None) -> bool:
+def _no_proxy_entry_matches(
+    entry: str, host: str, port: int, address: ipaddress.IPv4Address | ipaddress.IPv6Address | None
+) -> bool:
     """Return whether a `NO_PROXY` entry (a domain, IP address or CIDR, with an optional port) matches a host."""
     if entry == "*":
         return True

@@ -6,7 +6,7 @@ import base64
 import urllib.parse
 
 
-def without_user(url: str) -> str:
+def without_userinfo(url: str) -> str:
     """Return a URL without its user name, password and trailing slash, because HTTP libraries quote URLs in errors."""
     parts = urllib.parse.urlsplit(url)
     return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path.rstrip('/')}"

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from opkit._client.auth.connection_info import ConnectionInfo, impersonation_headers, tls_server_name
-from opkit._client.auth.urls import without_user
+from opkit._client.auth.urls import without_userinfo
 from opkit._client.injected.writes import ClientWrite, parse_write
 from opkit._client.transport.fence import Fence, is_write
 from opkit._client.transport.server_warnings import ServerWarnings
@@ -48,10 +48,10 @@ def make_client(
     In the caller's thread, the client runs the leadership check `fence` before each write, and calls `on_write` after
     each write that the server did not reject. Raises `CredentialsError` if the library is not installed.
     """
-    makers: dict[str, Callable[[_Followed, OnWrite], Any]] = {"kubernetes": _kubernetes, "pykube": _pykube}
-    followed = _Followed(source, fence, warnings or ServerWarnings())
+    makers: dict[str, Callable[[_ClientCredentials, OnWrite], Any]] = {"kubernetes": _kubernetes, "pykube": _pykube}
+    credentials = _ClientCredentials(source, fence, warnings or ServerWarnings())
     try:
-        return makers[library](followed, on_write)
+        return makers[library](credentials, on_write)
     except ImportError as error:
         raise CredentialsError(
             f"a handler takes a {library} client as an argument, but the library is not installed: pip "
@@ -59,7 +59,7 @@ def make_client(
         ) from error
 
 
-class _Followed:
+class _ClientCredentials:
     """Keep the credentials and certificate files of one `kubernetes` or pykube client up to date. Thread-safe."""
 
     def __init__(self, source: CredentialSource, fence: Fence | None, warnings: ServerWarnings) -> None:
@@ -68,29 +68,29 @@ class _Followed:
         self._fence = fence
         self._lock = threading.Lock()
         self.info = info = source.current()
-        self.authority = _file(info.ca_path, info.ca_data)
-        self.certificate = _file(info.certificate_path, info.certificate_data)
-        self.key = _file(info.private_key_path, info.private_key_data)
+        self.authority = _certificate_file(info.ca_path, info.ca_data)
+        self.certificate = _certificate_file(info.certificate_path, info.certificate_data)
+        self.key = _certificate_file(info.private_key_path, info.private_key_data)
         self.reconnect: Callable[[ConnectionInfo], object] = lambda info: None
         """
         A callback that replaces the client's urllib3 connection pools, so that new connections use new certificates.
         """
 
-    def follow(self, info: ConnectionInfo | None = None) -> ConnectionInfo:
+    def refresh(self, info: ConnectionInfo | None = None) -> ConnectionInfo:
         """Return the current credentials, updating the client's certificate files if they changed."""
         newest = info or self._source.current()
         with self._lock:
             if newest is not self.info:
-                _rewrite(self.authority, newest.ca_path, newest.ca_data)
-                _rewrite(self.certificate, newest.certificate_path, newest.certificate_data)
-                _rewrite(self.key, newest.private_key_path, newest.private_key_data)
+                _rewrite_certificate_file(self.authority, newest.ca_path, newest.ca_data)
+                _rewrite_certificate_file(self.certificate, newest.certificate_path, newest.certificate_data)
+                _rewrite_certificate_file(self.key, newest.private_key_path, newest.private_key_data)
                 self.info = newest
                 # If the new certificates are invalid, the operator logs it and keeps its session as well.
                 with contextlib.suppress(OSError, ValueError):
                     self.reconnect(newest)
         return newest
 
-    def sent(self, method: str, send: Callable[[ConnectionInfo], Any], is_rejected: Callable[[Any], bool]) -> Any:
+    def send(self, method: str, send: Callable[[ConnectionInfo], Any], is_rejected: Callable[[Any], bool]) -> Any:
         """
         Send a request, and resend it once after a 401 if there are new credentials.
 
@@ -102,16 +102,16 @@ class _Followed:
                 self._fence()
             return send(info)
 
-        used = self.follow()
+        used = self.refresh()
         response = checked(used)
         if is_rejected(response) and (newer := self._source.after_rejection(used)) is not None:
-            response = checked(self.follow(newer))
+            response = checked(self.refresh(newer))
             if not is_rejected(response):
                 self._source.mark_accepted()
         return response
 
 
-def _reported(
+def _send_and_report_write(
     write: ClientWrite | None,
     on_write: OnWrite,
     send: Callable[[], Any],
@@ -134,33 +134,33 @@ def _reported(
             on_write(write)
 
 
-def _kubernetes(followed: _Followed, on_write: OnWrite) -> Any:
+def _kubernetes(credentials: _ClientCredentials, on_write: OnWrite) -> Any:
     from kubernetes import client
 
     from opkit._client.injected import pools
 
-    info = followed.info
+    info = credentials.info
     configuration: Any = client.Configuration()
-    configuration.host = without_user(info.server)
+    configuration.host = without_userinfo(info.server)
     configuration.retries = _retries()
     # The rest of the configuration is for `kubernetes.stream`, which makes its own connections.
     configuration.verify_ssl = not info.insecure
-    configuration.ssl_ca_cert = followed.authority
+    configuration.ssl_ca_cert = credentials.authority
     configuration.tls_server_name = tls_server_name(info)
     proxy = pools.proxy_of(info)
-    configuration.proxy, configuration.no_proxy = proxy and without_user(proxy), None
+    configuration.proxy, configuration.no_proxy = proxy and without_userinfo(proxy), None
     configuration.proxy_headers = pools.proxy_headers(info) or None
 
-    def show_token(shown: Any) -> None:
-        newest = followed.follow()
+    def set_token(shown: Any) -> None:
+        newest = credentials.refresh()
         if header := None if impersonation_headers(newest) else newest.as_http_headers().get("Authorization"):
             shown.api_key["authorization"] = shown.api_key["BearerToken"] = header
 
     # `kubernetes.stream` can't impersonate. With the credentials, it would have more permissions than the operator.
     if not impersonation_headers(info):
-        configuration.cert_file, configuration.key_file = followed.certificate, followed.key
-    show_token(configuration)
-    configuration.refresh_api_key_hook = show_token
+        configuration.cert_file, configuration.key_file = credentials.certificate, credentials.key
+    set_token(configuration)
+    configuration.refresh_api_key_hook = set_token
     api = client.ApiClient(configuration)
     rest: Any = api.rest_client
     plain = rest.request
@@ -180,14 +180,14 @@ def _kubernetes(followed: _Followed, on_write: OnWrite) -> Any:
 
         # Older versions of the library pass the query separately.
         write = parse_write(configuration.host, method, url, options.get("body"), options.get("query_params") or ())
-        response = _reported(
+        response = _send_and_report_write(
             write,
             on_write,
-            lambda: followed.sent(method, send, lambda response: response.status == 401),
+            lambda: credentials.send(method, send, lambda response: response.status == 401),
             lambda response: response.status or 0,
             _kubernetes_content,
         )
-        followed.warnings.log(_kubernetes_warnings(response))
+        credentials.warnings.log(_kubernetes_warnings(response))
         if response.status >= 400 and is_secret_path(url):
             _redact_kubernetes(response, options.get("body"))
         if isinstance(response, client.ApiException):
@@ -195,7 +195,7 @@ def _kubernetes(followed: _Followed, on_write: OnWrite) -> Any:
         return response
 
     rest.request = request
-    followed.reconnect = reconnect
+    credentials.reconnect = reconnect
     reconnect(info)
     return api
 
@@ -259,7 +259,7 @@ def _replace_body(response: Any, body: bytes) -> None:
     )
 
 
-def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
+def _pykube(credentials: _ClientCredentials, on_write: OnWrite) -> Any:
     import pykube
     from pykube.http import KubernetesHTTPAdapter
 
@@ -289,32 +289,32 @@ def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
                 again.headers = pools.request_headers(again.headers, info)
                 return super(Adapter, self).send(again, **options)
 
-            response = _reported(
+            response = _send_and_report_write(
                 parse_write(info.server, request.method, request.url, request.body),
                 on_write,
-                lambda: followed.sent(request.method, send, lambda response: response.status_code == 401),
+                lambda: credentials.send(request.method, send, lambda response: response.status_code == 401),
                 lambda response: response.status_code,
                 lambda response: response.content,
             )
-            followed.warnings.log([response.headers.get("Warning", "")])
+            credentials.warnings.log([response.headers.get("Warning", "")])
             if response.status_code >= 400 and is_secret_path(request.url):
                 # requests has no public way to replace the body from which pykube builds its error.
                 response._content = redacted_response(response.content, request.body).encode()
             return response
 
-    info = followed.info
+    info = credentials.info
     user: dict[str, Any] = {}
     if info.token:
         user["token"] = info.token
     elif info.username:
         user["username"], user["password"] = info.username, info.password
-    if followed.certificate and followed.key:
-        user["client-certificate"], user["client-key"] = followed.certificate, followed.key
-    cluster: dict[str, Any] = {"server": without_user(info.server)}
+    if credentials.certificate and credentials.key:
+        user["client-certificate"], user["client-key"] = credentials.certificate, credentials.key
+    cluster: dict[str, Any] = {"server": without_userinfo(info.server)}
     if info.insecure:
         cluster["insecure-skip-tls-verify"] = True
-    elif followed.authority:
-        cluster["certificate-authority"] = followed.authority
+    elif credentials.authority:
+        cluster["certificate-authority"] = credentials.authority
     context = {"cluster": "self", "user": "self", "namespace": info.default_namespace or "default"}
     config = pykube.KubeConfig(
         {
@@ -330,12 +330,12 @@ def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
     api.session.trust_env = False
     if proxy := pools.proxy_of(info):
         api.session.proxies = {"http": proxy, "https": proxy}
-    followed.reconnect = adapter.reconnect
+    credentials.reconnect = adapter.reconnect
     adapter.reconnect(info)
     return api
 
 
-def _file(path: Any, data: str | bytes | None) -> str | None:
+def _certificate_file(path: Any, data: str | bytes | None) -> str | None:
     """Return `path`, or else write `data` to a private temporary file and return its path."""
     if path:
         return str(path)
@@ -347,12 +347,12 @@ def _file(path: Any, data: str | bytes | None) -> str | None:
 
     handle, name = tempfile.mkstemp(prefix="opkit-", suffix=".pem")  # made with mode 0600
     with os.fdopen(handle, "wb") as file:
-        file.write(_decoded(data))
+        file.write(_decode_pem(data))
     atexit.register(_remove, name)
     return name
 
 
-def _rewrite(name: str | None, path: Any, data: str | bytes | None) -> None:
+def _rewrite_certificate_file(name: str | None, path: Any, data: str | bytes | None) -> None:
     """Atomically replace a temporary certificate file. Files that the user provided are not touched."""
     import os
     import tempfile
@@ -361,11 +361,11 @@ def _rewrite(name: str | None, path: Any, data: str | bytes | None) -> None:
         return
     handle, fresh = tempfile.mkstemp(prefix="opkit-", suffix=".pem", dir=os.path.dirname(name))
     with os.fdopen(handle, "wb") as file:
-        file.write(_decoded(data))
+        file.write(_decode_pem(data))
     os.replace(fresh, name)
 
 
-def _decoded(data: str | bytes) -> bytes:
+def _decode_pem(data: str | bytes) -> bytes:
     import base64
 
     raw = data.encode() if isinstance(data, str) else data

@@ -11,7 +11,7 @@ from typing import Any
 import urllib3
 
 from opkit._client.auth.connection_info import ConnectionInfo, identity_headers, tls_context, tls_server_name
-from opkit._client.auth.urls import basic_auth, without_user
+from opkit._client.auth.urls import basic_auth, without_userinfo
 from opkit._client.transport.keepalive import KEEPALIVE_OPTIONS
 
 
@@ -27,7 +27,7 @@ def pool_manager(info: ConnectionInfo, **options: Any) -> urllib3.PoolManager:
     if (proxy := proxy_of(info)) is None:
         return urllib3.PoolManager(**options)
     return urllib3.ProxyManager(
-        without_user(proxy), proxy_headers=proxy_headers(info), proxy_ssl_context=context, **options
+        without_userinfo(proxy), proxy_headers=proxy_headers(info), proxy_ssl_context=context, **options
     )
 
 

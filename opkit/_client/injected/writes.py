@@ -48,7 +48,7 @@ class ClientWrite:
 
     def confirm(self, content: str | bytes) -> None:
         """Mark the write as successful, and keep the response body if it is the written object or a deletion Status."""
-        body = _decoded(content)
+        body = _decode_object(content)
         is_object = body.get("apiVersion") == self.resource.api_version and metadata(body).get("uid")
         is_deletion = self.verb == "delete" and self.name and body.get("kind") == "Status"
         self.is_confirmed, self.response = True, body if is_object or is_deletion else None
@@ -69,14 +69,18 @@ def parse_write(
     found = _PATH.fullmatch(urllib.parse.unquote(path))
     if found is None or found["subresource"] in _CONNECTIONS:
         return None
-    options = {**(_decoded(body) if verb == "delete" else {}), **urllib.parse.parse_qs(parts.query), **dict(query)}
+    options = {
+        **(_decode_object(body) if verb == "delete" else {}),
+        **urllib.parse.parse_qs(parts.query),
+        **dict(query),
+    }
     if options.get("dryRun"):
         return None
     resource = Resource(found["group"] or "", found["version"], found["plural"], namespaced=bool(found["namespace"]))
     return ClientWrite(verb, resource, found["namespace"], found["name"], found["subresource"])
 
 
-def _decoded(body: Any) -> Raw:
+def _decode_object(body: Any) -> Raw:
     """Return a body as a dict, which is empty unless the body is a JSON object."""
     if isinstance(body, str | bytes):
         with contextlib.suppress(ValueError):

@@ -15,9 +15,9 @@ Fence = Callable[[], None]
 _READS = frozenset({"GET", "HEAD", "OPTIONS"})
 
 # Requests to these groups, such as TokenReviews and access reviews, are POSTs that change nothing.
-_QUESTIONS = ("/apis/authentication.k8s.io/", "/apis/authorization.k8s.io/")
+_REVIEW_GROUPS = ("/apis/authentication.k8s.io/", "/apis/authorization.k8s.io/")
 
 
 def is_write(method: str, path: str = "") -> bool:
     """Return whether a request can change cluster state."""
-    return method.upper() not in _READS and not any(questions in path for questions in _QUESTIONS)
+    return method.upper() not in _READS and not any(questions in path for questions in _REVIEW_GROUPS)

@@ -21,7 +21,7 @@ from aiohttp.abc import AbstractStreamWriter
 from aiohttp.http import HttpProcessingError, StreamWriter
 
 from opkit._client.auth.connection_info import ConnectionInfo, identity_headers, tls_server_name
-from opkit._client.auth.urls import basic_auth, without_user
+from opkit._client.auth.urls import basic_auth, without_userinfo
 from opkit._client.transport.fence import Fence, is_write
 from opkit._client.transport.keepalive import KEEPALIVE_OPTIONS
 from opkit._client.transport.responses import error_message
@@ -275,7 +275,7 @@ def _new_session(info: ConnectionInfo, tls: ssl.SSLContext | None) -> aiohttp.Cl
         connector=aiohttp.TCPConnector(limit=0, ssl=tls or True, socket_factory=_keepalive_socket),
         cookie_jar=aiohttp.DummyCookieJar(),
         response_class=_AbortingResponse,
-        proxy=without_user(info.proxy_url) if info.proxy_url else None,
+        proxy=without_userinfo(info.proxy_url) if info.proxy_url else None,
         trust_env=info.trust_env,
         max_headers=_MAX_HEADERS,
         max_field_size=_MAX_HEADER_BYTES,

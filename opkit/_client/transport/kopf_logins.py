@@ -62,7 +62,7 @@ def call_login_handlers(
         raise CredentialsError("the login was cancelled: the operator is stopping") from None
     infos = sorted(found, key=lambda info: -info.priority)
     ends = [info.expiration for info in infos if info.expiration is not None]
-    return Reading(_plain(infos), expiration=min(ends, key=_in_utc, default=None))
+    return Reading(_without_expiration(infos), expiration=min(ends, key=_in_utc, default=None))
 
 
 def _registry(functions: Sequence[Callable[..., Any]]) -> kopf.OperatorRegistry:
@@ -78,7 +78,7 @@ def _in_utc(stamp: datetime.datetime) -> datetime.datetime:
     return stamp if stamp.tzinfo else stamp.replace(tzinfo=datetime.UTC)
 
 
-def _plain(infos: Iterable[Any]) -> Infos:
+def _without_expiration(infos: Iterable[Any]) -> Infos:
     """
     Return the credentials without their `expiration`, so that unchanged credentials compare equal after a new login.
     """

@@ -9,7 +9,7 @@ from typing import Any
 # `Connection` reads these.
 _APPLIED = frozenset({"networking.request_timeout", "networking.connect_timeout", "networking.trust_env"})
 
-_NONE = "opkit has no equivalent setting"
+_NO_EQUIVALENT = "opkit has no equivalent setting"
 
 # The entry of a field overrides the entry of its group.
 _ADVICE = {
@@ -54,8 +54,8 @@ def ignored_settings(settings: Any) -> Iterator[str]:
     for path, value in _fields(settings).items():
         if path not in known:
             yield f"settings.kopf.{path} has no effect: kopf has no such setting; check the spelling."
-        elif path not in _APPLIED and _state(value) != _state(known[path]):
-            advice = _ADVICE.get(path) or _ADVICE.get(path.partition(".")[0], _NONE)
+        elif path not in _APPLIED and _comparable(value) != _comparable(known[path]):
+            advice = _ADVICE.get(path) or _ADVICE.get(path.partition(".")[0], _NO_EQUIVALENT)
             yield f"settings.kopf.{path} has no effect: {advice}."
 
 
@@ -71,7 +71,7 @@ def _fields(settings: Any) -> dict[str, Any]:
     return fields
 
 
-def _state(value: Any) -> object:
+def _comparable(value: Any) -> object:
     """
     Convert a kopf setting's value to a form that compares by content.
 
@@ -80,9 +80,9 @@ def _state(value: Any) -> object:
     if isinstance(value, ThreadPoolExecutor):
         return type(value), value._max_workers
     if isinstance(value, list | tuple):
-        return [_state(item) for item in value]
+        return [_comparable(item) for item in value]
     if isinstance(value, Mapping):
-        return {key: _state(item) for key, item in value.items()}
+        return {key: _comparable(item) for key, item in value.items()}
     if type(value).__module__.startswith("kopf.") and hasattr(value, "__dict__"):
-        return type(value), _state(vars(value))
+        return type(value), _comparable(vars(value))
     return value

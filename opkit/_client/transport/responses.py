@@ -10,7 +10,7 @@ from opkit._client.decoding import TooDeep
 from opkit.errors import ApiError, Unreachable, is_not_leading
 
 # The maximum length of an error body that is not a Status: proxies send whole HTML pages.
-_LONGEST = 256
+_MAX_MESSAGE_LENGTH = 256
 
 
 def response_error(status: int, headers: Mapping[str, str], body: bytes) -> ApiError:
@@ -20,7 +20,7 @@ def response_error(status: int, headers: Mapping[str, str], body: bytes) -> ApiE
     try:
         found = json.loads(text)
     except ValueError:
-        return ApiError.of(status, message=text[:_LONGEST], retry_after=seconds)
+        return ApiError.of(status, message=text[:_MAX_MESSAGE_LENGTH], retry_after=seconds)
     # Other JSON could contain anything, so it is not shown.
     is_status = isinstance(found, dict) and found.get("kind") == "Status"
     return ApiError.of_body(found if is_status else None, http_status=status, retry_after=seconds)
@@ -52,7 +52,7 @@ def error_message(error: BaseException) -> str:
     return (message if isinstance(message, str) else str(error)).strip() or type(error).__name__
 
 
-def unreadable(error: Exception, request: str) -> ApiError:
+def unreadable_response_error(error: Exception, request: str) -> ApiError:
     """Return the error for a truncated (`OSError`) or undecodable (`ValueError`) response."""
     if isinstance(error, OSError):
         return Unreachable(f"the API server's response was cut off: {error_message(error)}")

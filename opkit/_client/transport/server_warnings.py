@@ -15,7 +15,7 @@ logger = logging.getLogger("opkit.cluster")
 _WARNING = re.compile(r'(?:^|,)\s*299 [^\s"]+ "((?:[^"\\]|\\.)*+)"')
 
 # Warnings can name objects, so their number has no bound.
-_REMEMBERED = 1000
+_MAX_REMEMBERED = 1000
 _MAX_LENGTH = 1000
 
 
@@ -39,6 +39,6 @@ class ServerWarnings:
         with self._lock:
             is_new = self._logged.pop(text, True) is not None
             self._logged[text] = None
-            if len(self._logged) > _REMEMBERED:
+            if len(self._logged) > _MAX_REMEMBERED:
                 del self._logged[next(iter(self._logged))]
             return is_new

@@ -112,13 +112,13 @@ def _tls(info: ConnectionInfo) -> ssl.SSLContext | None:
         return tls_context(info)
     except (OSError, ValueError) as error:
         # Omit the input and the parser's message, because both may contain the secret.
-        why = (getattr(error, "reason", None) if isinstance(error, ssl.SSLError) else None) or (
+        reason = (getattr(error, "reason", None) if isinstance(error, ssl.SSLError) else None) or (
             "the PEM data is not valid"
         )
-        raise CredentialsError(f"{_part(info)} can't be used for TLS: {why}") from None
+        raise CredentialsError(f"{_invalid_tls_part(info)} can't be used for TLS: {reason}") from None
 
 
-def _part(info: ConnectionInfo) -> str:
+def _invalid_tls_part(info: ConnectionInfo) -> str:
     """
     Return a phrase that names the invalid part of the TLS credentials: the CA, or else the client certificate and key.
     """
@@ -149,15 +149,17 @@ class LiveCredentials:
         """
         Return the current credentials. Raises `CredentialsError` if login handlers returned only aiohttp sessions.
         """
-        return _of_use(self._cache.renewed() if self._may_wait() and self._cache.is_due() else self._cache.value)
+        return _first_for_injected_client(
+            self._cache.renewed() if self._may_wait() and self._cache.is_due() else self._cache.value
+        )
 
     def after_rejection(self, rejected: ConnectionInfo) -> ConnectionInfo | None:
         """Return new credentials to replace those that the server rejected, or `None` if there are no new ones."""
         value = self._cache.value
-        if _of_use(value) is not rejected:
-            return _of_use(value)
+        if _first_for_injected_client(value) is not rejected:
+            return _first_for_injected_client(value)
         found = self._cache.after_rejection(value) if self._may_wait() else None
-        return _of_use(found) if found else None
+        return _first_for_injected_client(found) if found else None
 
     def mark_accepted(self) -> None:
         """Reset the delay between logins, because the API server accepted the new credentials."""
@@ -172,7 +174,7 @@ class LiveCredentials:
             return True
 
 
-def _of_use(infos: Infos) -> ConnectionInfo:
+def _first_for_injected_client(infos: Infos) -> ConnectionInfo:
     for info in infos:
         if not hasattr(info, "aiohttp_session"):
             return info
