@@ -102,7 +102,7 @@ class SimulatedCluster:
             options = dataclasses.replace(_options(manager, subresource), dry_run=dry_run)
             if subresource:
                 return self.store.create_subresource(endpoint, name or "", namespace, sent, options)
-            return endpoint.decode(self.store.create(endpoint, _typed(endpoint, sent), namespace, options))
+            return endpoint.decode(self.store.create(endpoint, _with_type_meta(endpoint, sent), namespace, options))
 
         return await self._write("create", resource, subresource, request, body)
 
@@ -118,7 +118,7 @@ class SimulatedCluster:
     ) -> Raw:
         def request(endpoint: Endpoint, sent: Raw) -> Raw:
             options = Options(manager=manager, force=force, drops_nulls=self._drops_nulls)
-            record, _ = self.store.apply(endpoint, name, namespace, _typed(endpoint, sent), options)
+            record, _ = self.store.apply(endpoint, name, namespace, _with_type_meta(endpoint, sent), options)
             return endpoint.decode(record)
 
         return await self._write("apply", resource, None, request, body)
@@ -153,7 +153,7 @@ class SimulatedCluster:
         manager: str | None = None,
     ) -> Raw:
         def request(endpoint: Endpoint, sent: Raw) -> Raw:
-            given = _typed(endpoint, sent)
+            given = _with_type_meta(endpoint, sent)
             return endpoint.decode(self.store.replace(endpoint, name, namespace, given, _options(manager)))
 
         return await self._write("update", resource, None, request, body)
@@ -328,7 +328,7 @@ def _parse_version(text: str) -> int:
     return int(text)
 
 
-def _typed(endpoint: Endpoint, body: Raw) -> Raw:
+def _with_type_meta(endpoint: Endpoint, body: Raw) -> Raw:
     """Add `apiVersion` and `kind` to a body, if the caller omitted them."""
     return {"apiVersion": endpoint.api_version, "kind": endpoint.kind.kind, **body}
 

@@ -91,7 +91,7 @@ def too_many(field: str, count: int, most: int) -> Cause:
     return Cause("FieldValueTooMany", field, f"Too many: {count}: must have at most {most} {unit}")
 
 
-_SHOWN = 2_000
+_MAX_SHOWN_LENGTH = 2_000
 
 
 def show(value: Any, *, in_order: bool = False) -> str:
@@ -106,7 +106,7 @@ def show(value: Any, *, in_order: bool = False) -> str:
     if not isinstance(value, str):
         # Go escapes HTML characters in JSON.
         text = text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")
-    return text if len(text) <= _SHOWN else f"{text[:_SHOWN]}..."
+    return text if len(text) <= _MAX_SHOWN_LENGTH else f"{text[:_MAX_SHOWN_LENGTH]}..."
 
 
 def show_number(value: float) -> str:
@@ -126,11 +126,11 @@ def bad_request(message: str) -> ApiError:
     return ApiError.of(400, "BadRequest", message)
 
 
-class Unreadable(Exception):
+class DecodeError(Exception):
     """Report a body that can't be decoded as its kind. The message matches kube-apiserver's."""
 
 
-def unreadable(endpoint: Versioned, problem: str, patched: Raw | None = None) -> ApiError:
+def decode_failed(endpoint: Versioned, problem: str, patched: Raw | None = None) -> ApiError:
     """
     Return the 400 error for a request body that can't be decoded.
 
@@ -146,23 +146,23 @@ def unreadable(endpoint: Versioned, problem: str, patched: Raw | None = None) ->
 
 
 @contextlib.contextmanager
-def reading(endpoint: Versioned, patched: Raw | None = None) -> Iterator[None]:
+def converting_decode_errors(endpoint: Versioned, patched: Raw | None = None) -> Iterator[None]:
     """Convert a `DecodeError` raised in the `with` block to the `ApiError` that kube-apiserver would return."""
     try:
         yield
-    except Unreadable as problem:
-        raise unreadable(endpoint, str(problem), patched) from None
+    except DecodeError as problem:
+        raise decode_failed(endpoint, str(problem), patched) from None
 
 
-def unnamed(name: str) -> ApiError:
+def name_missing(name: str) -> ApiError:
     return bad_request(f"the name of the object ({name} based on URL) was undeterminable: name must be provided")
 
 
-def other_name(name: str, expected: str) -> ApiError:
+def name_mismatch(name: str, expected: str) -> ApiError:
     return bad_request(f"the name of the object ({name}) does not match the name on the URL ({expected})")
 
 
-def other_namespace() -> ApiError:
+def namespace_mismatch() -> ApiError:
     return bad_request("the namespace of the provided object does not match the namespace sent on the request")
 
 

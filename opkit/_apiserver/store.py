@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from opkit._apiserver import errors
-from opkit._apiserver.controllers.establishment import Establishment
-from opkit._apiserver.controllers.garbage_collector import Garbage
+from opkit._apiserver.controllers.establishment import CrdController
+from opkit._apiserver.controllers.garbage_collector import GarbageCollector
 from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 from opkit._apiserver.kinds.catalog import Catalog
@@ -27,9 +27,9 @@ from opkit._apiserver.storage.shards import Sharding, ShardSelector
 from opkit._apiserver.storage.storage import Commit, Key, Storage
 from opkit._apiserver.storage.watchers import Selection, Watcher
 from opkit._apiserver.writes.apply import apply
-from opkit._apiserver.writes.backend import NAMESPACES, Backend
+from opkit._apiserver.writes.context import NAMESPACES, WriteContext
 from opkit._apiserver.writes.create import create
-from opkit._apiserver.writes.delete import Deleted, delete
+from opkit._apiserver.writes.delete import DeleteResult, delete
 from opkit._apiserver.writes.evict import evict
 from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit._apiserver.writes.stamps import Stamps
@@ -61,16 +61,16 @@ class Store:
     ) -> None:
         self._storage = Storage(history_limit, buffer_limit)
         self._catalog = Catalog(self._storage, builtin_kinds())
-        self._backend = Backend(self._storage, self._catalog, Stamps(clock, rng))
+        self._context = WriteContext(self._storage, self._catalog, Stamps(clock, rng))
         self._observers: list[Callable[[], None]] = []
         self.sharding = Sharding.OFF
         """How this server treats the `shardSelector` parameter, which differs between Kubernetes versions."""
-        self._garbage = Garbage(self._backend) if collect_garbage else None
+        self._garbage = GarbageCollector(self._context) if collect_garbage else None
         # Establish CRDs before collecting garbage, which may involve a newly served kind.
         self._storage.subscribe(self._notify)
-        self._storage.subscribe(Establishment(self._backend).notice)
+        self._storage.subscribe(CrdController(self._context).on_commit)
         if self._garbage is not None:
-            self._storage.subscribe(self._garbage.notice)
+            self._storage.subscribe(self._garbage.on_commit)
         if not is_empty:
             for name in _FIRST_NAMESPACES:
                 self.create(self._catalog[NAMESPACES].preferred, {"metadata": {"name": name}})
@@ -121,15 +121,15 @@ class Store:
     # Reading
 
     def find(self, endpoint: Endpoint, name: str, namespace: str | None = None) -> Record | None:
-        return self._backend.find(endpoint, name, namespace)
+        return self._context.find(endpoint, name, namespace)
 
     def get(self, endpoint: Endpoint, name: str, namespace: str | None = None) -> Record:
         """Return a stored object. Raises 404 if it does not exist."""
-        return self._backend.get(endpoint, name, namespace)
+        return self._context.get(endpoint, name, namespace)
 
     def records(self, endpoint: Endpoint, namespace: str | None = None) -> list[Record]:
         """Return the stored objects of one kind, sorted by namespace and name."""
-        return self._backend.records(endpoint, namespace)
+        return self._context.records(endpoint, namespace)
 
     def list(
         self,
@@ -177,7 +177,7 @@ class Store:
     def create(
         self, endpoint: Endpoint, body: Raw, namespace: str | None = None, options: Options | None = None
     ) -> Record:
-        return create(self._backend, endpoint, body, namespace, options or Options())
+        return create(self._context, endpoint, body, namespace, options or Options())
 
     def create_subresource(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
@@ -190,7 +190,7 @@ class Store:
         endpoint.require_subresource(options.subresource, name)
         if options.subresource != "eviction":
             raise errors.method_not_allowed("create")
-        return evict(self._backend, endpoint, name, namespace, body, options)
+        return evict(self._context, endpoint, name, namespace, body, options)
 
     def replace(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options | None = None
@@ -198,7 +198,7 @@ class Store:
         """
         Replace an existing object. The body's resourceVersion is a precondition, and required for custom resources.
         """
-        return replace(self._backend, endpoint, name, namespace, body, options or Options())
+        return replace(self._context, endpoint, name, namespace, body, options or Options())
 
     def patch(
         self,
@@ -210,7 +210,7 @@ class Store:
         options: Options | None = None,
     ) -> Record:
         """Patch an object. `type` is merge, json or strategic. A resourceVersion in the patch is a precondition."""
-        return patch(self._backend, endpoint, name, namespace, change, type, options or Options())
+        return patch(self._context, endpoint, name, namespace, change, type, options or Options())
 
     def apply(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
@@ -218,13 +218,13 @@ class Store:
         """
         Run a server-side apply, and return the stored object and whether it was created. Raises 409 on field conflicts.
         """
-        return apply(self._backend, endpoint, name, namespace, body, options)
+        return apply(self._context, endpoint, name, namespace, body, options)
 
     def delete(
         self, endpoint: Endpoint, name: str, namespace: str | None, options: DeleteOptions | None = None
-    ) -> Deleted:
+    ) -> DeleteResult:
         record = self.get(endpoint, name, namespace)
-        return delete(self._backend, endpoint, record, options or DeleteOptions())
+        return delete(self._context, endpoint, record, options or DeleteOptions())
 
     def delete_collection(
         self, endpoint: Endpoint, selection: Selection, options: DeleteOptions | None = None
@@ -234,7 +234,7 @@ class Store:
         for record in page.records:
             # An earlier deletion may have cascaded to this object.
             if self.find(endpoint, record.name, record.namespace) is record:
-                delete(self._backend, endpoint, record, options or DeleteOptions())
+                delete(self._context, endpoint, record, options or DeleteOptions())
         return page
 
     # Persistence and history
@@ -270,16 +270,16 @@ class Store:
         """
         kind = self._catalog[key]
         record = Record.of(body, version)
-        if crds.is_definition(kind):
+        if crds.is_crd(kind):
             # Objects older than an edited CRD may lack the defaults of its schema.
             revised = version if body["metadata"].get("generation", 1) > 1 else 0
             self._catalog.install(dataclasses.replace(crds.kind_of(body), revised=revised))
-        self._storage.put_back(kind.key, record)
+        self._storage.restore(kind.key, record)
         # Nothing is collected yet, because the owner may be restored later.
         if self._garbage is not None:
             self._garbage.track(Commit(kind.key, record, body))
 
-    def resume(self, version: int) -> None:
+    def finish_restore(self, version: int) -> None:
         """
         Finish loading a state file: set the current resourceVersion, discard the history and run garbage collection.
         """

@@ -8,7 +8,7 @@ from typing import Any
 
 from opkit._apiserver import errors
 from opkit._apiserver.admission import builtin_rules, metadata
-from opkit._apiserver.errors import Cause, Unreadable, bad_value
+from opkit._apiserver.errors import Cause, DecodeError, bad_value
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.schemas.checks import same
 from opkit._apiserver.schemas.schema import Schema
@@ -42,7 +42,7 @@ def check_type(endpoint: Endpoint, body: Any) -> None:
         raise errors.invalid(called, named, [bad_value("kind", name, f"must be {kind.kind}")])
 
 
-def rest(stored: Raw) -> Raw:
+def without_metadata(stored: Raw) -> Raw:
     """Return an object without its metadata."""
     return {key: value for key, value in stored.items() if key != "metadata"}
 
@@ -51,7 +51,7 @@ def complete(endpoint: Endpoint, new: Raw, old: Raw | None, unknown: list[str]) 
     """
     Prune unknown fields, adding their paths to `unknown`, and apply defaults.
 
-    Raises `Unreadable` for a value of the wrong type.
+    Raises `DecodeError` for a value of the wrong type.
     """
     if endpoint.version.schema is not None:
         return _complete_custom(endpoint.version.schema, new, unknown)
@@ -62,13 +62,13 @@ def _complete_custom(schema: Schema, new: Raw, unknown: list[str]) -> Raw:
     pruned: list[str] = []
     completed = schema.complete(new, pruned)
     unknown += sorted(pruned)
-    for place in schema.embedded(completed):
+    for nested in schema.embedded(completed):
         for field in ("apiVersion", "kind"):
-            if not isinstance(place.value.get(field, ""), str):
-                shown = errors.show(place.value[field])
-                raise Unreadable(f"{place.path}.{field}: Invalid value: {shown}: must be a string")
-        if "metadata" in place.value:
-            place.value["metadata"] = metadata.clean_embedded(place.value, place.path, unknown)
+            if not isinstance(nested.value.get(field, ""), str):
+                shown = errors.show(nested.value[field])
+                raise DecodeError(f"{nested.path}.{field}: Invalid value: {shown}: must be a string")
+        if "metadata" in nested.value:
+            nested.value["metadata"] = metadata.clean_embedded(nested.value, nested.path, unknown)
     return completed
 
 
@@ -104,7 +104,7 @@ def causes(endpoint: Endpoint, new: Raw, old: Raw | None, subresource: str = "")
     if old is None or old["metadata"] != new["metadata"]:
         found += metadata.causes(endpoint.kind, new["metadata"])
     # Unchanged content is valid, unless the schema has changed since it was stored.
-    if old is None or endpoint.kind.revised or not same(rest(old), rest(new)):
+    if old is None or endpoint.kind.revised or not same(without_metadata(old), without_metadata(new)):
         if endpoint.version.schema is not None:
             found += _custom_causes(endpoint, endpoint.version.schema, new, old, subresource)
         else:

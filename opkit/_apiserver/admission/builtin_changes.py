@@ -13,7 +13,7 @@ from opkit._core.api.body import Raw, clone
 
 _IMMUTABLE = "field is immutable"
 
-_FIELDS: Mapping[str, tuple[str, ...]] = {
+_IMMUTABLE_FIELDS: Mapping[str, tuple[str, ...]] = {
     "ClusterRoleBinding": ("roleRef",),
     "ControllerRevision": ("data",),
     "DaemonSet": ("spec.selector",),
@@ -38,7 +38,9 @@ _FIELDS: Mapping[str, tuple[str, ...]] = {
 }
 """The immutable fields of each kind."""
 
-_SETTLED: Mapping[str, tuple[str, ...]] = {"StatefulSet": ("spec.volumeClaimTemplates", "spec.serviceName")}
+_ONLY_CHECKED_FOR_CHANGES: Mapping[str, tuple[str, ...]] = {
+    "StatefulSet": ("spec.volumeClaimTemplates", "spec.serviceName")
+}
 """
 The immutable fields, by kind, for which an update reports only the immutability error and no other validation error.
 """
@@ -52,10 +54,10 @@ _POD_FIELDS = (
 
 def check_change(kind: str, new: Raw, old: Raw, found: Found) -> None:
     """Append a validation error to `found` for each immutable field that an update changes."""
-    settled = _SETTLED.get(kind)
+    settled = _ONLY_CHECKED_FOR_CHANGES.get(kind)
     if settled:
         found[:] = [cause for cause in found if not cause.field.startswith(settled)]
-    for path in _FIELDS.get(kind, ()):
+    for path in _IMMUTABLE_FIELDS.get(kind, ()):
         value = _at(new, path)
         if value != _at(old, path):
             found.append(bad_value(path, value, _IMMUTABLE))
@@ -70,7 +72,7 @@ def _at(body: Raw, path: str) -> Any:
     return value
 
 
-def _fixed_data(new: Raw, old: Raw, found: Found) -> None:
+def _immutable_data(new: Raw, old: Raw, found: Found) -> None:
     """Reject changes to an immutable ConfigMap or Secret."""
     if not old.get("immutable"):
         return
@@ -91,11 +93,11 @@ def _job(new: Raw, old: Raw, found: Found) -> None:
             found.append(bad_value("spec.completions", spec.get("completions"), message))
     # A suspended Job that never started may still change its scheduling constraints.
     is_open = bool(before.get("suspend")) and not old.get("status", {}).get("startTime")
-    if _fixed_template(spec["template"], is_open) != _fixed_template(before["template"], is_open):
+    if _immutable_template_part(spec["template"], is_open) != _immutable_template_part(before["template"], is_open):
         found.append(bad_value("spec.template", spec["template"], _IMMUTABLE))
 
 
-def _fixed_template(template: Raw, is_open: bool) -> Raw:
+def _immutable_template_part(template: Raw, is_open: bool) -> Raw:
     if not is_open:
         return template
     dropped = ("nodeSelector", "tolerations", "schedulingGates", "affinity", "containers", "initContainers")
@@ -186,13 +188,13 @@ def _volume(new: Raw, old: Raw, found: Found) -> None:
 
 
 _CHECKS: Mapping[str, Callable[[Raw, Raw, Found], None]] = {
-    "ConfigMap": _fixed_data,
+    "ConfigMap": _immutable_data,
     "Job": _job,
     "Node": _node,
     "PersistentVolume": _volume,
     "PersistentVolumeClaim": _claim,
     "Pod": _pod,
     "PriorityClass": _priority,
-    "Secret": _fixed_data,
+    "Secret": _immutable_data,
     "Service": _service,
 }

@@ -15,7 +15,7 @@ def complete(endpoint: Endpoint, body: Raw, old: Raw | None, unknown: list[str])
     """
     Return the body as it will be stored, with its metadata unchanged.
 
-    Unknown fields are dropped and their paths added to `unknown`. Raises `Unreadable` for a value of the wrong type.
+    Unknown fields are dropped and their paths added to `unknown`. Raises `DecodeError` for a value of the wrong type.
     """
     given = {key: value for key, value in body.items() if key != "metadata"}
     kind = endpoint.kind
@@ -24,7 +24,7 @@ def complete(endpoint: Endpoint, body: Raw, old: Raw | None, unknown: list[str])
     if kind.kind == "CustomResourceDefinition":
         crd.complete(made, old)
     if old is not None and (kind.kind, endpoint.version.name) == ("HorizontalPodAutoscaler", "v1"):
-        additions.keep_what_v1_hides(made["spec"], old["spec"])
+        additions.preserve_autoscaler_v2_fields(made["spec"], old["spec"])
     additions.add(kind.kind, made, old)
     return made
 

@@ -8,7 +8,7 @@ from typing import Any
 from opkit._apiserver import errors
 from opkit._apiserver.admission import names
 from opkit._apiserver.builtins import decoding
-from opkit._apiserver.errors import Cause, Unreadable, bad_value, forbidden_value, required
+from opkit._apiserver.errors import Cause, DecodeError, bad_value, forbidden_value, required
 from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.schemas.schema import identity_causes
 from opkit._apiserver.schemas.structure import SchemaValue
@@ -32,7 +32,7 @@ def clean(body: Raw, unknown: list[str]) -> Raw:
     """
     Return a copy of a body's metadata without unknown, empty and null fields.
 
-    The paths of unknown fields are added to `unknown`. Raises `Unreadable` for a value of the wrong type.
+    The paths of unknown fields are added to `unknown`. Raises `DecodeError` for a value of the wrong type.
     """
     return _read(body.get("metadata"), "metadata", unknown)
 
@@ -41,9 +41,9 @@ def clean_embedded(owner: Raw, path: str, unknown: list[str]) -> Raw:
     """Return the metadata of the embedded resource at `path`, without unknown, empty and null fields."""
     try:
         return _read(owner["metadata"], f"{path}.metadata", unknown)
-    except Unreadable as problem:
+    except DecodeError as problem:
         shown = errors.show(owner["metadata"])
-        raise Unreadable(f"{path}.metadata: Invalid value: {shown}: {problem}") from None
+        raise DecodeError(f"{path}.metadata: Invalid value: {shown}: {problem}") from None
 
 
 def _read(meta: Any, path: str, unknown: list[str]) -> Raw:
@@ -55,11 +55,11 @@ def _read(meta: Any, path: str, unknown: list[str]) -> Raw:
     return made
 
 
-def embedded_causes(places: Iterable[SchemaValue]) -> Iterator[Cause]:
+def embedded_causes(resources: Iterable[SchemaValue]) -> Iterator[Cause]:
     """Validate the apiVersion, kind and metadata of embedded resources."""
-    for place in places:
-        path, value, _ = place
-        yield from identity_causes(place)
+    for nested in resources:
+        path, value, _ = nested
+        yield from identity_causes(nested)
         meta = value.get("metadata") or {}
         found = [bad_value("metadata.name", meta["name"], text) for text in segment_problems(meta.get("name") or "")]
         if space := meta.get("namespace"):

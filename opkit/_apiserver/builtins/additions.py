@@ -20,7 +20,7 @@ _FIRST_ADDRESS, _ADDRESSES = (10 << 24) + (96 << 16) + 256, (1 << 20) - 512
 _FIRST_PORT, _PORTS = 30000, 2768
 _ALLOCATED = ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
 
-_EVICTED_AFTER = 300
+_TOLERATION_SECONDS = 300
 _DATA_SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
 _TOLERATED = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 
@@ -31,7 +31,7 @@ def add(kind: str, body: Raw, old: Raw | None) -> None:
         _ADDITIONS[kind](body, old)
 
 
-def keep_what_v1_hides(spec: Raw, before: Raw) -> None:
+def preserve_autoscaler_v2_fields(spec: Raw, before: Raw) -> None:
     """Preserve the HorizontalPodAutoscaler fields that an update through autoscaling/v1 can't express."""
     if "behavior" in before:
         spec["behavior"] = before["behavior"]
@@ -99,24 +99,26 @@ def _pod(body: Raw, old: Raw | None) -> None:
     for key in _TOLERATED:
         if not any(_tolerates(toleration, key) for toleration in tolerations):
             tolerations.append(
-                {"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": _EVICTED_AFTER}
+                {"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": _TOLERATION_SECONDS}
             )
     if old is None:
         # It stays pending, as there is no scheduler and no kubelet.
         containers = [*spec.get("initContainers", ()), *(spec["containers"] or ())]
-        body["status"] = {"phase": "Pending", "qosClass": _quality(containers)}
+        body["status"] = {"phase": "Pending", "qosClass": _qos_class(containers)}
 
 
 def _tolerates(toleration: Raw, key: str) -> bool:
     return bool(toleration.get("key", key) == key and toleration.get("effect", "NoExecute") == "NoExecute")
 
 
-def _quality(containers: Iterable[Raw]) -> str:
+def _qos_class(containers: Iterable[Raw]) -> str:
     """Return the QoS class of a Pod with these containers."""
     given = [(item["resources"].get("requests", {}), item["resources"].get("limits", {})) for item in containers]
     names = ("cpu", "memory")
-    asked = {(name, quantities.value(part[name])) for pair in given for part in pair for name in names if name in part}
-    if not any(amount for _, amount in asked):
+    requested = {
+        (name, quantities.value(part[name])) for pair in given for part in pair for name in names if name in part
+    }
+    if not any(amount for _, amount in requested):
         return "BestEffort"
     is_guaranteed = all(
         limits.get(name) and requests.get(name) == limits[name] for requests, limits in given for name in names
@@ -137,14 +139,14 @@ def _job(body: Raw, old: Raw | None) -> None:
         }
         selector = spec.setdefault("selector", {})
         selector["matchLabels"] = {**selector.get("matchLabels", {}), "batch.kubernetes.io/controller-uid": uid}
-    _take_labels(meta, spec["template"])
+    _copy_template_labels(meta, spec["template"])
 
 
 def _replication_controller(body: Raw, old: Raw | None) -> None:
-    _take_labels(body["metadata"], body["spec"].get("template") or {})
+    _copy_template_labels(body["metadata"], body["spec"].get("template") or {})
 
 
-def _take_labels(meta: Raw, template: Raw) -> None:
+def _copy_template_labels(meta: Raw, template: Raw) -> None:
     """Copy the Pod template's labels to a Job or ReplicationController that has no labels of its own."""
     if not meta.get("labels") and (labels := template.get("metadata", {}).get("labels")):
         meta["labels"] = dict(labels)
@@ -163,7 +165,7 @@ def _daemon_set(body: Raw, old: Raw | None) -> None:
 def _service(body: Raw, old: Raw | None) -> None:
     spec, before = body["spec"], (old or {}).get("spec", {})
     if old is not None:
-        _drop_what_the_type_had(body, before)
+        _drop_old_type_fields(body, before)
     if spec["type"] == "ExternalName":
         for field in _ALLOCATED:
             if spec.get(field) == before.get(field):
@@ -171,11 +173,11 @@ def _service(body: Raw, old: Raw | None) -> None:
         if spec.get("internalTrafficPolicy") in ("Cluster", "Local"):
             del spec["internalTrafficPolicy"]
     else:
-        _give_addresses(body, before)
-    _give_ports(body, before)
+        _allocate_cluster_ips(body, before)
+    _allocate_node_ports(body, before)
 
 
-def _drop_what_the_type_had(body: Raw, before: Raw) -> None:
+def _drop_old_type_fields(body: Raw, before: Raw) -> None:
     """
     When a Service's type changes, drop the fields that only the old type supports, unless the update changed them.
     """
@@ -189,7 +191,7 @@ def _drop_what_the_type_had(body: Raw, before: Raw) -> None:
             del spec[field]
 
 
-def _give_addresses(body: Raw, before: Raw) -> None:
+def _allocate_cluster_ips(body: Raw, before: Raw) -> None:
     spec = body["spec"]
     if "clusterIP" not in spec and "clusterIPs" not in spec and before.get("type") != "ExternalName":
         # Keep the allocated values when an update omits them.
@@ -212,7 +214,7 @@ def _give_addresses(body: Raw, before: Raw) -> None:
     spec.setdefault("ipFamilies", [first, second] if is_free else [first])
 
 
-def _give_ports(body: Raw, before: Raw) -> None:
+def _allocate_node_ports(body: Raw, before: Raw) -> None:
     """Allocate node ports for the Service types that use them, and release those of a previous type."""
     spec = body["spec"]
     has_ports = spec["type"] == "NodePort" or (

@@ -2,7 +2,7 @@
 Decode bodies of built-in kinds by their Go types, as kube-apiserver does.
 
 Decoding drops unknown fields, nulls and `omitempty` values, normalizes quantities and times, and applies defaults. It
-raises `Unreadable` for a value of the wrong type, but does no other validation. Each type's reader is built on first
+raises `DecodeError` for a value of the wrong type, but does no other validation. Each type's reader is built on first
 use.
 """
 
@@ -16,14 +16,14 @@ from typing import Any
 
 from opkit._apiserver.builtins import defaults, scalars
 from opkit._apiserver.builtins.types import Field, Type, go_name, named
-from opkit._apiserver.errors import Unreadable
+from opkit._apiserver.errors import DecodeError
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw, clone
 
 Reader = Callable[[Any, list[str]], Any]
 
 
-class _Mismatch(Unreadable):
+class _TypeMismatch(DecodeError):
     """
     Report a JSON value whose type does not match its Go field. Each enclosing struct adds its field name to `path`.
     """
@@ -62,17 +62,17 @@ def _reader(type: str, go: str) -> Reader:
     Return the decoding function for a Go type such as `[]core.v1.Container`. `go` is the type's name in error messages.
     """
     if type.startswith("[]"):
-        return _list_reader(type[2:], _below(go, "[]", type[2:]), go)
+        return _list_reader(type[2:], _element_go_name(go, "[]", type[2:]), go)
     if type.startswith("{}"):
-        return _map_reader(type[2:], _below(go, "map[string]", type[2:]), go)
-    if type in _OWN_FORMS:
-        return _OWN_FORMS[type]
+        return _map_reader(type[2:], _element_go_name(go, "map[string]", type[2:]), go)
+    if type in _CUSTOM_READERS:
+        return _CUSTOM_READERS[type]
     if type in _LIMITS:
         return _integer_reader(_LIMITS[type], go)
     return _plain_reader(_PLAIN[type], go) if type in _PLAIN else _Struct(named(type), go).read
 
 
-def _below(go: str, start: str, type: str) -> str:
+def _element_go_name(go: str, start: str, type: str) -> str:
     return go.removeprefix(start) if go.startswith(start) else go_name(type)
 
 
@@ -80,7 +80,7 @@ def _zero(type: str) -> Any:
     """Return the JSON form of a type's zero value in Go."""
     if type in _ZEROS:
         return _ZEROS[type]
-    if type in _OWN_FORMS or type.startswith(("[]", "{}")):
+    if type in _CUSTOM_READERS or type.startswith(("[]", "{}")):
         return None
     return _reader(type, go_name(type))({}, [])
 
@@ -88,7 +88,7 @@ def _zero(type: str) -> Any:
 # Fields
 
 
-def _is_always_there(field: Field) -> bool:
+def _is_always_serialized(field: Field) -> bool:
     """Return whether a field is serialized even if unset. Go's `omitempty` does not omit structs."""
     is_struct = not field.pointer and (
         field.type in _STRUCTS or "." in field.type.removeprefix("[]").removeprefix("{}")
@@ -97,19 +97,19 @@ def _is_always_there(field: Field) -> bool:
     return not field.omitzero and (not field.omitempty or (is_struct and not is_container))
 
 
-def _loses_empty(field: Field) -> bool:
+def _omits_empty(field: Field) -> bool:
     """Return whether decoding drops this Go field when its value is empty, as `omitempty` does."""
     return not field.pointer and (field.type.startswith(("[]", "{}")) or (field.type in _ZEROS and field.omitempty))
 
 
-def _labels(type: Type) -> Iterator[tuple[str, str]]:
+def _embedded_field_names(type: Type) -> Iterator[tuple[str, str]]:
     """
     Yield each field that a Go type gets from embedded structs, with the qualified name that Go's errors use for it.
     """
     for field in type.numbered.values():
         if not field.name:
             below = named(field.type)
-            for name, label in ({name: name for name in below.fields} | dict(_labels(below))).items():
+            for name, label in ({name: name for name in below.fields} | dict(_embedded_field_names(below))).items():
                 yield name, f"{field.type.rpartition('.')[2]}.{label}"
 
 
@@ -130,12 +130,12 @@ class _Struct:
     def __init__(self, type: Type, go: str) -> None:
         self._type, self._go = type, go
         self._name = type.name.rpartition(".")[2]
-        self._labels = dict(_labels(type))
+        self._labels = dict(_embedded_field_names(type))
         # Field readers are built lazily, because a type may be recursive.
         self._fields: dict[str, _Field] = {}
         fields = type.fields.values()
         self._always = [
-            (field.name, "" if field.pointer else field.type) for field in fields if _is_always_there(field)
+            (field.name, "" if field.pointer else field.type) for field in fields if _is_always_serialized(field)
         ]
         known = {field.name: field.default for field in fields if field.default is not None}
         self._defaults = [*(known | defaults.values.get(type.name, {})).items()]
@@ -149,12 +149,12 @@ class _Struct:
             self._fields[name] = _DROPPED
             return _DROPPED
         plain = _PLAIN.get(field.type)
-        made = self._fields[name] = (plain, _loses_empty(field), _reader(field.type, field.go))
+        made = self._fields[name] = (plain, _omits_empty(field), _reader(field.type, field.go))
         return made
 
     def read(self, value: Any, unknown: list[str]) -> Raw:
         if type(value) is not dict:
-            raise _Mismatch(value, self._go)
+            raise _TypeMismatch(value, self._go)
         fields = self._fields
         made: Raw = {}
         for name, item in value.items():
@@ -181,12 +181,12 @@ class _Struct:
         known = len(unknown)
         try:
             item = reader(item, unknown)
-        except _Mismatch as mismatch:
+        except _TypeMismatch as mismatch:
             mismatch.path.append(self._labels.get(name, name))
             mismatch.struct = mismatch.struct or self._name
             raise
         if len(unknown) != known:
-            _prefix(unknown, known, name)
+            _prefix_unknown_paths(unknown, known, name)
         return item
 
 
@@ -197,7 +197,7 @@ def _read_nothing(value: Any, unknown: list[str]) -> str:
 _DROPPED: _Field = (None, True, _read_nothing)
 
 
-def _prefix(unknown: list[str], start: int, name: str) -> None:
+def _prefix_unknown_paths(unknown: list[str], start: int, name: str) -> None:
     """Prepend the parent field's `name` to the paths in `unknown[start:]`, which were found inside that field."""
     for index in range(start, len(unknown)):
         path = unknown[index]
@@ -212,13 +212,13 @@ def _list_reader(type: str, below: str, go: str) -> Reader:
 
     def read(value: Any, unknown: list[str]) -> Any:
         if value.__class__ is not list:
-            raise _Mismatch(value, go)
+            raise _TypeMismatch(value, go)
         made = []
         for index, item in enumerate(value):
             known = len(unknown)
             made.append(_zero(type) if item is None else reader(item, unknown))
             if len(unknown) != known:
-                _prefix(unknown, known, f"[{index}]")
+                _prefix_unknown_paths(unknown, known, f"[{index}]")
         return made
 
     return read
@@ -230,13 +230,13 @@ def _map_reader(type: str, below: str, go: str) -> Reader:
 
     def read(value: Any, unknown: list[str]) -> Any:
         if value.__class__ is not dict:
-            raise _Mismatch(value, go)
+            raise _TypeMismatch(value, go)
         made = {}
         for key, item in value.items():
             known = len(unknown)
             made[key] = _zero(type) if item is None else reader(item, unknown)
             if len(unknown) != known:
-                _prefix(unknown, known, key)
+                _prefix_unknown_paths(unknown, known, key)
         return made
 
     return read
@@ -246,7 +246,7 @@ def _plain_reader(plain: type, go: str) -> Reader:
     def read(value: Any, unknown: list[str]) -> Any:
         if value.__class__ is plain or (plain is float and value.__class__ is int):
             return value
-        raise _Mismatch(value, go)
+        raise _TypeMismatch(value, go)
 
     return read
 
@@ -255,28 +255,28 @@ def _integer_reader(limit: int, go: str) -> Reader:
     def read(value: Any, unknown: list[str]) -> Any:
         if value.__class__ is int and -limit <= value < limit:
             return value
-        raise _Mismatch(value, go)
+        raise _TypeMismatch(value, go)
 
     return read
 
 
-def _text_reader(convert: Callable[[str], str], go: str = "string") -> Reader:
+def _string_reader(convert: Callable[[str], str], go: str = "string") -> Reader:
     """Return a decoding function that requires a JSON string and normalizes it with `convert`."""
 
     def read(value: Any, unknown: list[str]) -> str:
         if value.__class__ is not str:
-            raise _Mismatch(value, go)
+            raise _TypeMismatch(value, go)
         try:
             return convert(value)
         except ValueError as error:
-            raise Unreadable(str(error)) from None
+            raise DecodeError(str(error)) from None
 
     return read
 
 
 def _quantity_reader(is_resource: bool) -> Reader:
     """Return a decoding function for Kubernetes resource quantities, which may be strings or numbers."""
-    read_text = _text_reader(functools.partial(quantities.canonical, is_resource=is_resource))
+    read_text = _string_reader(functools.partial(quantities.canonical, is_resource=is_resource))
 
     def read(value: Any, unknown: list[str]) -> Any:
         return read_text(value.strip() if value.__class__ is str else json.dumps(value), unknown)
@@ -288,7 +288,7 @@ _read_resource = _quantity_reader(is_resource=True)
 
 
 _read_int32 = _integer_reader(1 << 31, "int32")
-_read_base64 = _text_reader(scalars.encoded, "[]uint8")
+_read_base64 = _string_reader(scalars.encoded, "[]uint8")
 
 
 def _read_int_or_string(value: Any, unknown: list[str]) -> Any:
@@ -320,7 +320,7 @@ def _read_schema_or_bool(value: Any, unknown: list[str]) -> Any:
     if value.__class__ is bool:
         return value
     if value.__class__ is not dict:
-        raise Unreadable("boolean or JSON schema expected")
+        raise DecodeError("boolean or JSON schema expected")
     return _read_schema(value, unknown)
 
 
@@ -337,11 +337,11 @@ _ZEROS: dict[str, Any] = {
     "Quantity": "0",
 }
 _STRUCTS = frozenset({"Time", "MicroTime", "IntOrString", "Quantity", "RawExtension"})
-_OWN_FORMS: dict[str, Reader] = {
+_CUSTOM_READERS: dict[str, Reader] = {
     "Quantity": _quantity_reader(is_resource=False),
     "IntOrString": _read_int_or_string,
-    "Time": _text_reader(scalars.time),
-    "MicroTime": _text_reader(scalars.micro_time),
+    "Time": _string_reader(scalars.time),
+    "MicroTime": _string_reader(scalars.micro_time),
     "bytes": _read_bytes,
     "RawExtension": _read_anything,
     "FieldsV1": _read_anything,

@@ -26,14 +26,14 @@ Problems = Iterable[str]
 Format = Callable[[Any], Problems]
 
 
-def _text(pattern: str, words: str, limit: int = 0, examples: tuple[str, ...] = ()) -> Format:
+def _pattern_validator(pattern: str, message: str, limit: int = 0, examples: tuple[str, ...] = ()) -> Format:
     """
     Return a validator for a regular expression and a maximum length.
 
     Its error message is `message`, followed by the `examples` and the pattern if examples are given.
     """
     matches = re.compile(pattern, re.ASCII).fullmatch
-    complaint = pattern_problem(pattern, words, examples) if examples else words
+    complaint = pattern_problem(pattern, message, examples) if examples else message
 
     def problems(value: Any) -> Problems:
         found = []
@@ -46,25 +46,25 @@ def _text(pattern: str, words: str, limit: int = 0, examples: tuple[str, ...] = 
     return problems
 
 
-wildcard_name = _text(
+wildcard_name = _pattern_validator(
     rf"\*\.{DOMAIN}",
     "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of"
     " lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character",
     253,
     ("*.example.com",),
 )
-percentage = _text(
+percentage = _pattern_validator(
     "[0-9]+%", "a valid percent string must be a numeric string followed by an ending '%'", examples=("1%", "93%")
 )
-header_name = _text(
+header_name = _pattern_validator(
     "[-A-Za-z0-9]+",
     "a valid HTTP header must consist of alphanumeric characters or '-'",
     examples=("X-Header-Name",),
 )
-variable_name = _text(
+variable_name = _pattern_validator(
     "[ -<>-~]+", "a valid environment variable name must consist only of printable ASCII characters other than '='"
 )
-_config_key = _text(
+_config_key = _pattern_validator(
     r"[-._a-zA-Z0-9]+",
     "a valid config key must consist of alphanumeric characters, '-', '_' or '.'",
     253,
@@ -95,8 +95,8 @@ def port_name(value: str) -> Problems:
 
 def between(low: int, high: int) -> Format:
     """Return a validator for the inclusive range from `low` to `high`."""
-    words = (f"must be between {low} and {high}, inclusive",)
-    return lambda value: () if low <= value <= high else words
+    message = (f"must be between {low} and {high}, inclusive",)
+    return lambda value: () if low <= value <= high else message
 
 
 def not_negative(value: int) -> Problems:
@@ -125,7 +125,7 @@ def port(value: int | str) -> Problems:
     return port_number(value) if isinstance(value, int) else port_name(value)
 
 
-def amount(value: int | str) -> Problems:
+def int_or_percent(value: int | str) -> Problems:
     """Validate a non-negative number or a percentage."""
     return not_negative(value) if isinstance(value, int) else percentage(value)
 
@@ -150,7 +150,7 @@ def absolute_path(value: str) -> Problems:
     return () if value.startswith("/") else ("must be an absolute path",)
 
 
-def inner_path(value: str) -> Problems:
+def local_relative_path(value: str) -> Problems:
     """Validate a relative path that stays inside its directory."""
     if value.startswith("/"):
         yield "must be a relative path"
@@ -160,12 +160,12 @@ def inner_path(value: str) -> Problems:
 
 def file_path(value: str) -> Problems:
     """Validate a path in a volume, where names that start with two dots are reserved for the kubelet."""
-    yield from inner_path(value)
+    yield from local_relative_path(value)
     if value.startswith("..") and not value.startswith("../"):
         yield "must not start with '..'"
 
 
-def path_without_steps_back(value: str) -> Problems:
+def path_without_backsteps(value: str) -> Problems:
     return ("must not contain '..'",) if ".." in value.split("/") else ()
 
 
@@ -188,12 +188,12 @@ def provisioner(value: str) -> Problems:
     return key_problems(value.lower())
 
 
-kernel_parameter = _text(
+kernel_parameter = _pattern_validator(
     r"([a-z0-9]([-_a-z0-9]*[a-z0-9])?[./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?",
     "must have at most 253 characters and be a valid sysctl name",
     253,
 )
-indexes = _text(
+indexes = _pattern_validator(
     r"\d+(-\d+)?(,\d+(-\d+)?)*",
     "error parsing succeededIndexes: must be comma-separated numbers or ranges, such as 1,3-5",
 )
@@ -226,12 +226,12 @@ def schedule(value: str) -> Problems:
     if len(parts) != 5:
         return (f"expected exactly 5 fields, found {len(parts)}: [{' '.join(parts)}]",)
     for part, (low, high, names) in zip(parts, _CRON, strict=True):
-        if not all(_is_in(item, low, high, names) for item in part.split(",")):
+        if not all(_is_valid_cron_item(item, low, high, names) for item in part.split(",")):
             return (f"failed to parse the field {part}",)
     return ()
 
 
-def _is_in(item: str, low: int, high: int, names: tuple[str, ...]) -> bool:
+def _is_valid_cron_item(item: str, low: int, high: int, names: tuple[str, ...]) -> bool:
     """
     Return whether one comma-separated item of a cron field is valid: `*`, a number or a range, with an optional step.
     """

@@ -43,7 +43,7 @@ def micro_time(text: str) -> str:
 
 def _utc(text: str, layout: _Layout) -> datetime.datetime:
     if _pattern(layout).fullmatch(text) is None:
-        raise ValueError(_problem(text, layout))
+        raise ValueError(_parse_error(text, layout))
     try:
         return datetime.datetime.fromisoformat(text).astimezone(datetime.UTC).replace(tzinfo=None)
     except (ValueError, OverflowError) as error:
@@ -56,7 +56,7 @@ def _pattern(layout: _Layout) -> re.Pattern[str]:
     return re.compile("".join(pattern for _, pattern in layout), re.ASCII)
 
 
-def _problem(text: str, layout: _Layout) -> str:
+def _parse_error(text: str, layout: _Layout) -> str:
     """Return Go's error message for the first part of a timestamp that does not match the expected format."""
     position = 0
     for name, pattern in layout:

@@ -12,7 +12,7 @@ from collections import deque
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.storage import Commit, Key
-from opkit._apiserver.writes.backend import NAMESPACES, Backend
+from opkit._apiserver.writes.context import NAMESPACES, WriteContext
 from opkit._apiserver.writes.delete import FOREGROUND, ORPHAN, delete
 from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit._apiserver.writes.update import patch, replace
@@ -29,85 +29,85 @@ class OwnerIndex:
     def __init__(self) -> None:
         self._owners: dict[ObjectKey, frozenset[str]] = {}
         self._dependents: dict[str, set[ObjectKey]] = {}
-        self._places: dict[str, ObjectKey] = {}
+        self._keys_by_uid: dict[str, ObjectKey] = {}
 
-    def put(self, place: ObjectKey, uid: str, owners: frozenset[str]) -> list[ObjectKey]:
+    def put(self, object_key: ObjectKey, uid: str, owners: frozenset[str]) -> list[ObjectKey]:
         """
         Record an object's owner UIDs, and return the keys of the owners that it no longer has.
 
         The foreground deletion of such an owner may have been waiting for this object.
         """
-        before = self._link(place, owners)
-        self._places[uid] = place
-        return [self._places[owner] for owner in sorted(before - owners) if owner in self._places]
+        before = self._link(object_key, owners)
+        self._keys_by_uid[uid] = object_key
+        return [self._keys_by_uid[owner] for owner in sorted(before - owners) if owner in self._keys_by_uid]
 
-    def drop(self, place: ObjectKey, uid: str) -> list[ObjectKey]:
+    def drop(self, object_key: ObjectKey, uid: str) -> list[ObjectKey]:
         """
         Remove a deleted object from the index, and return the keys of its dependents followed by those of its owners.
         """
-        owners = self._link(place, frozenset())
-        self._places.pop(uid, None)
+        owners = self._link(object_key, frozenset())
+        self._keys_by_uid.pop(uid, None)
         # Sort, because set order varies between processes.
         dependents = sorted(self._dependents.pop(uid, ()))
-        return dependents + [self._places[owner] for owner in sorted(owners) if owner in self._places]
+        return dependents + [self._keys_by_uid[owner] for owner in sorted(owners) if owner in self._keys_by_uid]
 
-    def place_of(self, uid: str) -> ObjectKey | None:
-        return self._places.get(uid)
+    def key_of(self, uid: str) -> ObjectKey | None:
+        return self._keys_by_uid.get(uid)
 
     def dependents(self, uid: str) -> list[ObjectKey]:
         """Return the sorted keys of the objects that have this UID as an owner."""
         return sorted(self._dependents.get(uid, ()))
 
-    def _link(self, place: ObjectKey, owners: frozenset[str]) -> frozenset[str]:
+    def _link(self, object_key: ObjectKey, owners: frozenset[str]) -> frozenset[str]:
         """Replace an object's owner UIDs in the index, and return the previous ones."""
-        before = self._owners.pop(place, frozenset())
+        before = self._owners.pop(object_key, frozenset())
         for uid in before - owners:
-            self._dependents.get(uid, set()).discard(place)
+            self._dependents.get(uid, set()).discard(object_key)
         if owners:
-            self._owners[place] = owners
+            self._owners[object_key] = owners
             for uid in owners:
-                self._dependents.setdefault(uid, set()).add(place)
+                self._dependents.setdefault(uid, set()).add(object_key)
         return before
 
 
-def _terminate_namespace(backend: Backend, name: str) -> None:
+def _terminate_namespace(context: WriteContext, name: str) -> None:
     """Delete the contents of a terminating namespace, and finalize it once it is empty."""
-    namespace = backend.namespace(name)
+    namespace = context.namespace(name)
     if namespace is None or not namespace.body()["metadata"].get("deletionTimestamp"):
         return
     is_empty = True
-    for endpoint in [kind.preferred for kind in backend.catalog.stored() if kind.namespaced]:
-        for record in backend.records(endpoint, name):
+    for endpoint in [kind.preferred for kind in context.catalog.stored() if kind.namespaced]:
+        for record in context.records(endpoint, name):
             is_empty = False
             # Skip objects that an earlier deletion removed or changed.
-            if backend.find(endpoint, record.name, name) is record:
+            if context.find(endpoint, record.name, name) is record:
                 # Without a policy, Jobs and ReplicationControllers would leave their Pods behind.
-                delete(backend, endpoint, record, DeleteOptions(uid=record.uid, propagation="Background"))
-    if is_empty or _is_empty(backend, name):
-        _finalize(backend, name)
+                delete(context, endpoint, record, DeleteOptions(uid=record.uid, propagation="Background"))
+    if is_empty or _is_empty(context, name):
+        _finalize(context, name)
 
 
-def _is_empty(backend: Backend, name: str) -> bool:
-    kinds = [kind for kind in backend.catalog.stored() if kind.namespaced]
-    return not any(next(backend.storage[kind.key].all(name), None) for kind in kinds)
+def _is_empty(context: WriteContext, name: str) -> bool:
+    kinds = [kind for kind in context.catalog.stored() if kind.namespaced]
+    return not any(next(context.storage[kind.key].all(name), None) for kind in kinds)
 
 
-def _finalize(backend: Backend, name: str) -> None:
+def _finalize(context: WriteContext, name: str) -> None:
     """Remove a namespace's `spec.finalizers`."""
-    endpoint = backend.catalog[NAMESPACES].preferred
-    body = endpoint.decode(backend.get(endpoint, name))
+    endpoint = context.catalog[NAMESPACES].preferred
+    body = endpoint.decode(context.get(endpoint, name))
     body["spec"] = {**body.get("spec", {}), "finalizers": []}
-    replace(backend, endpoint, name, None, body, Options(subresource="finalize"))
+    replace(context, endpoint, name, None, body, Options(subresource="finalize"))
 
 
 _OPTIONS = Options(manager="kube-controller-manager")
 
 
-class Garbage:
+class GarbageCollector:
     """Track owner references, and delete objects whose owners or namespaces are deleted."""
 
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
+    def __init__(self, context: WriteContext) -> None:
+        self._context = context
         self._ownership = OwnerIndex()
         # Objects to check, and names of namespaces in which an object was deleted.
         self._due: deque[ObjectKey | str] = deque()
@@ -115,7 +115,7 @@ class Garbage:
         # The UIDs deleted since the last collection. Their CRDs may have gone with them.
         self._deleted: set[str] = set()
 
-    def notice(self, commit: Commit) -> None:
+    def on_commit(self, commit: Commit) -> None:
         """Update the owner index for a stored change, and delete the objects that the change left without an owner."""
         self.track(commit)
         self.collect()
@@ -123,16 +123,16 @@ class Garbage:
     def track(self, commit: Commit) -> None:
         """Update the owner index for a stored change, and queue the affected objects for the next `collect` call."""
         record = commit.record
-        place = (commit.key, record.namespace, record.name)
+        object_key = (commit.key, record.namespace, record.name)
         if commit.body is None:
             self._deleted.add(record.uid)
-            self._due.extend(self._ownership.drop(place, record.uid))
+            self._due.extend(self._ownership.drop(object_key, record.uid))
             # Its namespace may have been waiting for just this object to go.
             self._due.append(record.namespace)
         else:
             owners = commit.body["metadata"].get("ownerReferences") or ()
-            left = self._ownership.put(place, record.uid, frozenset(str(owner.get("uid")) for owner in owners))
-            self._due.extend([place, *left])
+            left = self._ownership.put(object_key, record.uid, frozenset(str(owner.get("uid")) for owner in owners))
+            self._due.extend([object_key, *left])
 
     def collect(self) -> None:
         """
@@ -146,58 +146,58 @@ class Garbage:
             while self._due:
                 item = self._due.popleft()
                 if isinstance(item, str):
-                    _terminate_namespace(self._backend, item)
+                    _terminate_namespace(self._context, item)
                 else:
                     self._check(item)
         finally:
             self._deleted.clear()
             self._is_running = False
 
-    def _check(self, place: ObjectKey) -> None:
-        found = self._find(place)
+    def _check(self, object_key: ObjectKey) -> None:
+        found = self._find(object_key)
         if found is None:
             return
         endpoint, record = found
         meta = record.body()["metadata"]
         if endpoint.kind.key == NAMESPACES:
             if meta.get("deletionTimestamp"):
-                _terminate_namespace(self._backend, record.name)
+                _terminate_namespace(self._context, record.name)
         elif meta.get("deletionTimestamp"):
-            self._serve_finalizers(endpoint, record, meta)
+            self._handle_finalizers(endpoint, record, meta)
         elif owners := meta.get("ownerReferences"):
             self._check_owners(endpoint, record, owners)
 
-    def _find(self, place: ObjectKey) -> tuple[Endpoint, Record] | None:
-        key, namespace, name = place
-        kind = self._backend.catalog.get(key)
-        record = self._backend.find(kind.preferred, name, namespace) if kind is not None else None
+    def _find(self, object_key: ObjectKey) -> tuple[Endpoint, Record] | None:
+        key, namespace, name = object_key
+        kind = self._context.catalog.get(key)
+        record = self._context.find(kind.preferred, name, namespace) if kind is not None else None
         return (kind.preferred, record) if kind is not None and record is not None else None
 
     def _check_owners(self, endpoint: Endpoint, record: Record, owners: list[Raw]) -> None:
         """Delete an object if all of its owners are gone or are being deleted in the foreground."""
-        if not all(self._can_look_up(endpoint, owner) for owner in owners):
+        if not all(self._can_resolve(endpoint, owner) for owner in owners):
             return  # the real collector retries such an object forever
         found = [(owner, meta) for owner in owners if (meta := self._owner(record, owner)) is not None]
-        left = [owner for owner, meta in found if not _is_waiting(meta)]
+        left = [owner for owner, meta in found if not _is_deleting_in_foreground(meta)]
         if not left:
             # Foreground deletion waits for all transitive dependents. Without a policy, Jobs and ReplicationControllers
             # would orphan their Pods.
             policy = "Foreground" if found and self._ownership.dependents(record.uid) else "Background"
-            delete(self._backend, endpoint, record, DeleteOptions(uid=record.uid, propagation=policy))
+            delete(self._context, endpoint, record, DeleteOptions(uid=record.uid, propagation=policy))
         elif len(left) < len(owners):
             # Remove the dangling references, as the real collector does. Operators see this as an update.
             self._patch(endpoint, record, {"ownerReferences": left})
 
-    def _can_look_up(self, dependent: Endpoint, owner: Raw) -> bool:
+    def _can_resolve(self, dependent: Endpoint, owner: Raw) -> bool:
         """
         Return whether an owner reference can be resolved.
 
         Its kind must be known, and a cluster-scoped object can't have a namespaced owner.
         """
         try:
-            kind = self._backend.catalog.endpoint_of(owner).kind
+            kind = self._context.catalog.endpoint_of(owner).kind
         except NotFound:
-            return owner.get("uid") in self._deleted or self._ownership.place_of(str(owner.get("uid"))) is not None
+            return owner.get("uid") in self._deleted or self._ownership.key_of(str(owner.get("uid"))) is not None
         return dependent.kind.namespaced or not kind.namespaced
 
     def _owner(self, dependent: Record, reference: Raw) -> Raw | None:
@@ -206,17 +206,19 @@ class Garbage:
 
         Returns `None` if that object is gone, is in another namespace, or has another name or kind than the reference.
         """
-        place = self._ownership.place_of(str(reference.get("uid")))
-        found = self._find(place) if place is not None and place[1] in ("", dependent.namespace) else None
+        object_key = self._ownership.key_of(str(reference.get("uid")))
+        found = (
+            self._find(object_key) if object_key is not None and object_key[1] in ("", dependent.namespace) else None
+        )
         if found is None or (found[0].kind.kind, found[1].name) != (reference.get("kind"), reference.get("name")):
             return None
         meta: Raw = found[1].body()["metadata"]
         return meta
 
-    def _serve_finalizers(self, endpoint: Endpoint, record: Record, meta: Raw) -> None:
+    def _handle_finalizers(self, endpoint: Endpoint, record: Record, meta: Raw) -> None:
         finalizers = meta.get("finalizers") or []
-        places = self._ownership.dependents(record.uid)
-        dependents = [found for place in places if (found := self._find(place)) is not None]
+        object_keys = self._ownership.dependents(record.uid)
+        dependents = [found for object_key in object_keys if (found := self._find(object_key)) is not None]
         if ORPHAN in finalizers:
             for below, dependent in dependents:
                 self._disown(below, dependent, record.uid)
@@ -230,8 +232,8 @@ class Garbage:
                 self._patch(endpoint, record, {"finalizers": [name for name in finalizers if name != FOREGROUND]})
 
     def _is_blocked(self, uid: str) -> bool:
-        for place in self._ownership.dependents(uid):
-            found = self._find(place)
+        for object_key in self._ownership.dependents(uid):
+            found = self._find(object_key)
             owners = found[1].body()["metadata"].get("ownerReferences") or () if found is not None else ()
             # Other dependents are deleted as well, but their owner does not wait for them.
             if any(owner.get("uid") == uid and owner.get("blockOwnerDeletion") for owner in owners):
@@ -245,10 +247,10 @@ class Garbage:
     def _patch(self, endpoint: Endpoint, record: Record, meta: Raw) -> None:
         namespace = record.namespace or None
         # The previous step may have deleted the object.
-        if self._backend.find(endpoint, record.name, namespace) is not None:
-            patch(self._backend, endpoint, record.name, namespace, {"metadata": meta}, "merge", _OPTIONS)
+        if self._context.find(endpoint, record.name, namespace) is not None:
+            patch(self._context, endpoint, record.name, namespace, {"metadata": meta}, "merge", _OPTIONS)
 
 
-def _is_waiting(meta: Raw) -> bool:
+def _is_deleting_in_foreground(meta: Raw) -> bool:
     """Return whether an object is being deleted in the foreground."""
     return bool(meta.get("deletionTimestamp")) and FOREGROUND in (meta.get("finalizers") or ())

@@ -64,8 +64,8 @@ def _with_name(
 def status(body: Raw, result: NamingResult, time: str) -> Raw:
     """Return a CRD's status with `acceptedNames` and the conditions set from the result of the name conflict check."""
     updated: Raw = {**body["status"], "acceptedNames": result.names}
-    mark = crds.condition("NamesAccepted", result.is_accepted, result.reason, result.message, time)
-    updated = with_condition(updated, mark)
+    condition = crds.condition("NamesAccepted", result.is_accepted, result.reason, result.message, time)
+    updated = with_condition(updated, condition)
     if crds.has_condition(body, "Established"):
         return updated
     reason, message = ("NotAccepted", "not all names are accepted")
@@ -74,12 +74,12 @@ def status(body: Raw, result: NamingResult, time: str) -> Raw:
     return with_condition(updated, crds.condition("Established", False, reason, message, time))
 
 
-def with_condition(status: Raw, mark: Raw) -> Raw:
+def with_condition(status: Raw, condition: Raw) -> Raw:
     """Return a copy of a CRD's status with this condition added, or replacing the one of the same type."""
     conditions = _conditions(status)
-    if all(item["type"] != mark["type"] for item in conditions):
-        return {**status, "conditions": [*conditions, mark]}
-    return {**status, "conditions": [mark if item["type"] == mark["type"] else item for item in conditions]}
+    if all(item["type"] != condition["type"] for item in conditions):
+        return {**status, "conditions": [*conditions, condition]}
+    return {**status, "conditions": [condition if item["type"] == condition["type"] else item for item in conditions]}
 
 
 def _conditions(status: Raw) -> list[Raw]:

@@ -54,7 +54,7 @@ def causes(body: Raw, old: Raw | None) -> Iterator[Cause]:
     yield from _conversion_causes(spec["conversion"], "spec.conversion")
     if old is not None:
         yield from _change_causes(spec, old)
-    yield from _stored_causes(body["status"]["storedVersions"], spec.get("versions") or [])
+    yield from _stored_version_causes(body["status"]["storedVersions"], spec.get("versions") or [])
     yield from _approval_causes(spec.get("group") or "", body["metadata"], old)
 
 
@@ -110,7 +110,7 @@ def _conversion_causes(conversion: Raw, path: str) -> Iterator[Cause]:
     elif (client.get("url") is None) == (client.get("service") is None):
         yield required(f"{path}.webhookClientConfig", "exactly one of url or service is required")
     elif client.get("url") is not None:
-        yield from _address_causes(client["url"], f"{path}.webhookClientConfig.url")
+        yield from _url_causes(client["url"], f"{path}.webhookClientConfig.url")
     reviews = (webhook or {}).get("conversionReviewVersions") or []
     if not reviews:
         yield required(f"{path}.conversionReviewVersions")
@@ -118,7 +118,7 @@ def _conversion_causes(conversion: Raw, path: str) -> Iterator[Cause]:
         yield bad_value(f"{path}.conversionReviewVersions", reviews, "must include at least one of v1, v1beta1")
 
 
-def _address_causes(url: str, path: str) -> Iterator[Cause]:
+def _url_causes(url: str, path: str) -> Iterator[Cause]:
     parts, form = urllib.parse.urlsplit(url), "; desired format: https://host[/path]"
     if parts.scheme != "https":
         yield bad_value(path, parts.scheme, f"'https' is the only allowed URL scheme{form}")
@@ -146,7 +146,7 @@ def _change_causes(spec: Raw, old: Raw) -> Iterator[Cause]:
         yield bad_value("spec.names.plural", spec["names"].get("plural"), "field is immutable")
 
 
-def _stored_causes(stored: list[str], given: list[Raw]) -> Iterator[Cause]:
+def _stored_version_causes(stored: list[str], given: list[Raw]) -> Iterator[Cause]:
     """Reject the removal of a version that is still in `status.storedVersions`."""
     if not stored:
         yield bad_value("status.storedVersions", None, "must have at least one stored version")

@@ -9,7 +9,7 @@ from opkit._apiserver.errors import Cause, bad_value
 from opkit._apiserver.schemas import cel_rules
 from opkit._apiserver.schemas.checks import Checks
 from opkit._apiserver.schemas.schema import identity_causes
-from opkit._apiserver.schemas.structure import Structure, places, plain
+from opkit._apiserver.schemas.structure import SchemaNode, plain, walk
 from opkit._core.api.body import Raw
 
 
@@ -24,24 +24,26 @@ def causes(schema: Raw, path: str, *, is_root: bool = False) -> Iterator[Cause]:
 
 
 def _default_causes(schema: Raw, path: str, *, is_root: bool) -> Iterator[Cause]:
-    value, structure = plain(schema["default"]), Structure(schema, is_root=is_root)
+    value, structure = plain(schema["default"]), SchemaNode(schema, is_root=is_root)
     unknown: list[str] = []
     structure.complete(value, unknown)
     if unknown:
         yield bad_value(path, value, "must not have unknown fields")
-    embedded = [place for place in places(value, structure, path) if place.structure.is_embedded]
-    identities = [cause for place in embedded if isinstance(place.value, dict) for cause in identity_causes(place)]
+    embedded = [nested for nested in walk(value, structure, path) if nested.structure.is_embedded]
+    identities = [cause for nested in embedded if isinstance(nested.value, dict) for cause in identity_causes(nested)]
     if identities:
         yield from identities
         return
-    found, _ = Checks(_as_compared(schema), any_format=True).validate(value, "")
+    found, _ = Checks(_without_int_or_string(schema), any_format=True).validate(value, "")
     for cause in found or cel_rules.causes(structure, value):
         field = "" if cause.field in ("", "<nil>") else f".{cause.field.lstrip('.')}"
         yield Cause(cause.reason, path + field, cause.message)
 
 
-def _as_compared(schema: Any) -> Any:
+def _without_int_or_string(schema: Any) -> Any:
     """Return a schema without `x-kubernetes-int-or-string`, which kube-apiserver ignores when it validates defaults."""
     if isinstance(schema, dict):
-        return {key: _as_compared(below) for key, below in schema.items() if key != "x-kubernetes-int-or-string"}
-    return [_as_compared(below) for below in schema] if isinstance(schema, list) else schema
+        return {
+            key: _without_int_or_string(below) for key, below in schema.items() if key != "x-kubernetes-int-or-string"
+        }
+    return [_without_int_or_string(below) for below in schema] if isinstance(schema, list) else schema

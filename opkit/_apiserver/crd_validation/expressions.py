@@ -20,7 +20,7 @@ _PATH = re.compile(r"(?<![\w.])self((?:\.\w+)+)(\s*\()?")
 _CEL_TYPES = {"string": "string", "integer": "int", "number": "double", "boolean": "bool"}
 
 
-def key_causes(schema: Raw, path: str) -> Iterator[Cause]:
+def rule_field_causes(schema: Raw, path: str) -> Iterator[Cause]:
     """Validate the fields of each CEL validation rule in a schema, such as `message`, `reason` and `fieldPath`."""
     for index, rule in enumerate(schema.get(cel_rules.KEYWORD) or ()):
         place = f"{path}.{cel_rules.KEYWORD}[{index}]"
@@ -37,11 +37,11 @@ def key_causes(schema: Raw, path: str) -> Iterator[Cause]:
             yield required(f"{place}.messageExpression", "messageExpression must be non-empty if specified")
         if rule.get("reason") is not None and rule["reason"] not in _REASONS:
             yield unsupported_value(f"{place}.reason", rule["reason"], _REASONS)
-        if rule.get("fieldPath") and not _leads_somewhere(schema, rule["fieldPath"]):
+        if rule.get("fieldPath") and not _is_valid_field_path(schema, rule["fieldPath"]):
             yield bad_value(f"{place}.fieldPath", rule["fieldPath"], "must be a valid path")
 
 
-def compile_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
+def compile_causes(schema: Raw, path: str, uncorrelatable: str = "") -> Iterator[Cause]:
     """
     Report CEL rules that do not compile, or that use `oldSelf` where old and new values can't be correlated.
 
@@ -49,20 +49,20 @@ def compile_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
     """
     for index, rule in enumerate(schema.get(cel_rules.KEYWORD) or ()):
         field = f"{path}.{cel_rules.KEYWORD}[{index}]"
-        if lost and cel_rules.is_about_change(rule["rule"]):
-            message = f"oldSelf cannot be used on the uncorrelatable portion of the schema within {lost}"
+        if uncorrelatable and cel_rules.is_transition_rule(rule["rule"]):
+            message = f"oldSelf cannot be used on the uncorrelatable portion of the schema within {uncorrelatable}"
             yield bad_value(f"{field}.rule", rule["rule"], message)
         problem = cel_rules.syntax_problem(rule["rule"]) or _field_problem(rule["rule"], schema)
         if not problem and rule["rule"].strip() == "self" and schema.get("type") != "boolean":
             problem = "cel expression must evaluate to a bool"
         if problem:
-            yield Cause("FieldValueInvalid", f"{field}.rule", f"Invalid value: {_shown(rule)}: {problem}")
-        elif rule.get("optionalOldSelf") is not None and not cel_rules.is_about_change(rule["rule"]):
+            yield Cause("FieldValueInvalid", f"{field}.rule", f"Invalid value: {_format_rule(rule)}: {problem}")
+        elif rule.get("optionalOldSelf") is not None and not cel_rules.is_transition_rule(rule["rule"]):
             message = "may not be set if oldSelf is not used in rule"
             yield bad_value(f"{field}.optionalOldSelf", rule["optionalOldSelf"], message)
 
 
-def _shown(rule: Raw) -> str:
+def _format_rule(rule: Raw) -> str:
     """Format a CEL validation rule as it appears in kube-apiserver's error messages."""
     texts = {name[0].upper() + name[1:]: rule.get(name) or "" for name in ("rule", "message", "messageExpression")}
     rest = {"Reason": rule.get("reason"), "FieldPath": rule.get("fieldPath") or ""}
@@ -104,7 +104,7 @@ def _select(schema: Raw, name: str) -> tuple[str, Any]:
     return ("" if is_open else f"undefined field '{name}'"), None
 
 
-def _leads_somewhere(schema: Raw, path: str) -> bool:
+def _is_valid_field_path(schema: Raw, path: str) -> bool:
     """Return whether a `fieldPath` refers to a field of the schema."""
     place: Any = schema
     for dotted, quoted in re.findall(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\.)*)'\]", path):

@@ -16,7 +16,7 @@ _QUADRATIC = "uniqueItems cannot be set to true since the runtime complexity bec
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class _Place:
+class _SchemaLocation:
     """Describe where a subschema is within a CRD schema."""
 
     path: str
@@ -25,7 +25,7 @@ class _Place:
     no_defaults: str = ""
     """The reason why this subschema may not have a `default`, or an empty string if it may."""
 
-    def below(self, step: str) -> _Place:
+    def below(self, step: str) -> _SchemaLocation:
         return dataclasses.replace(self, path=f"{self.path}{step}", is_root=False)
 
 
@@ -34,36 +34,36 @@ def causes(schema: Raw, path: str) -> list[Cause]:
     found: list[Cause] = []
     if schema.get("nullable"):
         found.append(forbidden_value(f"{path}.nullable", "nullable cannot be true at the root"))
-    if not _is_beyond(schema):
+    if not _has_nonstructural_keywords(schema):
         found += structural.causes(schema, path) or defaults.causes(schema, path, is_root=True)
-    found += _part_causes(schema, _Place(path, is_root=True))
+    found += _subschema_causes(schema, _SchemaLocation(path, is_root=True))
     # kube-apiserver compiles CEL rules only if the schema is otherwise valid.
     return found or list(_rule_causes(schema, path))
 
 
-def _rule_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
+def _rule_causes(schema: Raw, path: str, uncorrelatable: str = "") -> Iterator[Cause]:
     """
     Check the CEL rules of a schema and its subschemas.
 
     `uncorrelatable` is the path of the outermost list or map below which `oldSelf` is not available, if any.
     """
-    yield from expressions.compile_causes(schema, path, lost)
-    for step, below in _below(schema):
+    yield from expressions.compile_causes(schema, path, uncorrelatable)
+    for step, below in _subschemas(schema):
         is_mixed = schema.get("x-kubernetes-list-type") != "map" if step == ".items" else False
         is_whole = schema.get("x-kubernetes-map-type") == "atomic" and step.startswith(".properties")
-        yield from _rule_causes(below, path + step, lost or (path if is_mixed or is_whole else ""))
+        yield from _rule_causes(below, path + step, uncorrelatable or (path if is_mixed or is_whole else ""))
 
 
-def _is_beyond(schema: Raw) -> bool:
+def _has_nonstructural_keywords(schema: Raw) -> bool:
     """Return whether a schema uses keywords that structural schemas forbid. The structural checks are then skipped."""
     if any(schema.get(word) for word in (*_NOT_SUPPORTED, "$schema")) or isinstance(schema.get("items"), list):
         return True
     return schema.get("x-kubernetes-preserve-unknown-fields") is False or any(
-        _is_beyond(below) for _, below in _below(schema)
+        _has_nonstructural_keywords(below) for _, below in _subschemas(schema)
     )
 
 
-def _below(schema: Raw) -> Iterator[tuple[str, Raw]]:
+def _subschemas(schema: Raw) -> Iterator[tuple[str, Raw]]:
     """Yield the direct subschemas, each with its path suffix."""
     for name, below in (schema.get("properties") or {}).items():
         yield f".properties[{name}]", below
@@ -75,40 +75,40 @@ def _below(schema: Raw) -> Iterator[tuple[str, Raw]]:
             yield f".{word}[{index}]", below
 
 
-def _part_causes(schema: Raw, place: _Place) -> Iterator[Cause]:
-    yield from _keyword_causes(schema, place)
-    yield from _list_causes(schema, place.path)
-    yield from _map_causes(schema, place.path)
-    yield from expressions.key_causes(schema, place.path)
-    for step, below in _below(schema):
-        yield from _part_causes(below, _place_below(schema, place, step))
+def _subschema_causes(schema: Raw, location: _SchemaLocation) -> Iterator[Cause]:
+    yield from _keyword_causes(schema, location)
+    yield from _list_causes(schema, location.path)
+    yield from _map_causes(schema, location.path)
+    yield from expressions.rule_field_causes(schema, location.path)
+    for step, below in _subschemas(schema):
+        yield from _subschema_causes(below, _child_location(schema, location, step))
 
 
-def _place_below(schema: Raw, place: _Place, step: str) -> _Place:
-    below = place.below(step)
+def _child_location(schema: Raw, location: _SchemaLocation, step: str) -> _SchemaLocation:
+    below = location.below(step)
     name = step.removeprefix(".properties[").removesuffix("]")
-    if name != step and name in _META and (place.is_root or schema.get("x-kubernetes-embedded-resource")):
-        reason = f"in top-level {name}" if place.is_root else place.no_defaults
+    if name != step and name in _META and (location.is_root or schema.get("x-kubernetes-embedded-resource")):
+        reason = f"in top-level {name}" if location.is_root else location.no_defaults
         return dataclasses.replace(below, is_metadata=True, no_defaults=reason)
-    if step == ".additionalProperties" and place.is_metadata:
+    if step == ".additionalProperties" and location.is_metadata:
         return dataclasses.replace(below, no_defaults="inside additionalProperties applying to object metadata")
     return below
 
 
-def _keyword_causes(schema: Raw, place: _Place) -> Iterator[Cause]:
-    path, kind = place.path, schema.get("type") or ""
+def _keyword_causes(schema: Raw, location: _SchemaLocation) -> Iterator[Cause]:
+    path, kind = location.path, schema.get("type") or ""
     if kind == "null":
         yield forbidden_value(f"{path}.type", "type cannot be set to null, use nullable as an alternative")
     if kind and kind not in _TYPES:
         yield unsupported_value(f"{path}.type", kind, _TYPES)
-    if schema.get("default") is not None and place.no_defaults:
-        yield forbidden_value(f"{path}.default", f"must not be set {place.no_defaults}")
+    if schema.get("default") is not None and location.no_defaults:
+        yield forbidden_value(f"{path}.default", f"must not be set {location.no_defaults}")
     for word in _NOT_SUPPORTED:
         if schema.get(word):
             yield forbidden_value(f"{path}.{word}", f"{word} is not supported")
     if isinstance(schema.get("items"), list):
         yield forbidden_value(f"{path}.items", "items must be a schema object and not an array")
-    if place.is_metadata and schema.get("x-kubernetes-embedded-resource"):
+    if location.is_metadata and schema.get("x-kubernetes-embedded-resource"):
         yield forbidden_value(f"{path}.x-kubernetes-embedded-resource", "must not be used inside of resource meta")
     if schema.get("uniqueItems"):
         yield forbidden_value(f"{path}.uniqueItems", _QUADRATIC)

@@ -22,7 +22,7 @@ _TYPE_NEEDED = {
     "field": "must not be empty for specified object fields",
 }
 # Keywords that are forbidden inside `anyOf`, `allOf`, `oneOf` and `not`.
-_ONLY_ONCE = {
+_FORBIDDEN_IN_ALTERNATIVES = {
     "type": "must be empty to be structural",
     "additionalProperties": "must be undefined to be structural",
     "default": "must be undefined to be structural",
@@ -65,14 +65,14 @@ def _structure_causes(schema: Raw, path: str, level: str) -> Iterator[Cause]:
 def _type_causes(schema: Raw, path: str, level: str) -> Iterator[Cause]:
     kind = schema.get("type") or ""
     is_embedded = schema.get("x-kubernetes-embedded-resource")
-    keeps = schema.get("x-kubernetes-preserve-unknown-fields")
+    preserves_unknown = schema.get("x-kubernetes-preserve-unknown-fields")
     if schema.get("x-kubernetes-int-or-string"):
         message = "must be false if x-kubernetes-int-or-string is true"
-        if keeps:
+        if preserves_unknown:
             yield bad_value(f"{path}.x-kubernetes-preserve-unknown-fields", True, message)
         if is_embedded:
             yield bad_value(f"{path}.x-kubernetes-embedded-resource", True, message)
-    elif not kind and not keeps and not is_embedded:
+    elif not kind and not preserves_unknown and not is_embedded:
         yield required(f"{path}.type", _TYPE_NEEDED[level])
     if is_embedded and kind != "object":
         message = "must be object if x-kubernetes-embedded-resource is true"
@@ -137,7 +137,7 @@ def _nested_causes(schema: Raw, path: str, *, may_type: bool = False) -> Iterato
         yield from _nested_causes(below, f"{path}.properties[{name}]")
         if name == "metadata":
             yield forbidden_value(f"{path}.properties[metadata]", "must not be specified in a nested context")
-    for word, message in _ONLY_ONCE.items():
+    for word, message in _FORBIDDEN_IN_ALTERNATIVES.items():
         if schema.get(word) not in (None, "", False, []):
             yield forbidden_value(f"{path}.{word}", message)
 

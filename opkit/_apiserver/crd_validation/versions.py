@@ -140,7 +140,7 @@ def _selectable_causes(fields: list[Raw], schema: Raw, path: str) -> Iterator[Ca
         if not given:
             yield required(place)
             continue
-        found, problem = _follow(schema, given)
+        found, problem = _subschema_at(schema, given)
         if problem:
             yield bad_value(place, given, f"is an invalid path: {problem}")
             continue
@@ -156,7 +156,7 @@ def _selectable_causes(fields: list[Raw], schema: Raw, path: str) -> Iterator[Ca
         yield too_many(path, len(seen), _SELECTABLE_LIMIT)
 
 
-def _follow(schema: Raw, path: str) -> tuple[Any, str]:
+def _subschema_at(schema: Raw, path: str) -> tuple[Any, str]:
     """Return the subschema at a JSON path and an empty string, or `None` and an error message."""
     if not path.startswith("."):
         return None, f"expected [ or . but got: {path.partition('.')[0]}"

@@ -90,7 +90,7 @@ async def read_object(request: web.BaseRequest, endpoint: Endpoint, subresource:
     except NotJson as error:
         raise _unrecognized(name, f"{_NO_TYPE}{error}", data) from None
     except (decoding.UnknownKind, json_text.OutOfRange) as error:
-        raise errors.unreadable(endpoint, str(error)) from None
+        raise errors.decode_failed(endpoint, str(error)) from None
     except ValueError as error:
         raise _unrecognized(name, str(error), data) from None
     if problem := _type_problem(body.value, is_builtin, data):
@@ -181,7 +181,7 @@ async def read_patch(request: web.BaseRequest, is_builtin: bool) -> tuple[str, R
             f"error decoding patch: {error}" if name == "apply" else "invalid JSON patch"
         ) from None
     return name, RequestBody(
-        _checked_patch(name, value), warnings if name != "json" else (*_of_json_patch(value, warnings),)
+        _checked_patch(name, value), warnings if name != "json" else (*_json_patch_warnings(value, warnings),)
     )
 
 
@@ -198,7 +198,7 @@ def _checked_patch(name: str, patch: Any) -> Any:
     raise errors.bad_request(f"{where}json: cannot unmarshal {_go_kind(patch)} into Go value of type {go_type}")
 
 
-def _of_json_patch(patch: Any, warnings: tuple[str, ...]) -> Iterator[str]:
+def _json_patch_warnings(patch: Any, warnings: tuple[str, ...]) -> Iterator[str]:
     """Yield the warnings for duplicate and unknown fields in the operations of a JSON patch."""
     for index, operation in enumerate(patch if isinstance(patch, list) else ()):
         yield from (
@@ -242,14 +242,14 @@ def _from_yaml(data: bytes, where: str = "") -> RequestBody:
     except limits.LimitError:
         raise
     except yaml.MarkedYAMLError as error:
-        raise ValueError(f"{where}yaml: {_line(error)}{error.problem}") from None
+        raise ValueError(f"{where}yaml: {_line_prefix(error)}{error.problem}") from None
     except (yaml.YAMLError, ValueError) as error:
         raise ValueError(f"{where}yaml: {getattr(error, 'reason', None) or ' '.join(str(error).split())}") from None
     lines = "".join(f"\n  {line}" for line in duplicates)
     return RequestBody(value, (f"{where}{YAML_ERRORS}{lines}",) if lines else ())
 
 
-def _line(error: yaml.MarkedYAMLError) -> str:
+def _line_prefix(error: yaml.MarkedYAMLError) -> str:
     """Format a YAML error's line number as kube-apiserver does, which omits it for the first line."""
     lines = [mark.line for mark in (error.problem_mark, error.context_mark) if mark is not None and mark.line]
     return f"line {lines[0] + isinstance(error, yaml.scanner.ScannerError)}: " if lines else ""

@@ -19,7 +19,7 @@ from opkit._apiserver.http.watches import WatchStream
 from opkit._apiserver.kinds.builtin_kinds import RETURNED_WHEN_DELETED
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.store import Store
-from opkit._apiserver.writes.delete import Deleted
+from opkit._apiserver.writes.delete import DeleteResult
 from opkit._apiserver.writes.evict import EVICTION
 from opkit._apiserver.writes.options import DeleteOptions, Options, bad_options, check_propagation
 
@@ -54,9 +54,9 @@ class ResourceHandlers:
         if fault.error is not None and fault.error.status:
             raise fault.error
         if fault.error is not None:
-            return _cut(request)
+            return _abort_connection(request)
         response = await handle(request, route)
-        return _cut(request) if fault.reply_lost else response
+        return _abort_connection(request) if fault.reply_lost else response
 
     def _verb(self, request: web.BaseRequest, route: Route) -> tuple[str, Handler]:
         is_collection = route.name is None
@@ -172,7 +172,11 @@ class ResourceHandlers:
         deleted = self._store.delete(route.endpoint, route.name or "", route.namespace, options)
         # Return the object while finalizers remain, and for certain kinds. Otherwise return a Status.
         returns_status = deleted.is_gone and route.endpoint.kind.key not in RETURNED_WHEN_DELETED
-        return views.document(_gone(route, deleted)) if returns_status else _json_response(view.one(deleted.record))
+        return (
+            views.document(_deletion_status(route, deleted))
+            if returns_status
+            else _json_response(view.one(deleted.record))
+        )
 
     async def _delete_collection(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         if route.endpoint.kind.namespaced and route.namespace is None:
@@ -220,7 +224,7 @@ def _scale(route: Route, record: Record) -> web.Response:
     return views.document(scale.read(route.endpoint, record))
 
 
-def _gone(route: Route, deleted: Deleted) -> dict[str, object]:
+def _deletion_status(route: Route, deleted: DeleteResult) -> dict[str, object]:
     kind = route.endpoint.kind
     details = {
         "name": deleted.record.name,
@@ -237,7 +241,7 @@ def _gone(route: Route, deleted: Deleted) -> dict[str, object]:
     }
 
 
-def _cut(request: web.BaseRequest) -> web.StreamResponse:
+def _abort_connection(request: web.BaseRequest) -> web.StreamResponse:
     """Close the connection without a response."""
     if request.transport is not None:
         request.transport.abort()

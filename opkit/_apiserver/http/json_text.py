@@ -16,8 +16,8 @@ from opkit._apiserver import errors
 # kube-apiserver has the same limit on warnings.
 _MAX_WARNINGS = 100
 # An integer with more digits overflows a float.
-_MOST_DIGITS = 308
-_ENDLESS = re.compile(rf"\d{{{_MOST_DIGITS + 1}}}", re.ASCII)
+_MAX_DIGITS = 308
+_HUGE_INTEGER = re.compile(rf"\d{{{_MAX_DIGITS + 1}}}", re.ASCII)
 
 _TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[{}\[\]]', re.DOTALL)
 _LITERALS = ("true", "false", "null")
@@ -65,8 +65,8 @@ class _Pairs(list[tuple[str, Any]]):
 
 def _decode(text: str, hook: Any) -> Any:
     # Use the integer hook only if needed, because it doubles the parse time.
-    whole = _whole if _ENDLESS.search(text) else None
-    return json.loads(text, object_pairs_hook=hook, parse_int=whole, parse_float=_fraction, parse_constant=_constant)
+    whole = _parse_int if _HUGE_INTEGER.search(text) else None
+    return json.loads(text, object_pairs_hook=hook, parse_int=whole, parse_float=_parse_float, parse_constant=_constant)
 
 
 def _walk(value: Any, path: str, warnings: dict[str, None], is_typed: bool) -> Any:
@@ -97,11 +97,11 @@ def _merged(first: dict[str, Any], second: dict[str, Any]) -> dict[str, Any]:
     return {**first, **second, **inner}
 
 
-def _whole(text: str) -> int:
-    return int(text) if len(text) <= _MOST_DIGITS else _out_of_range(text)
+def _parse_int(text: str) -> int:
+    return int(text) if len(text) <= _MAX_DIGITS else _out_of_range(text)
 
 
-def _fraction(text: str) -> float:
+def _parse_float(text: str) -> float:
     number = float(text)
     return number if math.isfinite(number) else _out_of_range(text)
 
@@ -128,7 +128,7 @@ def _go_error(text: str, problem: str, position: int) -> str:
             if text[position] == literal[0]:
                 return _broken_literal(text[position:], literal)
     character = {"'": r"'\''", '"': "'\"'"}.get(text[position], f"'{errors.show(text[position])[1:-1]}'")
-    return f"invalid character {character} {_place(text, problem, position)}"
+    return f"invalid character {character} {_error_context(text, problem, position)}"
 
 
 def _broken_literal(rest: str, literal: str) -> str:
@@ -138,7 +138,7 @@ def _broken_literal(rest: str, literal: str) -> str:
     return f"invalid character '{rest[same]}' in literal {literal} (expecting '{literal[same]}')"
 
 
-def _place(text: str, problem: str, position: int) -> str:
+def _error_context(text: str, problem: str, position: int) -> str:
     if problem == "Extra data":
         return "after top-level value"
     if problem == "Expecting ':' delimiter":

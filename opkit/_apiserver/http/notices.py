@@ -9,7 +9,7 @@ from aiohttp import web
 # Each connection has its own task, which handles one request at a time.
 _warnings: ContextVar[dict[str, None]] = ContextVar("warnings")
 # If all warnings together exceed the first limit, each is truncated to the second.
-_MOST, _MOST_OF_ONE = 4096, 256
+_MAX_TOTAL_LENGTH, _TRUNCATED_LENGTH = 4096, 256
 
 YAML_ERRORS = "yaml: unmarshal errors:"
 """The first line of a YAML decoding warning, which is followed by one line per problem."""
@@ -29,11 +29,11 @@ def warn(text: str) -> None:
 def add_headers(response: web.StreamResponse) -> None:
     """Add the collected warnings to a response that has not been sent."""
     texts = [text for text in _warnings.get() if text and text.isprintable()]
-    if sum(map(len, texts)) > _MOST:
-        texts = [text[:_MOST_OF_ONE] for text in texts]
+    if sum(map(len, texts)) > _MAX_TOTAL_LENGTH:
+        texts = [text[:_TRUNCATED_LENGTH] for text in texts]
     size = 0
     for text in texts:
-        if size >= _MOST:
+        if size >= _MAX_TOTAL_LENGTH:
             break
         size += len(text)
         quoted = text.replace("\\", "\\\\").replace('"', '\\"')

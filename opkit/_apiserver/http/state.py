@@ -58,7 +58,7 @@ def load(path: Path, store: Store) -> bool:
         for entry in entries:
             key, body = (entry["group"], entry["plural"]), entry["object"]
             store.restore(key, migration.migrate(key, body) if header["opkit-state"] == 1 else body, entry["version"])
-        store.resume(header["version"] + _VERSION_GAP)
+        store.finish_restore(header["version"] + _VERSION_GAP)
     except (ValueError, KeyError, IndexError, TypeError, AttributeError) as error:
         raise StateError(
             f"the file {path} is not a state of the embedded API server, or is damaged: {error}; "
@@ -167,7 +167,7 @@ class StateKeeper:
         # Save immediately, so that an unwritable file is reported at startup.
         await self._save()
         self._store.observe(self._dirty.set)
-        self._task = asyncio.create_task(self._keep())
+        self._task = asyncio.create_task(self._save_on_changes())
         return self
 
     async def __aexit__(
@@ -178,7 +178,7 @@ class StateKeeper:
             await asyncio.wait([self._task])
         await self._save()
 
-    async def _keep(self) -> None:
+    async def _save_on_changes(self) -> None:
         while True:
             await self._dirty.wait()
             await asyncio.sleep(_DELAY)

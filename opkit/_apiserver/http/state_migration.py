@@ -11,7 +11,7 @@ import logging
 
 from opkit._apiserver.admission import bodies
 from opkit._apiserver.builtins import additions, decoding, types
-from opkit._apiserver.errors import Unreadable
+from opkit._apiserver.errors import DecodeError
 from opkit._apiserver.http.state_managed_fields import migrate_managed_fields
 from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.builtin_kinds import autoscaler_to_v2, builtin_kinds
@@ -64,8 +64,8 @@ def _with_defaults(endpoint: Endpoint, body: Raw) -> Raw:
     assert stored_type is not None
     unknown: list[str] = []
     try:
-        decoded = decoding.decode(stored_type.name, bodies.rest(body), unknown) | {"metadata": meta}
-    except Unreadable as error:
+        decoded = decoding.decode(stored_type.name, bodies.without_metadata(body), unknown) | {"metadata": meta}
+    except DecodeError as error:
         logger.warning("The stored %s %s is invalid: %s; correct or delete it before other updates", kind, name, error)
         return body
     if unknown:

@@ -29,7 +29,7 @@ class WatchTransport(Protocol):
     async def close(self) -> web.StreamResponse: ...
 
 
-class Lines:
+class ChunkedTransport:
     """Send each event as one line of a chunked response."""
 
     def __init__(self) -> None:
@@ -81,7 +81,7 @@ def choose(request: web.BaseRequest, on_close: Callable[[], None]) -> WatchTrans
     Raises 400 or 403 for an invalid WebSocket handshake.
     """
     if not is_websocket(request):
-        return Lines()
+        return ChunkedTransport()
     if "://" not in request.headers.get("Origin", ""):
         raise ApiError.of(403, "Forbidden", "a WebSocket needs an Origin header that is a URL")
     protocols = tuple(name for name in _protocols(request) if not name.startswith(_BEARER))

@@ -36,7 +36,7 @@ class ObjectView(Protocol):
     def event(self, type: str, record: Record) -> bytes: ...
 
 
-class Plain:
+class FullView:
     """Render objects in full, as JSON."""
 
     def __init__(self, endpoint: Endpoint) -> None:
@@ -58,7 +58,7 @@ class Plain:
         return self._endpoint.event(type, record)
 
 
-class Table:
+class TableView:
     """Render objects as the Table that `kubectl get` prints."""
 
     def __init__(self, endpoint: Endpoint, include: str) -> None:
@@ -80,7 +80,7 @@ class Table:
         return tables.table(self._endpoint, bodies, meta, time_of_day(), self._include)
 
 
-class Partial:
+class MetadataView:
     """Render objects as PartialObjectMetadata."""
 
     def __init__(self, endpoint: Endpoint) -> None:
@@ -110,11 +110,11 @@ def choose(request: web.BaseRequest, endpoint: Endpoint, is_stream: bool = False
         if media == YAML and is_stream:
             continue
         if shape == "table":
-            return Table(endpoint, request.query.get("includeObject", "Metadata"))
+            return TableView(endpoint, request.query.get("includeObject", "Metadata"))
         if shape in ("partialobjectmetadata", "partialobjectmetadatalist"):
-            return Partial(endpoint)
+            return MetadataView(endpoint)
         if not shape:
-            return Plain(endpoint)
+            return FullView(endpoint)
     message = f"only the following media types are accepted: {JSON}{'' if is_stream else f', {YAML}'}"
     raise ApiError.of(406, "NotAcceptable", message)
 

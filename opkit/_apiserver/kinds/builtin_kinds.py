@@ -61,7 +61,7 @@ scheduling.k8s.io v1 priorityclasses PriorityClass cg pc
 storage.k8s.io v1 storageclasses StorageClass c sc
 """
 
-LOCKED = frozenset(
+REQUIRES_RESOURCE_VERSION = frozenset(
     {"leases", "mutatingwebhookconfigurations", "poddisruptionbudgets", "validatingwebhookconfigurations"}
 )
 """Resources whose updates require a resourceVersion."""
@@ -80,7 +80,7 @@ RETURNED_WHEN_DELETED = frozenset(
 )
 """Resources whose delete response is the object instead of a Status, as typed clients expect."""
 
-COUNTED_METADATA: Mapping[tuple[str, str], str] = {
+GENERATION_METADATA: Mapping[tuple[str, str], str] = {
     ("apps", "deployments"): "annotations",
     ("discovery.k8s.io", "endpointslices"): "labels",
 }

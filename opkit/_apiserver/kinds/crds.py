@@ -13,7 +13,7 @@ _COLUMN = "Custom resource definition column (in JSONPath format):"
 CLEANUP_FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
 
 
-def is_definition(kind: Kind) -> bool:
+def is_crd(kind: Kind) -> bool:
     return kind.key == KEY
 
 

@@ -146,11 +146,11 @@ class Endpoint:
         mine, stored = self.version.schema, self._stored
         return mine is not None and stored is not None and mine.source != stored.source
 
-    def _is_as_kept(self, record: Record) -> bool:
+    def _needs_no_conversion(self, record: Record) -> bool:
         """Return whether a record's stored JSON can be served without conversion."""
         return self.version.from_storage is None and not self._converts and record.version >= self.kind.revised
 
-    def view(self, body: Raw, version: int) -> Raw:
+    def from_stored(self, body: Raw, version: int) -> Raw:
         """
         Convert a stored object to this API version, pruning and defaulting it if it was stored under a different
         schema.
@@ -161,7 +161,7 @@ class Endpoint:
             body = self._stored.complete(body, [])
         return self.version.schema.complete(body, []) if self._converts and self.version.schema is not None else body
 
-    def kept(self, body: Raw) -> Raw:
+    def stored_form(self, body: Raw) -> Raw:
         """
         Return a custom object as it is stored: pruned and defaulted by the storage version's schema, with 1.0 written
         as 1.
@@ -191,7 +191,7 @@ class Endpoint:
 
     def encode(self, record: Record) -> bytes:
         """Return a stored object as JSON in this API version."""
-        if not self._is_as_kept(record):
+        if not self._needs_no_conversion(record):
             return encode(self.decode(record))
         # Reuse the stored JSON, so that large lists need no parsing.
         return self.prefix + record.data[1:]
@@ -203,11 +203,15 @@ class Endpoint:
         """
         if not self.kind.is_builtin:
             return self.encode(record)
-        return record.data if self._is_as_kept(record) else encode(self.view(decode(record.data), record.version))
+        return (
+            record.data
+            if self._needs_no_conversion(record)
+            else encode(self.from_stored(decode(record.data), record.version))
+        )
 
     def decode(self, record: Record) -> Raw:
         """Return a stored object as a new dict in this API version."""
-        body = self.view(decode(record.data), record.version)
+        body = self.from_stored(decode(record.data), record.version)
         return {"apiVersion": self.api_version, "kind": self.kind.kind, **body}
 
     def to_storage(self, body: Raw) -> Raw:

@@ -55,7 +55,7 @@ class SchemaRules:
         if known is None:
             additional = self._schema.get("additionalProperties")
             known = additional if isinstance(additional, dict) else None
-        return SchemaRules(known) if known else _OPEN
+        return SchemaRules(known) if known else _SCHEMALESS
 
     def item(self) -> MergeRules:
         items = self._schema.get("items")
@@ -89,7 +89,7 @@ class SchemaRules:
         return self._schema.get("x-kubernetes-map-type") == "atomic"
 
 
-_OPEN = SchemaRules({})
+_SCHEMALESS = SchemaRules({})
 """The merge rules for fields that no CRD schema or Go type describes."""
 
 
@@ -133,7 +133,7 @@ class TypeRules:
         self.is_replaced = "replace" in field.patch
 
     def field(self, name: str) -> MergeRules:
-        return self.below(name) or _OPEN
+        return self.below(name) or _SCHEMALESS
 
     def declares(self, name: str) -> bool:
         return self.below(name) is not None
@@ -147,7 +147,7 @@ class TypeRules:
     def below(self, name: str) -> TypeRules | None:
         """Return the merge rules of a child field, or `None` if the Go type has no such field."""
         if self._type.startswith("{}"):
-            return self._only("{}", _NO_FIELD)
+            return self._element_rules("{}", _NO_FIELD)
         if name not in self._below:
             field = types.named(self._type).fields.get(name) if "." in self._type else None
             if field is None:
@@ -157,9 +157,9 @@ class TypeRules:
 
     def item(self) -> TypeRules:
         # Items inherit only `atomic` from their list's field.
-        return self._only("[]", Field("", "", atomic=self._field.atomic))
+        return self._element_rules("[]", Field("", "", atomic=self._field.atomic))
 
-    def _only(self, start: str, field: Field) -> TypeRules:
+    def _element_rules(self, start: str, field: Field) -> TypeRules:
         """Return the merge rules of the elements of a list or map."""
         if start not in self._below:
             self._below[start] = TypeRules(self._type.removeprefix(start), field)

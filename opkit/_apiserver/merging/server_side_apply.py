@@ -18,7 +18,7 @@ _METADATA = ("f:metadata",)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Applied:
+class ApplyResult:
     """Store the object and its managed fields after an apply."""
 
     body: Raw
@@ -27,7 +27,7 @@ class Applied:
 
 def merge(
     endpoint: Endpoint, live: Raw, config: Raw, *, manager: str, subresource: str, force: bool, time: str
-) -> Applied:
+) -> ApplyResult:
     """
     Merge `config` into a copy of `live`.
 
@@ -43,7 +43,7 @@ def merge(
 
     body: Raw = _merged(clone(live), config, rules)
     # Fields that the object lacks can conflict too: another manager may have applied them in a form that is not stored.
-    contested = _contested(live, body, rules) if others else frozenset()
+    contested = _overwritten_fields(live, body, rules) if others else frozenset()
     if not force:
         _raise_conflicts(others, contested)
     others = [dataclasses.replace(entry, fields=entry.fields - contested) for entry in others]
@@ -57,10 +57,10 @@ def merge(
         # Keep the old time, so that a repeated apply is a no-op.
         if before.fields == mine.fields and before.api_version == mine.api_version:
             mine = dataclasses.replace(mine, time=before.time)
-    return Applied(body, managers.in_order([*others, mine]))
+    return ApplyResult(body, managers.in_order([*others, mine]))
 
 
-def _contested(live: Raw, merged: Raw, rules: MergeRules) -> Fields:
+def _overwritten_fields(live: Raw, merged: Raw, rules: MergeRules) -> Fields:
     """Return the fields whose values an apply changes, including scalars and lists that become maps."""
     changed, gone = fieldsets.changed(live, merged, rules)
     return changed | {
@@ -153,7 +153,7 @@ def _is_key(path: Path) -> bool:
 
 def _remove_at(node: Any, path: Path) -> None:
     """Remove the value at a path. As in kube-apiserver, a container that becomes empty becomes null."""
-    place = _place(node, path[0])
+    place = _key_or_index(node, path[0])
     if place is None:
         return
     if len(path) == 1:
@@ -167,11 +167,11 @@ def _remove_at(node: Any, path: Path) -> None:
 def _at(node: Any, path: Path) -> Any:
     """Return the value at a path, or `None`."""
     for step in path:
-        node = None if (place := _place(node, step)) is None else node[place]
+        node = None if (place := _key_or_index(node, step)) is None else node[place]
     return node
 
 
-def _place(node: Any, step: str) -> Any:
+def _key_or_index(node: Any, step: str) -> Any:
     """Return the dict key or list index in `node` that one `managedFields` path segment refers to, or `None`."""
     if step.startswith("f:"):
         return step[2:] if isinstance(node, dict) and step[2:] in node else None

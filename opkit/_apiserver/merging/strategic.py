@@ -28,7 +28,7 @@ def _merge_object(document: Raw, patch: Raw, rules: TypeRules | None) -> Raw:
     directive = patch.get("$patch")
     if directive is not None:
         if directive not in ("replace", "delete"):
-            raise _impossible(f"unknown patch type: {directive} in map")
+            raise _internal_error(f"unknown patch type: {directive} in map")
         return {key: value for key, value in patch.items() if key != "$patch"} if directive == "replace" else {}
     merged = _retained(document, patch)
     orders = {key.removeprefix(_ORDER): value for key, value in patch.items() if key.startswith(_ORDER)}
@@ -75,25 +75,27 @@ def _merge_field(merged: Raw, key: str, value: Any, rules: TypeRules | None, ord
         if order is not None:
             merged[key] = _in_order(merged[key], order, known, rules.merge_key)
     else:
-        _put(merged, key, value)
+        _replace_field(merged, key, value)
 
 
-def _put(merged: Raw, key: str, value: Any) -> None:
+def _replace_field(merged: Raw, key: str, value: Any) -> None:
     """Replace a field with the patch's value, after removing nulls and directives such as `$patch` from that value."""
     if isinstance(value, dict) and "$patch" in value:
         merged.pop(key, None)
     else:
-        merged[key] = _plain(value)
+        merged[key] = _without_directives(value)
 
 
-def _plain(value: Any) -> Any:
+def _without_directives(value: Any) -> Any:
     if isinstance(value, dict):
         return {
-            key: _plain(item)
+            key: _without_directives(item)
             for key, item in value.items()
             if item is not None and not key.startswith("$") and not _is_directive(item)
         }
-    return [_plain(item) for item in value if not _is_directive(item)] if isinstance(value, list) else value
+    return (
+        [_without_directives(item) for item in value if not _is_directive(item)] if isinstance(value, list) else value
+    )
 
 
 def _is_directive(value: Any) -> bool:
@@ -107,7 +109,7 @@ def _merge_list(known: list[Any], patch: list[Any], rules: TypeRules) -> list[An
     if not any(isinstance(item, dict) for item in [*known, *patch]):
         return _in_order(_unique([*known, *patch]), patch, known, "")
     if not all(isinstance(item, dict) for item in [*known, *patch]):
-        raise _impossible("list element types are not identical")
+        raise _internal_error("list element types are not identical")
     key = rules.merge_key
     changes = [change for change in patch if "$patch" not in change]
     if any(change.get("$patch") == "replace" for change in patch):
@@ -119,7 +121,7 @@ def _merge_list(known: list[Any], patch: list[Any], rules: TypeRules) -> list[An
         name = _key_of(change, key)
         position = next((index for index, item in enumerate(merged) if item.get(key) == name), None)
         if position is None:
-            merged.append(_plain(change))
+            merged.append(_without_directives(change))
         else:
             merged[position] = _merge_object(merged[position], change, rules.item())
     return _in_order(merged, changes, left, key)
@@ -131,7 +133,7 @@ def _unique(values: list[Any]) -> list[Any]:
 
 def _key_of(item: Any, key: str) -> Any:
     if key and not (isinstance(item, dict) and key in item):
-        raise _impossible(f"map: {errors.show(item)} does not contain declared merge key: {key}")
+        raise _internal_error(f"map: {errors.show(item)} does not contain declared merge key: {key}")
     return item[key] if key else item
 
 
@@ -158,6 +160,6 @@ def _in_order(items: Iterable[Any], order: Any, known: Sequence[Any], key: str) 
     return arranged + named + others
 
 
-def _impossible(message: str) -> ApiError:
+def _internal_error(message: str) -> ApiError:
     # A client error, but kube-apiserver returns 500 for it.
     return ApiError.of(500, "", message)

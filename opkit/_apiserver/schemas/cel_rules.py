@@ -20,7 +20,7 @@ from opkit._apiserver import errors
 from opkit._apiserver.errors import Cause, bad_value
 from opkit._apiserver.schemas import patterns
 from opkit._apiserver.schemas.checks import NOTHING, same
-from opkit._apiserver.schemas.structure import Structure
+from opkit._apiserver.schemas.structure import SchemaNode
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw
 
@@ -40,14 +40,14 @@ _RESERVED = re.compile(
     "|while"
 )
 _ESCAPES = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
-_LACKING = ("Undefined variable or function", "unsupported syntax")
+_UNSUPPORTED = ("Undefined variable or function", "unsupported syntax")
 # Evaluation errors for which kube-apiserver also rejects the object.
 _FAILURES = re.compile(r"index out of bounds: -?\d+|division by zero")
 _DURATION = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h)")
 _SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
-def blocked(found: list[Cause]) -> list[Cause]:
+def skipped_rules_error(found: list[Cause]) -> list[Cause]:
     """
     Return kube-apiserver's "some validation rules were not checked" error if the CEL rules must be skipped.
 
@@ -58,24 +58,24 @@ def blocked(found: list[Cause]) -> list[Cause]:
     return []
 
 
-def causes(place: Structure, value: Any, old: Any = NOTHING, path: str = "") -> Iterator[Cause]:
+def causes(node: SchemaNode, value: Any, old: Any = NOTHING, path: str = "") -> Iterator[Cause]:
     """Yield an error for each CEL rule that a value or its children violate. `old` is the value before an update."""
     if value is None:
         return
-    if place.schema.get(KEYWORD):
-        yield from _causes_here(place, value, old, path)
+    if node.schema.get(KEYWORD):
+        yield from _node_causes(node, value, old, path)
     if isinstance(value, dict):
         for key, item in value.items():
-            if (below := place.at(key)) is not None:
+            if (below := node.at(key)) is not None:
                 name = f"{path}.{key}" if path else key
                 before = old.get(key, NOTHING) if isinstance(old, dict) else NOTHING
                 yield from causes(below, item, before, name)
-    elif isinstance(value, list) and (items := place.items) is not None:
+    elif isinstance(value, list) and (items := node.items) is not None:
         for index, item in enumerate(value):
-            yield from causes(items, item, _counterpart(item, old, place.schema), f"{path}[{index}]")
+            yield from causes(items, item, _correlated_item(item, old, node.schema), f"{path}[{index}]")
 
 
-def _counterpart(item: Any, old: Any, schema: Raw) -> Any:
+def _correlated_item(item: Any, old: Any, schema: Raw) -> Any:
     """Return the item of the old list that has the same list-map keys as `item`, for `oldSelf`, or else `NOTHING`."""
     keys = schema.get("x-kubernetes-list-map-keys")
     if not keys or not isinstance(old, list) or not isinstance(item, dict):
@@ -84,36 +84,36 @@ def _counterpart(item: Any, old: Any, schema: Raw) -> Any:
     return next((other for other in old if [other.get(key) for key in keys] == wanted), NOTHING)
 
 
-def is_about_change(text: str) -> bool:
+def is_transition_rule(text: str) -> bool:
     """Return whether a rule is a transition rule, which uses `oldSelf`."""
     return re.search(r"\boldSelf\b", text) is not None
 
 
-def _causes_here(place: Structure, value: Any, old: Any, path: str) -> Iterator[Cause]:
+def _node_causes(node: SchemaNode, value: Any, old: Any, path: str) -> Iterator[Cause]:
     """Yield an error for each CEL rule of one schema node that a value violates, without checking its children."""
     has_old = old is not NOTHING
     is_new = not (has_old and same(old, value))
     # Transition rules need an old value. Other rules are skipped for unchanged values (ratcheting).
-    due = [rule for rule in place.schema[KEYWORD] if (has_old if is_about_change(rule["rule"]) else is_new)]
-    typed = _typed(value, place) if due else None
+    due = [rule for rule in node.schema[KEYWORD] if (has_old if is_transition_rule(rule["rule"]) else is_new)]
+    typed = _to_cel(value, node) if due else None
     for rule in due:
-        before = _typed(old, place) if is_about_change(rule["rule"]) else None
-        yield from _broken(rule, place, value, {"self": typed, "oldSelf": before}, path)
+        before = _to_cel(old, node) if is_transition_rule(rule["rule"]) else None
+        yield from _rule_causes(rule, node, value, {"self": typed, "oldSelf": before}, path)
 
 
-def _broken(rule: Raw, place: Structure, value: Any, variables: Raw, path: str) -> Iterator[Cause]:
+def _rule_causes(rule: Raw, node: SchemaNode, value: Any, variables: Raw, path: str) -> Iterator[Cause]:
     text = rule["rule"]
     try:
         if _evaluate(text, variables):
             return
     except KeyError as error:
-        yield bad_value(path, place.schema.get("type") or "", f"no such key: {error.args[0]} evaluating rule: {text}")
+        yield bad_value(path, node.schema.get("type") or "", f"no such key: {error.args[0]} evaluating rule: {text}")
         return
     except Exception as error:  # most of the library's errors do not mean that the object is invalid
         if found := _FAILURES.match(problem := str(error).splitlines()[0]):
-            yield bad_value(path, place.schema.get("type") or "", f"{found[0]} evaluating rule: {text}")
+            yield bad_value(path, node.schema.get("type") or "", f"{found[0]} evaluating rule: {text}")
         else:
-            _name_once(text, problem)
+            _warn_once(text, problem)
         return
     message = _message(rule, variables)
     field = path + (rule.get("fieldPath") or "") if path else (rule.get("fieldPath") or "").lstrip(".")
@@ -125,7 +125,7 @@ def _message(rule: Raw, variables: Raw) -> str:
         try:
             return str(_evaluate(expression, variables))
         except Exception as error:
-            _name_once(expression, str(error).splitlines()[0])
+            _warn_once(expression, str(error).splitlines()[0])
     return rule.get("message") or f"failed rule: {' '.join(rule['rule'].split())}"
 
 
@@ -142,21 +142,21 @@ def _cause(reason: str | None, field: str, value: Any, message: str) -> Cause:
     return Cause("FieldValueInvalid", field, f"{what}:{shown} {message}")
 
 
-def _typed(value: Any, place: Structure | None) -> Any:
+def _to_cel(value: Any, node: SchemaNode | None) -> Any:
     """Convert a value to CEL's types: timestamps, durations, bytes and doubles."""
-    if isinstance(value, dict) and place is not None:
-        named = place.schema.get("properties") or {}
-        return {escape(key) if key in named else key: _typed(item, place.at(key)) for key, item in value.items()}
-    if isinstance(value, list) and place is not None:
-        return [_typed(item, place.items) for item in value]
-    if place is None or value is None:
+    if isinstance(value, dict) and node is not None:
+        named = node.schema.get("properties") or {}
+        return {escape(key) if key in named else key: _to_cel(item, node.at(key)) for key, item in value.items()}
+    if isinstance(value, list) and node is not None:
+        return [_to_cel(item, node.items) for item in value]
+    if node is None or value is None:
         return value
-    if place.schema.get("type") == "number":
+    if node.schema.get("type") == "number":
         return float(value)
-    return _typed_text(value, place.schema.get("format")) if isinstance(value, str) else value
+    return _string_to_cel(value, node.schema.get("format")) if isinstance(value, str) else value
 
 
-def _typed_text(value: str, format: str | None) -> Any:
+def _string_to_cel(value: str, format: str | None) -> Any:
     if format in ("date-time", "datetime", "date"):
         try:
             time = datetime.datetime.fromisoformat(value.upper())
@@ -182,7 +182,7 @@ def syntax_problem(text: str) -> str | None:
             library.compile(text)
     except ValueError as error:
         _, _, problem = str(error).partition("ERROR: ")
-        return f"compilation failed: ERROR: {problem}" if problem and _LACKING[1] not in problem else None
+        return f"compilation failed: ERROR: {problem}" if problem and _UNSUPPORTED[1] not in problem else None
     return None
 
 
@@ -251,5 +251,5 @@ def _is_network(text: str) -> bool:
 
 
 @functools.cache
-def _name_once(text: str, problem: str) -> None:
+def _warn_once(text: str, problem: str) -> None:
     logger.warning("Skipping a CEL validation rule that can't be evaluated: %s (%s)", " ".join(text.split()), problem)

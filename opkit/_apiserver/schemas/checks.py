@@ -35,7 +35,7 @@ _PLAIN_SCORE = {str: 7, int: 8, bool: 6}
 _ANNOTATIONS = frozenset({"type", "description", "default", "title", "example", "externalDocs", "nullable"})
 
 
-def whole_object(path: str, message: str) -> Cause:
+def object_level_error(path: str, message: str) -> Cause:
     """Return a validation error that kube-apiserver reports for the whole object instead of for one field."""
     return Cause("FieldValueInvalid", "<nil>", f'Invalid value: "": {errors.show(path)} {message}')
 
@@ -89,7 +89,7 @@ class Checks:
             score += 1 + validate(value, path, old, causes)
         elif word == "string":
             score += 1
-            self._check_text(value, path, causes)
+            self._check_string(value, path, causes)
         elif word != "boolean":
             score += 2
             _add(causes, numbers.causes(value, self._schema, self._types, self._format, path))
@@ -110,7 +110,7 @@ class Checks:
             )
         if self._map_keys and isinstance(old, list) and isinstance(new, list):
             before = self._items_by_key(old)
-            below = self._at(("items",), self._schema["items"])
+            below = self._child(("items",), self._schema["items"])
             return len(old) == len(new) and all(
                 isinstance(item, dict)
                 and self._key(item) in before
@@ -138,7 +138,7 @@ class Checks:
             return None
         return None if is_right else _wrong_type(path, ",".join(types), word)
 
-    def _check_text(self, value: str, path: str, causes: list[Cause]) -> None:
+    def _check_string(self, value: str, path: str, causes: list[Cause]) -> None:
         schema = self._schema
         # Lengths count characters. Only the first violation is reported.
         if (most := schema.get("maxLength")) is not None and len(value) > most:
@@ -177,22 +177,22 @@ class Checks:
         if (known := self._below.get(name)) is not None:
             return known
         if (schema := self._properties.get(name)) is not None:
-            return self._at(name, schema)
-        return self._at(("additionalProperties",), self._additional) if isinstance(self._additional, dict) else None
+            return self._child(name, schema)
+        return self._child(("additionalProperties",), self._additional) if isinstance(self._additional, dict) else None
 
-    def _at(self, place: Any, schema: Raw) -> Checks:
+    def _child(self, key: Any, schema: Raw) -> Checks:
         """
         Return the validator for a subschema, cached under `key`: a property name, or a tuple such as `("anyOf", 0)`.
         """
-        known = self._below.get(place)
+        known = self._below.get(key)
         if known is None:
-            known = self._below[place] = Checks(schema, any_format=self._any_format)
+            known = self._below[key] = Checks(schema, any_format=self._any_format)
         return known
 
     def _validate_list(self, value: list[Any], path: str, old: Any, causes: list[Cause]) -> int:
         schema, score = self._schema, 1
         if isinstance(schema.get("items"), dict):
-            below = self._at(("items",), schema["items"])
+            below = self._child(("items",), schema["items"])
             previous = self._items_by_key(old)
             inner: list[Cause] = []
             for index, item in enumerate(value):
@@ -225,13 +225,13 @@ class Checks:
         score = 0
         for word, validate in (("anyOf", _validate_any_of), ("oneOf", _validate_one_of), ("allOf", _validate_all_of)):
             if parts := self._schema.get(word):
-                checks = [self._at((word, index), part) for index, part in enumerate(parts)]
+                checks = [self._child((word, index), part) for index, part in enumerate(parts)]
                 found, right = validate([part.validate(value, path) for part in checks], path)
                 _add(causes, found)
                 score += right
         negated = self._schema.get("not")
-        if negated is not None and not self._at(("not",), negated).validate(value, path)[0]:
-            _add(causes, [whole_object(path, "must not validate the schema (not)")])
+        if negated is not None and not self._child(("not",), negated).validate(value, path)[0]:
+            _add(causes, [object_level_error(path, "must not validate the schema (not)")])
         return score
 
 
@@ -240,7 +240,7 @@ def _validate_any_of(results: list[ValidationResult], path: str) -> ValidationRe
         if not causes:
             return [], score
     best, score = max(results, key=lambda result: result[1])
-    return [whole_object(path, "must validate at least one schema (anyOf)"), *best], score
+    return [object_level_error(path, "must validate at least one schema (anyOf)"), *best], score
 
 
 def _validate_one_of(results: list[ValidationResult], path: str) -> ValidationResult:
@@ -249,16 +249,16 @@ def _validate_one_of(results: list[ValidationResult], path: str) -> ValidationRe
         return [], right[0]
     message = "must validate one and only one schema (oneOf). "
     if right:
-        return [whole_object(path, f"{message}Found {len(right)} valid alternatives")], 0
+        return [object_level_error(path, f"{message}Found {len(right)} valid alternatives")], 0
     best, score = max(results, key=lambda result: result[1])
-    return [whole_object(path, f"{message}Found none valid"), *best], score
+    return [object_level_error(path, f"{message}Found none valid"), *best], score
 
 
 def _validate_all_of(results: list[ValidationResult], path: str) -> ValidationResult:
     causes = [cause for found, _ in results for cause in found]
     if causes:
         end = "" if any(not found for found, _ in results) else ". None validated"
-        causes.append(whole_object(path, f"must validate all the schemas (allOf){end}"))
+        causes.append(object_level_error(path, f"must validate all the schemas (allOf){end}"))
     return causes, sum(score for _, score in results)
 
 

@@ -10,7 +10,7 @@ from opkit._apiserver import errors
 from opkit._apiserver.errors import Cause, bad_value, duplicate, required
 from opkit._apiserver.schemas import cel_rules
 from opkit._apiserver.schemas.checks import NOTHING, Checks
-from opkit._apiserver.schemas.structure import SchemaValue, Structure, places
+from opkit._apiserver.schemas.structure import SchemaNode, SchemaValue, walk
 from opkit._core.api.body import Raw, clone
 from opkit._core.api.names import kind_problem
 
@@ -20,7 +20,7 @@ class Schema:
 
     def __init__(self, source: Raw) -> None:
         self.source = clone(source)
-        self._structure = Structure(self.source, is_root=True)
+        self._structure = SchemaNode(self.source, is_root=True)
         self._checks = Checks(self.source)
 
     def complete(self, body: Raw, unknown: list[str]) -> Raw:
@@ -48,9 +48,9 @@ class Schema:
     def embedded(self, body: Raw) -> Iterator[SchemaValue]:
         """Yield the embedded resources in a body."""
         if self._uses_embedded:
-            for place in places(body, self._structure):
-                if place.structure.is_embedded and place.path and isinstance(place.value, dict):
-                    yield place
+            for nested in walk(body, self._structure):
+                if nested.structure.is_embedded and nested.path and isinstance(nested.value, dict):
+                    yield nested
 
     def _more_causes(self, found: list[Cause], body: Raw, before: Any) -> list[Cause]:
         # Duplicate list items are tolerated if the stored object already has some.
@@ -61,11 +61,11 @@ class Schema:
         ):
             found = [*found, *doubles]
         if self._uses_rules:
-            found = [*found, *(cel_rules.blocked(found) or cel_rules.causes(self._structure, body, before))]
+            found = [*found, *(cel_rules.skipped_rules_error(found) or cel_rules.causes(self._structure, body, before))]
         return found
 
     def _list_causes(self, body: Raw) -> list[Cause]:
-        return [cause for place in places(body, self._structure) for cause in _item_causes(place)]
+        return [cause for nested in walk(body, self._structure) for cause in _item_causes(nested)]
 
     # Most schemas use none of these extensions, so objects need not be traversed for them.
 
@@ -92,16 +92,16 @@ def _below_status(field: str) -> str:
     return "status" if field in ("", "<nil>") else f"status.{field.lstrip('.')}"
 
 
-def _item_causes(place: SchemaValue) -> Iterator[Cause]:
+def _item_causes(nested: SchemaValue) -> Iterator[Cause]:
     """Report duplicate values in a set, and duplicate keys in a keyed list."""
-    kind, items = place.structure.schema.get("x-kubernetes-list-type"), place.value
+    kind, items = nested.structure.schema.get("x-kubernetes-list-type"), nested.value
     if kind not in ("set", "map") or not isinstance(items, list):
         return
-    shown = items if kind == "set" else [_keys(item, place.structure.schema) for item in items]
+    shown = items if kind == "set" else [_keys(item, nested.structure.schema) for item in items]
     for index, item in enumerate(items):
         if kind == "map" and not isinstance(item, dict) and item is not None:
             message = "must be an object for an array of list-type map"
-            yield bad_value(f"{place.path}[{index}]", item, message)
+            yield bad_value(f"{nested.path}[{index}]", item, message)
             return
     seen: dict[str, int] = {}
     for index, item in enumerate(shown):
@@ -110,7 +110,7 @@ def _item_causes(place: SchemaValue) -> Iterator[Cause]:
         seen[text] = seen.get(text, 0) + 1
         # Report each duplicate only once.
         if seen[text] == 2:
-            yield duplicate(f"{place.path}[{index}]", item)
+            yield duplicate(f"{nested.path}[{index}]", item)
 
 
 def _keys(item: Any, schema: Raw) -> Raw:
@@ -118,9 +118,9 @@ def _keys(item: Any, schema: Raw) -> Raw:
     return {name: item[name] for name in names if name in item} if isinstance(item, dict) else {}
 
 
-def identity_causes(place: SchemaValue) -> Iterator[Cause]:
+def identity_causes(nested: SchemaValue) -> Iterator[Cause]:
     """Validate the apiVersion and kind of an embedded resource."""
-    path, value, _ = place
+    path, value, _ = nested
     for field in ("apiVersion", "kind"):
         if field not in value:
             yield required(f"{path}.{field}")

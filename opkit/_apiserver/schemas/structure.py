@@ -15,66 +15,75 @@ Unknown = list[str]
 """The paths of pruned fields, such as `spec.items[0].colour`."""
 
 
-class Structure:
+class SchemaNode:
     """
     Prune unknown fields and apply defaults for one node of a structural schema. Child nodes are created on first use.
     """
 
-    __slots__ = ("_additional", "_below", "_defaulted", "_properties", "is_embedded", "is_nullable", "keeps", "schema")
+    __slots__ = (
+        "_additional",
+        "_below",
+        "_defaulted",
+        "_properties",
+        "is_embedded",
+        "is_nullable",
+        "preserves_unknown",
+        "schema",
+    )
 
     def __init__(self, schema: Raw, *, is_root: bool = False) -> None:
         self.schema = schema
-        self.keeps = bool(schema.get("x-kubernetes-preserve-unknown-fields"))
+        self.preserves_unknown = bool(schema.get("x-kubernetes-preserve-unknown-fields"))
         self.is_nullable = bool(schema.get("nullable"))
         self.is_embedded = is_root or bool(schema.get("x-kubernetes-embedded-resource"))
         self._properties: dict[str, Raw] = schema.get("properties") or {}
         self._additional = schema.get("additionalProperties")
-        self._below: dict[Any, Structure] = {}
+        self._below: dict[Any, SchemaNode] = {}
         # A null default is no default.
         self._defaulted = [name for name, below in self._properties.items() if below.get("default") is not None]
 
-    def at(self, name: str) -> Structure | None:
+    def at(self, name: str) -> SchemaNode | None:
         """Return the schema node of a child field, or `None` if the schema has no such field."""
         if (known := self._below.get(name)) is not None:
             return known
         if (schema := self._properties.get(name)) is not None:
-            return self._prepared(name, schema)
+            return self._child(name, schema)
         if self._additional is None:
             return None
         # `additionalProperties: true` allows any key, but nested fields are pruned.
-        return self._prepared(None, self._additional) if isinstance(self._additional, dict) else _BARE
+        return self._child(None, self._additional) if isinstance(self._additional, dict) else _SCHEMALESS
 
     @property
-    def items(self) -> Structure | None:
+    def items(self) -> SchemaNode | None:
         schema = self.schema.get("items")
-        return self._prepared(0, schema) if isinstance(schema, dict) else None
+        return self._child(0, schema) if isinstance(schema, dict) else None
 
-    def _prepared(self, place: Any, schema: Raw) -> Structure:
-        known = self._below.get(place)
+    def _child(self, key: Any, schema: Raw) -> SchemaNode:
+        known = self._below.get(key)
         if known is None:
-            known = self._below[place] = Structure(schema)
+            known = self._below[key] = SchemaNode(schema)
         return known
 
-    def complete(self, value: Any, unknown: Unknown, path: str = "", *, keeps: bool = False) -> Any:
+    def complete(self, value: Any, unknown: Unknown, path: str = "", *, preserves_unknown: bool = False) -> Any:
         """
         Return a copy of a value with unknown fields pruned and defaults applied.
 
         `preserves_unknown` means that the enclosing list has `x-kubernetes-preserve-unknown-fields`.
         """
         if isinstance(value, dict):
-            return self._complete_object(value, unknown, path, keeps or self.keeps)
+            return self._complete_object(value, unknown, path, preserves_unknown or self.preserves_unknown)
         if isinstance(value, list):
-            return self._complete_list(value, unknown, path, keeps or self.keeps)
+            return self._complete_list(value, unknown, path, preserves_unknown or self.preserves_unknown)
         return numbers.read(value) if type(value) is int else value
 
-    def _complete_object(self, value: Raw, unknown: Unknown, path: str, keeps: bool) -> Raw:
+    def _complete_object(self, value: Raw, unknown: Unknown, path: str, preserves_unknown: bool) -> Raw:
         made: Raw = {}
         for key, item in value.items():
             below = self.at(key)
             if self.is_embedded and key in OBJECT_FIELDS:
                 made[key] = item
             elif below is None:
-                if keeps:
+                if preserves_unknown:
                     made[key] = plain(item)
                 else:
                     unknown.append(f"{path}.{key}" if path else key)
@@ -85,20 +94,26 @@ class Structure:
                 made[key] = below.default()
         for key in self._defaulted:
             if key not in made and not (self.is_embedded and key in OBJECT_FIELDS):
-                made[key] = self._prepared(key, self._properties[key]).default()
+                made[key] = self._child(key, self._properties[key]).default()
         return made
 
-    def _complete_list(self, value: list[Any], unknown: Unknown, path: str, keeps: bool) -> list[Any]:
+    def _complete_list(self, value: list[Any], unknown: Unknown, path: str, preserves_unknown: bool) -> list[Any]:
         below = self.items
         if below is None:
-            return [plain(item) for item in value] if keeps else _BARE.complete_items(value, unknown, path)
-        return below.complete_items(value, unknown, path, keeps=keeps)
+            return (
+                [plain(item) for item in value]
+                if preserves_unknown
+                else _SCHEMALESS.complete_items(value, unknown, path)
+            )
+        return below.complete_items(value, unknown, path, preserves_unknown=preserves_unknown)
 
-    def complete_items(self, value: list[Any], unknown: Unknown, path: str, *, keeps: bool = False) -> list[Any]:
+    def complete_items(
+        self, value: list[Any], unknown: Unknown, path: str, *, preserves_unknown: bool = False
+    ) -> list[Any]:
         return [
             self.default()
             if item is None and not self.is_nullable
-            else self.complete(item, unknown, f"{path}[{index}]", keeps=keeps)
+            else self.complete(item, unknown, f"{path}[{index}]", preserves_unknown=preserves_unknown)
             for index, item in enumerate(value)
         ]
 
@@ -111,7 +126,7 @@ class Structure:
         return self.complete(clone(value), []) if value is not None else None
 
 
-_BARE = Structure({"nullable": True})
+_SCHEMALESS = SchemaNode({"nullable": True})
 """The schema node for values that have no schema. It prunes all of their fields."""
 
 
@@ -138,10 +153,10 @@ class SchemaValue(NamedTuple):
 
     path: str
     value: Any
-    structure: Structure
+    structure: SchemaNode
 
 
-def places(value: Any, structure: Structure, path: str = "") -> Iterator[SchemaValue]:
+def walk(value: Any, structure: SchemaNode, path: str = "") -> Iterator[SchemaValue]:
     """
     Yield a value and each nested value that the schema describes, parents first, each with its path and schema node.
     """
@@ -152,7 +167,7 @@ def places(value: Any, structure: Structure, path: str = "") -> Iterator[SchemaV
             if below is not None:
                 is_listed = key in (structure.schema.get("properties") or {})
                 name = (f"{path}.{key}" if path else key) if is_listed else f"{path}[{key}]"
-                yield from places(item, below, name)
+                yield from walk(item, below, name)
     elif isinstance(value, list) and (items := structure.items) is not None:
         for index, item in enumerate(value):
-            yield from places(item, items, f"{path}[{index}]")
+            yield from walk(item, items, f"{path}[{index}]")

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 from opkit._apiserver import errors
 from opkit._apiserver.storage.records import Record, StoredChange
-from opkit._apiserver.storage.watchers import Seen, Selection, Watcher
+from opkit._apiserver.storage.watchers import BufferedEvent, Selection, Watcher
 
 
 class Collection:
@@ -51,7 +51,7 @@ class Collection:
         self._history.append(change)
         # Trim only at twice the limit, because trimming copies the remaining history.
         if len(self._history) > self._history_limit * 2:
-            self._cut(self._history_limit)
+            self._trim_history(self._history_limit)
         # A copy, since a watcher with a full buffer removes itself.
         for watcher in tuple(self._watchers):
             watcher.offer(change)
@@ -61,7 +61,7 @@ class Collection:
         self._history.clear()
         self.floor = version
 
-    def _cut(self, keep: int) -> None:
+    def _trim_history(self, keep: int) -> None:
         self.floor = self._history[-keep - 1].version
         del self._history[:-keep]
 
@@ -111,11 +111,11 @@ class Collection:
 
         Raises 410 if `since` is too old.
         """
-        initial: list[Seen] = []
+        initial: list[BufferedEvent] = []
         if since is None:
             initial += [("ADDED", record) for record in self.all(selection.namespace) if selection.selects(record)]
         else:
-            initial += [seen for change in self.since(since) if (seen := selection.sees(change)) is not None]
+            initial += [seen for change in self.since(since) if (seen := selection.event_for(change)) is not None]
         watcher = Watcher(selection, notify, self._forget, self._buffer_limit)
         watcher.preload(initial)
         self._watchers[watcher] = None

@@ -50,16 +50,16 @@ def page(
     found = (
         collection.at(version, selection.namespace, start) if token or exact else collection.all(selection.namespace)
     )
-    if selection.is_narrow:
+    if selection.has_selectors:
         found = (record for record in found if selection.selects(record))
     if not limit:
         return ListPage(list(found), version)
     records = list(itertools.islice(found, limit))
-    rest = sum(1 for _ in found) if not selection.is_narrow else len(list(itertools.islice(found, 1)))
+    rest = sum(1 for _ in found) if not selection.has_selectors else len(list(itertools.islice(found, 1)))
     if not rest:
         return ListPage(records, version)
     # With a selector, kube-apiserver omits `remainingItemCount`, which would require reading all objects.
-    remaining = None if selection.is_narrow else rest
+    remaining = None if selection.has_selectors else rest
     return ListPage(records, version, _write_token(version, records[-1].key), remaining)
 
 

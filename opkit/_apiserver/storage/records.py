@@ -93,19 +93,19 @@ class StoredChange:
     type: str
     record: Record
     previous: Record | None = None
-    _departed: Record | None = None
+    _previous_at_new_version: Record | None = None
 
     @property
     def version(self) -> int:
         return self.record.version
 
     @property
-    def departed(self) -> Record:
+    def previous_at_new_version(self) -> Record:
         """
         Return the object as it was before this change, but with this change's resourceVersion.
 
         A watch whose selector no longer matches the object receives this in a DELETED event.
         """
-        if self._departed is None:
-            self._departed = (self.previous or self.record).at(self.version)
-        return self._departed
+        if self._previous_at_new_version is None:
+            self._previous_at_new_version = (self.previous or self.record).at(self.version)
+        return self._previous_at_new_version

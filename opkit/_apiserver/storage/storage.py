@@ -11,7 +11,7 @@ from opkit._apiserver.storage.records import Record, StoredChange
 from opkit._core.api.body import Raw
 
 # etcd's default request size limit.
-_MOST_BYTES = 1536 * 1024
+_MAX_BYTES = 1536 * 1024
 
 FIRST_VERSION = 500
 """The initial resourceVersion. Lower ones count as expired, so that a client that invents one fails immediately."""
@@ -73,7 +73,7 @@ class Storage:
         """
         # Encode before incrementing, so that a rejected write uses up no version.
         record = Record.of(body, self.version + 1)
-        if len(record.data) > _MOST_BYTES:
+        if len(record.data) > _MAX_BYTES:
             raise errors.too_large_to_store()
         self.version += 1
         is_new = previous is None
@@ -90,7 +90,7 @@ class Storage:
         self._notify(Commit(key, record, None))
         return last
 
-    def put_back(self, key: Key, record: Record) -> None:
+    def restore(self, key: Key, record: Record) -> None:
         """
         Store an object from a state file under its saved resourceVersion, without running the simulated controllers.
         """

@@ -14,7 +14,7 @@ from opkit._apiserver.storage.records import Record, StoredChange
 from opkit._apiserver.storage.shards import ShardSelector
 from opkit._core.api.selector import FieldSelector, LabelSelector
 
-Seen = tuple[str, Record]
+BufferedEvent = tuple[str, Record]
 """A watch event: its type and the object's record."""
 
 
@@ -28,7 +28,7 @@ class Selection:
     shards: ShardSelector | None = None
 
     @property
-    def is_narrow(self) -> bool:
+    def has_selectors(self) -> bool:
         """Return whether there is a label, field or shard selector."""
         return bool(self.labels or self.fields or self.shards)
 
@@ -42,14 +42,14 @@ class Selection:
             return False
         return not self.fields or self._matches_fields(record)
 
-    def sees(self, change: StoredChange) -> Seen | None:
+    def event_for(self, change: StoredChange) -> BufferedEvent | None:
         """
         Return the watch event that a change causes under these selectors, if any.
 
         An object that starts to match is ADDED, and one that stops matching is DELETED.
         """
         record = change.record
-        if not self.is_narrow:
+        if not self.has_selectors:
             is_here = self.namespace is None or record.namespace == self.namespace
             return (change.type, record) if is_here else None
         selected = self.selects(record)
@@ -58,7 +58,7 @@ class Selection:
         was_selected = self.selects(change.previous)
         if selected:
             return ("MODIFIED" if was_selected else "ADDED", record)
-        return ("DELETED", change.departed) if was_selected else None
+        return ("DELETED", change.previous_at_new_version) if was_selected else None
 
     def _matches_fields(self, record: Record) -> bool:
         # The most common field selectors, which need no decoding.
@@ -85,11 +85,11 @@ class Watcher:
         self._notify = notify
         self._close = close
         self._limit = limit
-        self._pending: list[Seen] = []
+        self._pending: list[BufferedEvent] = []
 
     def offer(self, change: StoredChange) -> None:
         """Buffer the watch event for a change, if the object matches the watch's selectors."""
-        seen = self.selection.sees(change)
+        seen = self.selection.event_for(change)
         if seen is None or self.is_closed:
             return
         if len(self._pending) >= self._limit:
@@ -99,11 +99,11 @@ class Watcher:
         if len(self._pending) == 1:
             self._notify()
 
-    def preload(self, seen: list[Seen]) -> None:
+    def preload(self, seen: list[BufferedEvent]) -> None:
         """Buffer a watch's initial events, ignoring the buffer limit and without calling `notify`."""
         self._pending.extend(seen)
 
-    def drain(self) -> list[Seen]:
+    def drain(self) -> list[BufferedEvent]:
         """Remove and return all pending events, in order."""
         pending, self._pending = self._pending, []
         return pending

@@ -7,7 +7,7 @@ from typing import Any
 
 from opkit._apiserver.builtins import formats
 from opkit._apiserver.errors import bad_value, duplicate, forbidden_value, required
-from opkit._apiserver.validation.field_errors import Check, Found, not_found, only, unsupported
+from opkit._apiserver.validation.field_errors import Check, Found, not_found, replace_errors, unsupported
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw
 from opkit._core.api.names import key_problems
@@ -63,7 +63,7 @@ def _check_mounts(container: Raw, at: str, found: Found) -> None:
             message = "subPathExpr and subPath are mutually exclusive"
             found.append(bad_value(f"{at}volumeMounts[{index}].subPathExpr", mount["subPathExpr"], message))
         for name in ("subPath", "subPathExpr"):
-            for problem in formats.inner_path(mount.get(name, "")):
+            for problem in formats.local_relative_path(mount.get(name, "")):
                 found.append(bad_value(f"{at}volumeMounts.{name}", mount[name], problem))
 
 
@@ -136,7 +136,7 @@ def _handler(handler: Raw, at: str, found: Found) -> None:
     if not given:
         found.append(required(at[:-1], "must specify a handler type"))
     for name in given[1:]:
-        only(found, at + name, forbidden_value(at + name, "may not specify more than 1 handler type"))
+        replace_errors(found, at + name, forbidden_value(at + name, "may not specify more than 1 handler type"))
 
 
 def _request(action: Raw, at: str, found: Found) -> None:

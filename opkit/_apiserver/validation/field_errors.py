@@ -13,7 +13,7 @@ Check = Callable[[Raw, str, Found], None]
 """A validator, which takes a value, its path and the error list to append to."""
 
 
-def only(found: Found, path: str, cause: Cause) -> None:
+def replace_errors(found: Found, path: str, cause: Cause) -> None:
     """Replace all validation errors for the fields below `path` with the single error `cause`."""
     found[:] = [other for other in found if not other.field.startswith((f"{path}.", f"{path}["))]
     found.append(cause)

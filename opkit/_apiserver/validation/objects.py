@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from opkit._apiserver.builtins import formats
 from opkit._apiserver.errors import bad_value, duplicate, forbidden_value, required, too_long
 from opkit._apiserver.validation import containers
-from opkit._apiserver.validation.field_errors import Check, Found, only, unsupported
+from opkit._apiserver.validation.field_errors import Check, Found, replace_errors, unsupported
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw
 from opkit._core.api.names import domain_problems, key_problems
@@ -145,7 +145,7 @@ def _volume(spec: Raw, at: str, found: Found) -> None:
     if not sources:
         found.append(required(at[:-1], "must specify a volume type"))
     for name in sources[1:]:
-        only(found, at + name, forbidden_value(at + name, "may not specify more than 1 volume type"))
+        replace_errors(found, at + name, forbidden_value(at + name, "may not specify more than 1 volume type"))
     if not spec.get("capacity"):
         found.append(required(f"{at}capacity"))
     elif set(spec["capacity"]) != {"storage"}:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from opkit._apiserver.builtins import formats
 from opkit._apiserver.errors import bad_value, duplicate, forbidden_value, required
 from opkit._apiserver.validation import containers
-from opkit._apiserver.validation.field_errors import Check, Found, only
+from opkit._apiserver.validation.field_errors import Check, Found, replace_errors
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw
 from opkit._core.api.names import dns_label_problems, key_problems, value_problems
@@ -17,9 +17,9 @@ _FILE_FIELDS = ("metadata.annotations", "metadata.labels", "metadata.name", "met
 
 def check_spec(spec: Raw, at: str, found: Found, claims: Mapping[str, Raw] | None = None) -> None:
     """Validate a Pod spec. `claims` are the volumes from a StatefulSet's claim templates."""
-    _check_containers(spec, at, found, _good_volumes(spec, at, found) | dict(claims or {}))
+    _check_containers(spec, at, found, _valid_volumes(spec, at, found) | dict(claims or {}))
     if spec["dnsPolicy"] == "None" and not spec.get("dnsConfig", {}).get("nameservers"):
-        _miss_nameservers(spec, at, found)
+        _report_missing_nameservers(spec, at, found)
     _check_labels(spec.get("nodeSelector", {}), f"{at}nodeSelector", found)
     for name, amount in spec.get("overhead", {}).items():
         containers.check_amount(name, amount, f"{at}overhead.limits[{name}]", found)
@@ -27,7 +27,7 @@ def check_spec(spec: Raw, at: str, found: Found, claims: Mapping[str, Raw] | Non
         found += [bad_value(f"{at}schedulingGates[{index}]", gate["name"], text) for text in key_problems(gate["name"])]
 
 
-def _good_volumes(spec: Raw, at: str, found: Found) -> dict[str, Raw]:
+def _valid_volumes(spec: Raw, at: str, found: Found) -> dict[str, Raw]:
     """Return the valid volumes by name. Invalid ones are omitted, so that their mounts are rejected too."""
     wrong = {cause.field.partition("]")[0] for cause in found if cause.field.startswith(f"{at}volumes[")}
     volumes = enumerate(spec.get("volumes", ()))
@@ -52,7 +52,7 @@ def _check_containers(spec: Raw, at: str, found: Found, volumes: Mapping[str, Ra
     containers.check_host_ports(spec["containers"] or (), f"{at}containers", found)
 
 
-def _miss_nameservers(spec: Raw, at: str, found: Found) -> None:
+def _report_missing_nameservers(spec: Raw, at: str, found: Found) -> None:
     if "dnsConfig" in spec:
         message = "must provide at least one DNS nameserver when `dnsPolicy` is None"
         found.append(required(f"{at}dnsConfig.nameservers", message))
@@ -66,7 +66,7 @@ def _check_init_container(container: Raw, at: str, found: Found) -> None:
     for field in ("lifecycle", "livenessProbe", "readinessProbe", "startupProbe"):
         if field in container:
             message = "may not be set for init containers without restartPolicy=Always"
-            only(found, at + field, forbidden_value(at + field, message))
+            replace_errors(found, at + field, forbidden_value(at + field, message))
 
 
 def _check_labels(labels: Mapping[str, str], at: str, found: Found) -> None:
@@ -92,7 +92,7 @@ def _pod(pod: Raw, at: str, found: Found) -> None:
 def _volume(volume: Raw, at: str, found: Found) -> None:
     kinds = [name for name in volume if name != "name"]
     for name in kinds[1:]:
-        only(found, at + name, forbidden_value(at + name, "may not specify more than 1 volume type"))
+        replace_errors(found, at + name, forbidden_value(at + name, "may not specify more than 1 volume type"))
     limit = volume.get("emptyDir", {}).get("sizeLimit")
     if limit is not None and quantities.value(limit) < 0:
         found.append(forbidden_value(f"{at}emptyDir.sizeLimit", "SizeLimit field must be a valid resource quantity"))
@@ -129,7 +129,7 @@ def _toleration(toleration: Raw, at: str, found: Found) -> None:
         found.append(bad_value(f"{at}operator", value, ";".join(problems)))
 
 
-def _spread(constraint: Raw, at: str, found: Found) -> None:
+def _topology_spread(constraint: Raw, at: str, found: Found) -> None:
     if constraint.get("minDomains") is not None and constraint["whenUnsatisfiable"] != "DoNotSchedule":
         message = "can only use minDomains if whenUnsatisfiable=DoNotSchedule"
         found.append(bad_value(f"{at}minDomains", constraint["minDomains"], message))
@@ -191,7 +191,7 @@ CHECKS: Mapping[str, Check] = {
     "core.v1.PodDNSConfig": _dns,
     "core.v1.PodAffinityTerm": _affinity_term,
     "core.v1.Toleration": _toleration,
-    "core.v1.TopologySpreadConstraint": _spread,
+    "core.v1.TopologySpreadConstraint": _topology_spread,
     "core.v1.Volume": _volume,
     "core.v1.VolumeProjection": _source,
     "meta.v1.LabelSelector": _selector,

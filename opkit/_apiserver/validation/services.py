@@ -9,7 +9,7 @@ from typing import Any
 from opkit._apiserver.builtins import formats
 from opkit._apiserver.builtins.formats import Format
 from opkit._apiserver.errors import bad_value, duplicate, forbidden_value, required
-from opkit._apiserver.validation.field_errors import Check, Found, only, unsupported
+from opkit._apiserver.validation.field_errors import Check, Found, replace_errors, unsupported
 from opkit._core.api.body import Raw
 from opkit._core.api.names import domain_problems
 
@@ -167,11 +167,11 @@ def _path(rule: Raw, at: str, found: Found) -> None:
 def _backend(backend: Raw, at: str, found: Found) -> None:
     service = backend.get("service")
     if service is not None and "resource" in backend:
-        only(found, at[:-1], bad_value(at[:-1], "", "cannot set both resource and service backends"))
+        replace_errors(found, at[:-1], bad_value(at[:-1], "", "cannot set both resource and service backends"))
     elif service is not None:
         port = service["port"]
         if port.get("name") and port.get("number"):
-            only(found, at[:-1], bad_value(at[:-1], "", "cannot set both port name & port number"))
+            replace_errors(found, at[:-1], bad_value(at[:-1], "", "cannot set both port name & port number"))
         elif not port.get("name") and not port.get("number"):
             found.append(required(at[:-1], "port name or number is required"))
     elif "resource" not in backend:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from opkit._apiserver.errors import bad_value, forbidden_value, required
 from opkit._apiserver.validation import pods
-from opkit._apiserver.validation.field_errors import Check, Found, only, unsupported
+from opkit._apiserver.validation.field_errors import Check, Found, replace_errors, unsupported
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw
 from opkit._core.api.selector import LabelSelector
@@ -20,7 +20,7 @@ _METRICS = {
 }
 
 
-def _selecting(spec: Raw, at: str, found: Found) -> None:
+def _selector_and_template(spec: Raw, at: str, found: Found) -> None:
     """Check that a workload's selector matches its Pod template, and that the template's Pods always restart."""
     selector, template = spec["selector"], spec["template"]
     labels = template["metadata"].get("labels", {})
@@ -34,7 +34,7 @@ def _selecting(spec: Raw, at: str, found: Found) -> None:
         found.append(bad_value(f"{at}template.metadata.labels", labels or None, message))
     claims = {claim["metadata"].get("name", ""): claim for claim in spec.get("volumeClaimTemplates", ())}
     pods.check_template(template, f"{at}template.", found, claims)
-    check_lasting(template["spec"], f"{at}template.spec.", found)
+    check_long_running(template["spec"], f"{at}template.spec.", found)
 
 
 def _matches(selector: Raw, labels: Mapping[str, str]) -> bool:
@@ -44,7 +44,7 @@ def _matches(selector: Raw, labels: Mapping[str, str]) -> bool:
         return True  # the selector's own checks report it
 
 
-def check_lasting(spec: Raw, at: str, found: Found) -> None:
+def check_long_running(spec: Raw, at: str, found: Found) -> None:
     if spec["restartPolicy"] != "Always":
         found.append(unsupported(f"{at}restartPolicy", spec["restartPolicy"], ("Always",)))
     if "activeDeadlineSeconds" in spec:
@@ -52,7 +52,7 @@ def check_lasting(spec: Raw, at: str, found: Found) -> None:
 
 
 def _deployment(spec: Raw, at: str, found: Found) -> None:
-    _selecting(spec, at, found)
+    _selector_and_template(spec, at, found)
     if spec["progressDeadlineSeconds"] <= spec.get("minReadySeconds", 0):
         message = "must be greater than minReadySeconds"
         found.append(bad_value(f"{at}progressDeadlineSeconds", spec["progressDeadlineSeconds"], message))
@@ -78,7 +78,7 @@ def _rolling_daemon_set(update: Raw, at: str, found: Found) -> None:
 
 
 def _stateful_set(spec: Raw, at: str, found: Found) -> None:
-    _selecting(spec, at, found)
+    _selector_and_template(spec, at, found)
     # A StatefulSet overwrites these fields in its Pods, so kube-apiserver does not check them.
     names = (f"{at}template.spec.hostname", f"{at}template.spec.subdomain")
     found[:] = [cause for cause in found if cause.field not in names]
@@ -86,10 +86,10 @@ def _stateful_set(spec: Raw, at: str, found: Found) -> None:
 
 def _stateful_set_strategy(strategy: Raw, at: str, found: Found) -> None:
     if strategy["type"] not in ("RollingUpdate", "OnDelete"):
-        only(found, at[:-1], bad_value(at[:-1], strategy, "must be 'RollingUpdate' or 'OnDelete'"))
+        replace_errors(found, at[:-1], bad_value(at[:-1], strategy, "must be 'RollingUpdate' or 'OnDelete'"))
     elif strategy["type"] == "OnDelete" and "rollingUpdate" in strategy:
         message = "only allowed for updateStrategy 'RollingUpdate'"
-        only(found, f"{at}rollingUpdate", bad_value(f"{at}rollingUpdate", strategy["rollingUpdate"], message))
+        replace_errors(found, f"{at}rollingUpdate", bad_value(f"{at}rollingUpdate", strategy["rollingUpdate"], message))
 
 
 def _rolling_stateful_set(update: Raw, at: str, found: Found) -> None:
@@ -109,7 +109,7 @@ def _replication_controller(spec: Raw, at: str, found: Found) -> None:
         message = "`selector` does not match template `labels`"
         found.append(bad_value(f"{at}template.metadata.labels", labels, message))
     pods.check_template(template, f"{at}template.", found)
-    check_lasting(template["spec"], f"{at}template.spec.", found)
+    check_long_running(template["spec"], f"{at}template.spec.", found)
 
 
 def _pod_template(template: Raw, at: str, found: Found) -> None:
@@ -151,7 +151,7 @@ def _job_spec(spec: Raw, at: str, found: Found) -> None:
             found.append(bad_value(at + field, spec[field], "requires indexed completion mode"))
     _check_indexes(spec, at, found)
     pods.check_template(spec["template"], f"{at}template.", found)
-    _check_ending(spec, at, found)
+    _check_job_policies(spec, at, found)
 
 
 def _check_indexes(spec: Raw, at: str, found: Found) -> None:
@@ -185,7 +185,7 @@ def _success_rule(rule: Raw, at: str, found: Found) -> None:
         found.append(required(at[:-1], message))
 
 
-def _check_ending(spec: Raw, at: str, found: Found) -> None:
+def _check_job_policies(spec: Raw, at: str, found: Found) -> None:
     """Check a Job's `restartPolicy`, which may not be `Always`, and its `podReplacementPolicy`."""
     if "podFailurePolicy" in spec and spec.get("podReplacementPolicy", "Failed") != "Failed":
         found.append(unsupported(f"{at}podReplacementPolicy", spec["podReplacementPolicy"], ("Failed",)))
@@ -220,7 +220,7 @@ def _autoscaler(spec: Raw, at: str, found: Found) -> None:
         found.append(forbidden_value(f"{at}metrics", message))
 
 
-def _scaled(target: Raw, at: str, found: Found) -> None:
+def _scale_target(target: Raw, at: str, found: Found) -> None:
     if at.endswith("describedObject."):
         return  # a metric's object may be in the core group, unlike a scale target
     version = target.get("apiVersion", "")
@@ -262,7 +262,7 @@ def _metric_target(target: Raw, at: str, found: Found) -> None:
 
 
 CHECKS: Mapping[str, Check] = {
-    "autoscaling.v2.CrossVersionObjectReference": _scaled,
+    "autoscaling.v2.CrossVersionObjectReference": _scale_target,
     "autoscaling.v2.HorizontalPodAutoscalerSpec": _autoscaler,
     "autoscaling.v2.ContainerResourceMetricSource": _metric_source(("averageUtilization", "averageValue")),
     "autoscaling.v2.ExternalMetricSource": _metric_source(("averageValue", "value")),
@@ -272,10 +272,10 @@ CHECKS: Mapping[str, Check] = {
     "autoscaling.v2.PodsMetricSource": _metric_source(("averageValue",)),
     "autoscaling.v2.ResourceMetricSource": _metric_source(("averageUtilization", "averageValue")),
     "policy.v1.PodDisruptionBudgetSpec": _budget,
-    "apps.v1.DaemonSetSpec": _selecting,
+    "apps.v1.DaemonSetSpec": _selector_and_template,
     "apps.v1.DeploymentSpec": _deployment,
     "apps.v1.DeploymentStrategy": _deployment_strategy,
-    "apps.v1.ReplicaSetSpec": _selecting,
+    "apps.v1.ReplicaSetSpec": _selector_and_template,
     "apps.v1.RollingUpdateDaemonSet": _rolling_daemon_set,
     "apps.v1.RollingUpdateDeployment": _rolling_deployment,
     "apps.v1.RollingUpdateStatefulSetStrategy": _rolling_stateful_set,

@@ -8,7 +8,7 @@ from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import server_side_apply
 from opkit._apiserver.schemas import structure
 from opkit._apiserver.storage.records import Record
-from opkit._apiserver.writes.backend import Backend
+from opkit._apiserver.writes.context import WriteContext
 from opkit._apiserver.writes.create import create
 from opkit._apiserver.writes.options import Options
 from opkit._apiserver.writes.update import check_subresource, require_version, update
@@ -16,16 +16,16 @@ from opkit._core.api.body import Raw
 
 
 def apply(
-    backend: Backend, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
+    context: WriteContext, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
 ) -> tuple[Record, bool]:
     """
     Run a server-side apply, and return the stored object and whether it was created. Raises 409 on field conflicts.
     """
     check_subresource(endpoint, name, options)
     bodies.check_type(endpoint, body)
-    with errors.reading(endpoint):
+    with errors.converting_decode_errors(endpoint):
         meta = metadata.clean(body, [])
-    record = backend.find(endpoint, name, namespace)
+    record = context.find(endpoint, name, namespace)
     _check_target(endpoint, name, meta, record, options)
     result = server_side_apply.merge(
         endpoint,
@@ -35,7 +35,7 @@ def apply(
         manager=options.manager,
         subresource=options.subresource,
         force=options.force,
-        time=backend.stamps.time(),
+        time=context.stamps.time(),
     )
     applied = {**result.body, "apiVersion": endpoint.api_version, "kind": endpoint.kind.kind}
     # The resourceVersion is a precondition only if the client sent it, not if it came from the merge.
@@ -44,16 +44,16 @@ def apply(
     if record is not None and (body.get("metadata") or {}).get("resourceVersion", "") is None:
         require_version(endpoint, name)  # the null replaces the version of the object
     if record is None:
-        return create(backend, endpoint, applied, namespace, options, result.entries), True
+        return create(context, endpoint, applied, namespace, options, result.entries), True
     # As in a patch, the name and resourceVersion may be omitted.
-    return update(backend, endpoint, record, applied, options, is_patch=True, entries=result.entries), False
+    return update(context, endpoint, record, applied, options, is_patch=True, entries=result.entries), False
 
 
 def _check_target(endpoint: Endpoint, name: str, meta: Raw, record: Record | None, options: Options) -> None:
     if "managedFields" in meta:
         raise errors.bad_request("metadata.managedFields must be nil")
     if meta.get("name", name) != name:
-        raise errors.other_name(meta["name"], name)
+        raise errors.name_mismatch(meta["name"], name)
     if record is not None and meta.get("uid", record.uid) != record.uid:
         raise errors.conflict(endpoint.kind, name, "Precondition failed: the UID does not match")
     # An apply with a UID must not recreate a deleted object.
@@ -66,7 +66,7 @@ def _check_target(endpoint: Endpoint, name: str, meta: Raw, record: Record | Non
     if record is None and options.subresource:
         raise errors.not_found(endpoint.kind, name)
     if record is None and "name" not in meta:
-        raise errors.unnamed(name)
+        raise errors.name_missing(name)
 
 
 def _config(endpoint: Endpoint, body: Raw, meta: Raw, options: Options) -> Raw:

@@ -16,7 +16,7 @@ NAMESPACES = ("", "namespaces")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Backend:
+class WriteContext:
     """Give the write functions and simulated controllers the storage, the served kinds, and new timestamps and UIDs."""
 
     storage: Storage

@@ -9,7 +9,7 @@ from opkit._apiserver.kinds.kind import Endpoint, Kind
 from opkit._apiserver.merging import managers
 from opkit._apiserver.merging.managers import ManagerEntry
 from opkit._apiserver.storage.records import Record, encode
-from opkit._apiserver.writes.backend import NAMESPACES, Backend
+from opkit._apiserver.writes.context import NAMESPACES, WriteContext
 from opkit._apiserver.writes.options import Options
 from opkit._core.api.body import Raw
 from opkit.errors import ApiError
@@ -19,7 +19,7 @@ _NAME_BASE_LIMIT = 58
 
 
 def create(
-    backend: Backend,
+    context: WriteContext,
     endpoint: Endpoint,
     body: Raw,
     namespace: str | None,
@@ -30,27 +30,27 @@ def create(
     kind = endpoint.kind
     bodies.check_type(endpoint, body)
     unknown: list[str] = []
-    with errors.reading(endpoint):
+    with errors.converting_decode_errors(endpoint):
         meta = metadata.clean(body, unknown)
     if "resourceVersion" in meta:
         # kube-apiserver returns 500 for this client error.
         raise ApiError.of(500, "", "resourceVersion should not be set on objects to be created")
     if kind.verbs == ("create",):
-        return _review(endpoint, body)
+        return _access_review(endpoint, body)
     namespace = _namespace_of(endpoint, meta, namespace)
     if kind.namespaced:
-        _require_namespace(backend, kind, namespace or "", meta.get("name") or "")
-    new = _new_state(backend, endpoint, meta, body, namespace, options, unknown, is_apply=entries is not None)
+        _require_namespace(context, kind, namespace or "", meta.get("name") or "")
+    new = _new_state(context, endpoint, meta, body, namespace, options, unknown, is_apply=entries is not None)
     # Checked last, because kube-apiserver reports an invalid body before a name conflict.
-    if backend.find(endpoint, meta["name"], namespace) is not None:
+    if context.find(endpoint, meta["name"], namespace) is not None:
         raise errors.already_exists(kind, meta["name"])
     if entries is None:
-        entries = managers.created(endpoint, new, options.manager, backend.stamps.time())
+        entries = managers.created(endpoint, new, options.manager, context.stamps.time())
     managers.write(meta, entries)
-    new = endpoint.kept(new)
+    new = endpoint.stored_form(new)
     if options.dry_run:
         return Record.preview(new)
-    return backend.storage.commit(kind.key, new, None)
+    return context.storage.commit(kind.key, new, None)
 
 
 def _namespace_of(endpoint: Endpoint, meta: Raw, namespace: str | None) -> str | None:
@@ -62,15 +62,15 @@ def _namespace_of(endpoint: Endpoint, meta: Raw, namespace: str | None) -> str |
     if not namespace:
         raise errors.bad_request("an object of this kind needs a namespace")
     if meta.get("namespace", namespace) != namespace:
-        raise errors.other_namespace()
+        raise errors.namespace_mismatch()
     return str(namespace)
 
 
-def _require_namespace(backend: Backend, kind: Kind, namespace: str, name: str) -> None:
+def _require_namespace(context: WriteContext, kind: Kind, namespace: str, name: str) -> None:
     """Raise 404 if the namespace does not exist, and 403 if it is terminating."""
-    record = backend.namespace(namespace)
+    record = context.namespace(namespace)
     if record is None:
-        raise errors.not_found(backend.catalog[NAMESPACES], namespace)
+        raise errors.not_found(context.catalog[NAMESPACES], namespace)
     # Search the raw JSON first, because this runs for every create and namespaces rarely terminate.
     if b'"deletionTimestamp"' in record.data and record.body()["metadata"].get("deletionTimestamp"):
         message = f"namespace {namespace} is being terminated"
@@ -80,7 +80,7 @@ def _require_namespace(backend: Backend, kind: Kind, namespace: str, name: str) 
 
 
 def _new_state(
-    backend: Backend,
+    context: WriteContext,
     endpoint: Endpoint,
     meta: Raw,
     body: Raw,
@@ -90,13 +90,13 @@ def _new_state(
     is_apply: bool,
 ) -> Raw:
     """Return the defaulted and validated new object, with `meta` as its metadata."""
-    _complete_metadata(backend, endpoint, meta, namespace)
-    new = {"metadata": meta, **bodies.rest(endpoint.to_storage(body))}
+    _complete_metadata(context, endpoint, meta, namespace)
+    new = {"metadata": meta, **bodies.without_metadata(endpoint.to_storage(body))}
     if endpoint.version.has_status:
         # The status can be written only through its subresource.
         new.pop("status", None)
     given = new
-    with errors.reading(endpoint):
+    with errors.converting_decode_errors(endpoint):
         new = bodies.complete(endpoint, new, None, unknown)
     options.validate_fields(endpoint, unknown)
     options.warn_about_finalizers(endpoint, meta)
@@ -105,22 +105,22 @@ def _new_state(
     return new
 
 
-def _complete_metadata(backend: Backend, endpoint: Endpoint, meta: Raw, namespace: str | None) -> None:
+def _complete_metadata(context: WriteContext, endpoint: Endpoint, meta: Raw, namespace: str | None) -> None:
     """Set the server-managed metadata of a new object."""
     # Dropped silently: clients send them along when they copy an object.
     for field in (*metadata.SYSTEM_FIELDS, "managedFields"):
         meta.pop(field, None)
     if "name" not in meta and "generateName" in meta:
-        meta["name"] = meta["generateName"][:_NAME_BASE_LIMIT] + backend.stamps.name_suffix()
+        meta["name"] = meta["generateName"][:_NAME_BASE_LIMIT] + context.stamps.name_suffix()
     if namespace is not None:
         meta["namespace"] = namespace
-    meta["uid"] = backend.stamps.uid()
-    meta["creationTimestamp"] = backend.stamps.time()
+    meta["uid"] = context.stamps.uid()
+    meta["creationTimestamp"] = context.stamps.time()
     if endpoint.kind.has_generation:
         meta["generation"] = 1
 
 
-def _review(endpoint: Endpoint, body: Raw) -> Record:
+def _access_review(endpoint: Endpoint, body: Raw) -> Record:
     """Respond to a SelfSubjectAccessReview without storing it. Every authenticated request is allowed."""
     spec = body.get("spec")
     if not isinstance(spec, dict):

@@ -8,7 +8,7 @@ from opkit._apiserver import errors
 from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.kind import Endpoint, Kind
 from opkit._apiserver.storage.records import Record
-from opkit._apiserver.writes.backend import NAMESPACES, Backend
+from opkit._apiserver.writes.context import NAMESPACES, WriteContext
 from opkit._apiserver.writes.options import DeleteOptions
 from opkit._core.api.body import Raw
 
@@ -16,11 +16,11 @@ ORPHAN, FOREGROUND = "orphan", "foregroundDeletion"
 # These kinds orphan their Pods unless a propagation policy is given.
 _ORPHANING = frozenset({("batch", "jobs"), ("", "replicationcontrollers")})
 # As in kube-apiserver, kube-node-lease is not protected.
-_LASTING_NAMESPACES = frozenset({"default", "kube-public", "kube-system"})
+_PROTECTED_NAMESPACES = frozenset({"default", "kube-public", "kube-system"})
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Deleted:
+class DeleteResult:
     """
     Hold the result of a delete request. If `is_gone` is false, the object still exists and waits for its finalizers.
     """
@@ -29,33 +29,33 @@ class Deleted:
     is_gone: bool
 
 
-def delete(backend: Backend, endpoint: Endpoint, record: Record, options: DeleteOptions) -> Deleted:
+def delete(context: WriteContext, endpoint: Endpoint, record: Record, options: DeleteOptions) -> DeleteResult:
     """Delete an object or mark it for deletion. Raises 409 if a precondition fails."""
     kind = endpoint.kind
     _check_preconditions(kind, record, options)
-    if _is_namespace(kind) and record.name in _LASTING_NAMESPACES:
+    if _is_namespace(kind) and record.name in _PROTECTED_NAMESPACES:
         raise errors.forbidden(kind, record.name, "this namespace may not be deleted")
     body = record.body()
     meta = body["metadata"]
     if meta.get("deletionTimestamp"):
-        return Deleted(record, is_gone=False)
+        return DeleteResult(record, is_gone=False)
     finalizers = list(meta.get("finalizers") or ())
     finalizers += _added_finalizers(kind, options.propagation, finalizers)
     # A namespace waits until it is empty, even without finalizers in its metadata.
     is_guarded = bool(finalizers) or _is_namespace(kind)
     if options.dry_run:
-        return Deleted(record, is_gone=not is_guarded)
+        return DeleteResult(record, is_gone=not is_guarded)
     if not is_guarded:
-        return Deleted(backend.storage.remove(kind.key, record), is_gone=True)
+        return DeleteResult(context.storage.remove(kind.key, record), is_gone=True)
     meta["finalizers"] = finalizers
     if not finalizers:
         del meta["finalizers"]
-    return Deleted(_mark(backend, kind, body, record), is_gone=False)
+    return DeleteResult(_mark_for_deletion(context, kind, body, record), is_gone=False)
 
 
-def _mark(backend: Backend, kind: Kind, body: Raw, record: Record) -> Record:
+def _mark_for_deletion(context: WriteContext, kind: Kind, body: Raw, record: Record) -> Record:
     meta = body["metadata"]
-    time = backend.stamps.time()
+    time = context.stamps.time()
     meta["deletionTimestamp"] = time
     if not _is_namespace(kind):
         meta["deletionGracePeriodSeconds"] = 0
@@ -64,16 +64,16 @@ def _mark(backend: Backend, kind: Kind, body: Raw, record: Record) -> Record:
     # As in kube-apiserver. This lets operators that filter by generation see the deletion.
     if meta.get("generation"):
         meta["generation"] += 1
-    if crds.is_definition(kind):
+    if crds.is_crd(kind):
         status = body.setdefault("status", {})
         message = "CustomResource deletion is in progress"
-        mark = crds.condition("Terminating", True, "InstanceDeletionInProgress", message, time)
-        status["conditions"] = [*(status.get("conditions") or ()), mark]
-    return backend.storage.commit(kind.key, body, record)
+        condition = crds.condition("Terminating", True, "InstanceDeletionInProgress", message, time)
+        status["conditions"] = [*(status.get("conditions") or ()), condition]
+    return context.storage.commit(kind.key, body, record)
 
 
 def _added_finalizers(kind: Kind, propagation: str | None, finalizers: list[str]) -> list[str]:
-    if crds.is_definition(kind):
+    if crds.is_crd(kind):
         # The CRD must outlive its objects, or their finalizers could not be removed.
         return [crds.CLEANUP_FINALIZER]
     if propagation is None and kind.key in _ORPHANING and FOREGROUND not in finalizers:

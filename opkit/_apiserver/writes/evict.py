@@ -7,7 +7,7 @@ import dataclasses
 from opkit._apiserver import errors
 from opkit._apiserver.admission import metadata
 from opkit._apiserver.kinds.kind import Endpoint, Kind, KindVersion
-from opkit._apiserver.writes.backend import Backend
+from opkit._apiserver.writes.context import WriteContext
 from opkit._apiserver.writes.delete import delete
 from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit._apiserver.writes.update import patch
@@ -22,53 +22,55 @@ EVICTION = _KIND.preferred
 _STATUS = Options(manager="kube-apiserver", subresource="status")
 
 
-def evict(backend: Backend, pods: Endpoint, name: str, namespace: str | None, body: Raw, options: Options) -> Raw:
+def evict(context: WriteContext, pods: Endpoint, name: str, namespace: str | None, body: Raw, options: Options) -> Raw:
     """Evict a Pod and return the Status. Raises 429 if its PodDisruptionBudget allows no disruption."""
-    deletion = _read(body, name, namespace)
+    deletion = _parse_eviction(body, name, namespace)
     deletion = dataclasses.replace(deletion, dry_run=deletion.dry_run or options.dry_run)
-    record = backend.get(pods, name, namespace)
+    record = context.get(pods, name, namespace)
     pod = record.body()
     status = pod.get("status") or {}
     if status.get("phase") not in ("Pending", "Succeeded", "Failed") and not pod["metadata"].get("deletionTimestamp"):
-        _charge_budget(backend, pod, deletion.dry_run)
+        _consume_disruption_budget(context, pod, deletion.dry_run)
     # A dry run checks the preconditions before the condition changes the resource version.
-    delete(backend, pods, record, dataclasses.replace(deletion, dry_run=True))
+    delete(context, pods, record, dataclasses.replace(deletion, dry_run=True))
     if not deletion.dry_run:
         if not _has_condition(pod, "DisruptionTarget"):
-            mark = {
+            condition = {
                 "type": "DisruptionTarget",
                 "status": "True",
-                "lastTransitionTime": backend.stamps.time(),
+                "lastTransitionTime": context.stamps.time(),
                 "reason": "EvictionByEvictionAPI",
                 "message": "Eviction API: evicting",
             }
-            record = patch(backend, pods, name, namespace, {"status": {"conditions": [mark]}}, "strategic", _STATUS)
-        delete(backend, pods, record, dataclasses.replace(deletion, version=None))
+            record = patch(
+                context, pods, name, namespace, {"status": {"conditions": [condition]}}, "strategic", _STATUS
+            )
+        delete(context, pods, record, dataclasses.replace(deletion, version=None))
     return {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}
 
 
-def _read(body: Raw, name: str, namespace: str | None) -> DeleteOptions:
+def _parse_eviction(body: Raw, name: str, namespace: str | None) -> DeleteOptions:
     """Validate an Eviction and return its `deleteOptions`. Raises 400 if it is invalid."""
     version, kind = body.get("apiVersion") or EVICTION.api_version, body.get("kind") or _KIND.kind
     if kind != _KIND.kind or version not in ("policy/v1", "policy/v1beta1"):
         raise errors.bad_request(f'{kind} in version "{version}" cannot be handled as a Eviction')
-    with errors.reading(EVICTION):
+    with errors.converting_decode_errors(EVICTION):
         meta = metadata.clean(body, [])
     if meta.get("namespace", namespace) != namespace:
-        raise errors.other_namespace()
+        raise errors.namespace_mismatch()
     if meta.get("name") != name:
         raise errors.bad_request("name in URL does not match name in Eviction object")
     return DeleteOptions.parse(body.get("deleteOptions"))
 
 
-def _charge_budget(backend: Backend, pod: Raw, dry_run: bool) -> None:
+def _consume_disruption_budget(context: WriteContext, pod: Raw, dry_run: bool) -> None:
     """
     Subtract an eviction from `disruptionsAllowed` in the Pod's PodDisruptionBudget. Raises 429 if none is allowed.
 
     This server has no disruption controller, so nothing else updates that status.
     """
-    endpoint, meta = backend.catalog["policy", "poddisruptionbudgets"].preferred, pod["metadata"]
-    budgets = [record.body() for record in backend.records(endpoint, meta["namespace"])]
+    endpoint, meta = context.catalog["policy", "poddisruptionbudgets"].preferred, pod["metadata"]
+    budgets = [record.body() for record in context.records(endpoint, meta["namespace"])]
     budgets = [one for one in budgets if _selects(one, meta.get("labels"))]
     if len(budgets) > 1:
         message = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support."
@@ -88,9 +90,9 @@ def _charge_budget(backend: Backend, pod: Raw, dry_run: bool) -> None:
             raise _violation(f"The disruption budget {name} needs {desired} healthy pods and has {healthy} currently")
         raise _violation(f"The disruption budget {name} does not allow evicting pods currently")
     if not dry_run:
-        left, disrupted = status["disruptionsAllowed"] - 1, {meta["name"]: backend.stamps.time()}
+        left, disrupted = status["disruptionsAllowed"] - 1, {meta["name"]: context.stamps.time()}
         change = {"status": {"disruptionsAllowed": left, "disruptedPods": disrupted}}
-        patch(backend, endpoint, name, meta["namespace"], change, "merge", _STATUS)
+        patch(context, endpoint, name, meta["namespace"], change, "merge", _STATUS)
 
 
 def _selects(budget: Raw, labels: Raw | None) -> bool:

@@ -61,7 +61,7 @@ class Options:
                 self.warn(warning)
             return
         text = f"strict decoding error: {', '.join(warnings)}"
-        raise errors.unreadable(endpoint, text, patched)
+        raise errors.decode_failed(endpoint, text, patched)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -8,28 +8,28 @@ from typing import Any
 from opkit._apiserver import errors
 from opkit._apiserver.admission import bodies, metadata
 from opkit._apiserver.errors import Cause, bad_value
-from opkit._apiserver.kinds.builtin_kinds import COUNTED_METADATA, LOCKED
+from opkit._apiserver.kinds.builtin_kinds import GENERATION_METADATA, REQUIRES_RESOURCE_VERSION
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import managers, patches, strategic
 from opkit._apiserver.merging.field_rules import builtin_rules
 from opkit._apiserver.merging.managers import ManagerEntry
 from opkit._apiserver.schemas.checks import same
 from opkit._apiserver.storage.records import Record
-from opkit._apiserver.writes.backend import Backend
+from opkit._apiserver.writes.context import WriteContext
 from opkit._apiserver.writes.options import Options
 from opkit._core.api.body import Raw
 
 
 def replace(
-    backend: Backend, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
+    context: WriteContext, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
 ) -> Record:
     """Replace an object. The body's resourceVersion is a precondition, and required for custom resources."""
     check_subresource(endpoint, name, options)
-    return update(backend, endpoint, backend.get(endpoint, name, namespace), body, options)
+    return update(context, endpoint, context.get(endpoint, name, namespace), body, options)
 
 
 def patch(
-    backend: Backend,
+    context: WriteContext,
     endpoint: Endpoint,
     name: str,
     namespace: str | None,
@@ -39,9 +39,9 @@ def patch(
 ) -> Record:
     """Patch an object. `type` is merge, json or strategic. A resourceVersion in the patch is a precondition."""
     check_subresource(endpoint, name, options)
-    record = backend.get(endpoint, name, namespace)
+    record = context.get(endpoint, name, namespace)
     patched = _patched(endpoint, endpoint.decode(record), change, type)
-    return update(backend, endpoint, record, patched, options, is_patch=True)
+    return update(context, endpoint, record, patched, options, is_patch=True)
 
 
 def _patched(endpoint: Endpoint, document: Raw, change: Any, type: str) -> Raw:
@@ -64,7 +64,7 @@ def check_subresource(endpoint: Endpoint, name: str, options: Options) -> None:
 
 
 def update(
-    backend: Backend,
+    context: WriteContext,
     endpoint: Endpoint,
     record: Record,
     body: Raw,
@@ -82,35 +82,35 @@ def update(
     bodies.check_type(endpoint, body)
     stored = record.body()
     # Built-in kinds with a conversion are updated in their storage version.
-    old = stored if endpoint.version.from_storage is not None else endpoint.view(stored, record.version)
+    old = stored if endpoint.version.from_storage is not None else endpoint.from_stored(stored, record.version)
     unknown: list[str] = []
     patched = body if is_patch else None
-    with errors.reading(endpoint, patched):
+    with errors.converting_decode_errors(endpoint, patched):
         meta = metadata.clean(body, unknown)
     _check_identity(endpoint, record, meta, is_patch)
     _check_version(endpoint, record, meta, is_patch)
     new = _next_state(endpoint, old, meta, body, options, unknown, patched, is_apply=entries is not None)
     # 1.0 differs from the stored 1, so writing it again increases the generation again.
-    if endpoint.kind.has_generation and not same(_counted(endpoint, old), _counted(endpoint, new)):
+    if endpoint.kind.has_generation and not same(_generation_fields(endpoint, old), _generation_fields(endpoint, new)):
         new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
     # As in kube-apiserver, a no-op write creates no version and no event.
-    if same(stored, endpoint.kept(new)) and (entries is None or entries == managers.read(old["metadata"])):
+    if same(stored, endpoint.stored_form(new)) and (entries is None or entries == managers.read(old["metadata"])):
         return record
     if entries is None:
-        time = backend.stamps.time()
+        time = context.stamps.time()
         entries = managers.updated(endpoint, old, new, options.manager, options.subresource, time)
     managers.write(new["metadata"], entries)
-    return _keep(backend, endpoint, record, new, options)
+    return _store_or_delete(context, endpoint, record, new, options)
 
 
 def _check_identity(endpoint: Endpoint, record: Record, meta: Raw, is_patch: bool) -> None:
     name = meta.get("name")
     if not name and not is_patch:
-        raise errors.unnamed(record.name)
+        raise errors.name_missing(record.name)
     if name and name != record.name:
-        raise errors.other_name(name, record.name)
+        raise errors.name_mismatch(name, record.name)
     if meta.get("namespace", record.namespace) != record.namespace:
-        raise errors.other_namespace()
+        raise errors.namespace_mismatch()
     # A patch with another UID is rejected later, as a change to an immutable field: see `change_causes`.
     if not is_patch and meta.get("uid", record.uid) != record.uid:
         raise errors.conflict(
@@ -122,7 +122,7 @@ def _check_identity(endpoint: Endpoint, record: Record, meta: Raw, is_patch: boo
 
 def require_version(endpoint: Endpoint, name: str) -> None:
     """Raise 422 for an update that lacks a resourceVersion, unless its kind is a built-in one that allows this."""
-    if not endpoint.kind.is_builtin or endpoint.kind.plural in LOCKED:
+    if not endpoint.kind.is_builtin or endpoint.kind.plural in REQUIRES_RESOURCE_VERSION:
         cause = bad_value("metadata.resourceVersion", 0, "must be specified for an update")
         # Here, kube-apiserver names the resource instead of the kind.
         called = dataclasses.replace(endpoint.kind, kind=endpoint.kind.plural)
@@ -167,7 +167,7 @@ def _next_state(
     merged = new
     # Defaulting would restore a Namespace's finalizers, which only this subresource may change.
     if options.subresource != "finalize":
-        with errors.reading(endpoint, patched):
+        with errors.converting_decode_errors(endpoint, patched):
             new = bodies.complete(endpoint, new, old, unknown)
         options.validate_fields(endpoint, unknown, patched)
         options.warn_about_finalizers(endpoint, new["metadata"], old["metadata"])
@@ -197,7 +197,7 @@ def _with_body(endpoint: Endpoint, old: Raw, meta: Raw, given: Raw) -> Raw:
     """
     Return the object after a write to the main resource. If the kind has a status subresource, the old status is kept.
     """
-    new = {"metadata": meta, **bodies.rest(given)}
+    new = {"metadata": meta, **bodies.without_metadata(given)}
     if endpoint.version.has_status:
         new.pop("status", None)
         if "status" in old:
@@ -205,30 +205,30 @@ def _with_body(endpoint: Endpoint, old: Raw, meta: Raw, given: Raw) -> Raw:
     return new
 
 
-def _keep(backend: Backend, endpoint: Endpoint, record: Record, new: Raw, options: Options) -> Record:
+def _store_or_delete(context: WriteContext, endpoint: Endpoint, record: Record, new: Raw, options: Options) -> Record:
     """Store the updated object, or delete it if its last finalizer was removed."""
     kind = endpoint.kind
-    new = endpoint.kept(new)
+    new = endpoint.stored_form(new)
     if options.dry_run:
         return Record.preview(new, str(record.version))
-    if _is_finished(new):
+    if _is_finalized(new):
         # Watchers get the last stored state; only the client sees the object without its finalizer.
-        backend.storage.remove(kind.key, record)
+        context.storage.remove(kind.key, record)
         return Record.preview(new, str(record.version))
-    return backend.storage.commit(kind.key, new, record)
+    return context.storage.commit(kind.key, new, record)
 
 
-def _counted(endpoint: Endpoint, body: Raw) -> Raw:
+def _generation_fields(endpoint: Endpoint, body: Raw) -> Raw:
     """Return the parts of an object whose changes increase the generation."""
     # Without the status subresource, a status write also increases the generation.
     ignored = ("metadata", "status") if endpoint.version.has_status else ("metadata",)
     counted = {key: value for key, value in body.items() if key not in ignored}
-    if mark := COUNTED_METADATA.get(endpoint.kind.key):
+    if mark := GENERATION_METADATA.get(endpoint.kind.key):
         counted["metadata"] = body["metadata"].get(mark) or {}
     return counted
 
 
-def _is_finished(body: Raw) -> bool:
+def _is_finalized(body: Raw) -> bool:
     """Return whether a terminating object has no finalizers left."""
     meta = body["metadata"]
     if not meta.get("deletionTimestamp") or meta.get("finalizers"):

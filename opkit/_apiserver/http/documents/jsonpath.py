@@ -47,7 +47,7 @@ _OPERATORS = {
     ">=": operator.ge,
 }
 # Repeated unions and descents multiply their results.
-_MOST_VALUES = 100_000
+_MAX_VALUES = 100_000
 
 
 class _MismatchError(Exception):
@@ -90,8 +90,8 @@ def names(path: str) -> list[str]:
 
 def _evaluate(steps: Iterable[_Step], values: list[Any]) -> list[Any]:
     for step in steps:
-        values = list(islice(step(values), _MOST_VALUES + 1))
-        if len(values) > _MOST_VALUES:
+        values = list(islice(step(values), _MAX_VALUES + 1))
+        if len(values) > _MAX_VALUES:
             raise _MismatchError
     return values
 

@@ -49,7 +49,9 @@ def _schemas(endpoints: Iterable[Endpoint], dialect: int) -> Raw:
     made = schemas.collect(iter(["meta.v1.ObjectMeta", *filter(None, types.values())]), dialect)
     for endpoint, type in types.items():
         name = schemas.name_of(type) if type else _name(endpoint)
-        made[name] = _with_identity(endpoint, made[name] if type else _own_schema(endpoint, dialect), dialect)
+        made[name] = _with_standard_fields(
+            endpoint, made[name] if type else _custom_resource_schema(endpoint, dialect), dialect
+        )
     return made
 
 
@@ -59,31 +61,31 @@ def _name(endpoint: Endpoint) -> str:
     return f"{domain}.{endpoint.version.name}.{endpoint.kind.kind}"
 
 
-def _identity(endpoint: Endpoint) -> Raw:
+def _group_version_kind(endpoint: Endpoint) -> Raw:
     return {"group": endpoint.kind.group, "version": endpoint.version.name, "kind": endpoint.kind.kind}
 
 
-def _own_schema(endpoint: Endpoint, dialect: int) -> Raw:
+def _custom_resource_schema(endpoint: Endpoint, dialect: int) -> Raw:
     schema = endpoint.version.schema
     if schema is None:
         return {"x-kubernetes-preserve-unknown-fields": True}
-    return schema.source if dialect == 3 else _simple(schema.source, is_root=True)
+    return schema.source if dialect == 3 else _to_openapi_v2(schema.source, is_root=True)
 
 
-def _simple(schema: Any, is_root: bool = False) -> Raw:
+def _to_openapi_v2(schema: Any, is_root: bool = False) -> Raw:
     """Reduce a schema to the keywords of OpenAPI v2."""
     if not isinstance(schema, dict) or (not is_root and any(schema.get(key) for key in _OPEN)):
         return {key: schema[key] for key in ("description",) if isinstance(schema, dict) and key in schema}
     made = {key: schema[key] for key in _KEPT if key in schema}
     if "properties" in schema:
-        made["properties"] = {name: _simple(inner) for name, inner in schema["properties"].items()}
+        made["properties"] = {name: _to_openapi_v2(inner) for name, inner in schema["properties"].items()}
     for key in ("items", "additionalProperties"):
         if isinstance(schema.get(key), dict):
-            made[key] = _simple(schema[key])
+            made[key] = _to_openapi_v2(schema[key])
     return made
 
 
-def _with_identity(endpoint: Endpoint, schema: Raw, dialect: int) -> Raw:
+def _with_standard_fields(endpoint: Endpoint, schema: Raw, dialect: int) -> Raw:
     """Add `apiVersion`, `kind` and `metadata` to a kind's schema."""
     reference = {"$ref": schemas.PREFIXES[dialect] + schemas.META}
     return {
@@ -95,13 +97,13 @@ def _with_identity(endpoint: Endpoint, schema: Raw, dialect: int) -> Raw:
             "kind": {"type": "string", "description": "Kind is the resource that this object represents."},
             "metadata": reference if dialect == 2 else {"allOf": [reference], "description": "Metadata of the object."},
         },
-        "x-kubernetes-group-version-kind": [_identity(endpoint)],
+        "x-kubernetes-group-version-kind": [_group_version_kind(endpoint)],
     }
 
 
 def _paths(endpoint: Endpoint, dialect: int) -> Raw:
     collection = endpoint.resource().path("{namespace}" if endpoint.kind.namespaced else None)
-    identity = _identity(endpoint)
+    identity = _group_version_kind(endpoint)
     listing = {"x-kubernetes-action": "list", "x-kubernetes-group-version-kind": identity, "responses": {}}
     patches = (*_PATCHES, _STRATEGIC) if endpoint.kind.is_builtin else _PATCHES
     type: Raw = {"type": "string"}

@@ -72,11 +72,11 @@ def collect(roots: Iterator[str], dialect: int) -> dict[str, Raw]:
         if (name := name_of(type)) not in made:
             made[name] = _schema(type, dialect)
             if type not in _SCALARS:
-                waiting.extend(filter(None, map(_named, types.named(type).fields.values())))
+                waiting.extend(filter(None, map(_referenced_type, types.named(type).fields.values())))
     return made
 
 
-def _named(field: Field) -> str | None:
+def _referenced_type(field: Field) -> str | None:
     """Return the Go type name of a field or of its elements, or `None` if that is a primitive type."""
     type = field.type.replace("[]", "").replace("{}", "")
     return None if type in _PRIMITIVES else type

@@ -62,20 +62,20 @@ def _message(data: bytes, type: Type, depth: int) -> Raw:
             made.setdefault(field.name, []).append(_value(value, field.type[2:], depth))
         elif field.type.startswith("{}"):
             entry = dict(wire.fields(_bytes(value)))
-            made.setdefault(field.name, {})[_text(entry.get(1, b""))] = _entry(entry.get(2), field.type[2:], depth)
-        elif not _is_left_out(decoded := _value(value, field.type, depth), field):
+            made.setdefault(field.name, {})[_text(entry.get(1, b""))] = _map_value(entry.get(2), field.type[2:], depth)
+        elif not _is_unset(decoded := _value(value, field.type, depth), field):
             made[field.name] = decoded
     return made
 
 
-def _is_left_out(value: Any, field: Field) -> bool:
+def _is_unset(value: Any, field: Field) -> bool:
     """
     Return whether a decoded value stands for an unset field. Go encodes non-pointer fields even at their zero value.
     """
     return value is None or (not field.pointer and value in ("", 0, {}))
 
 
-def _entry(value: wire.Value | None, type: str, depth: int) -> Any:
+def _map_value(value: wire.Value | None, type: str, depth: int) -> Any:
     """Decode the value of one protobuf map entry. A missing value means the type's zero value."""
     if type.startswith("[]"):
         # A list in a map is wrapped in a message.
@@ -142,7 +142,7 @@ def _quantity(data: bytes) -> str:
     return _text(dict(wire.fields(data)).get(1, b"")) or "0"
 
 
-def _number_or_text(data: bytes) -> int | str:
+def _int_or_string(data: bytes) -> int | str:
     found = dict(wire.fields(data))
     if found.get(1, 0):
         return _text(found.get(3, b""))
@@ -165,7 +165,7 @@ _SCALARS: dict[str, Callable[[bytes], Any]] = {
     "bytes": _base64,
     "float64": _float,
     "Quantity": _quantity,
-    "IntOrString": _number_or_text,
+    "IntOrString": _int_or_string,
     "Time": _time,
     "MicroTime": lambda data: _time(data, "%Y-%m-%dT%H:%M:%S.%fZ"),
     "RawExtension": _raw_json,
