@@ -15,11 +15,11 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from typing import Any, TypeVar
 
 from opkit._apiserver import errors, topology
-from opkit._apiserver.faults import Fault, FaultPlan, Stream
+from opkit._apiserver.faults import Fault, FaultPlan, WatchFaults
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.watchers import Selection, Watcher
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.wakeup import Wakeup
 from opkit._apiserver.writes import payloads
 from opkit._apiserver.writes.options import DeleteOptions, Options
@@ -47,7 +47,7 @@ class SimulatedCluster:
 
     def __init__(
         self,
-        store: Store,
+        store: ClusterStore,
         *,
         faults: FaultPlan | None = None,
         chunk_size: int = 500,
@@ -209,7 +209,7 @@ class SimulatedCluster:
             return endpoint, self.store.watch(endpoint, selection, version, wakeup.wake)
 
         endpoint, watcher = await self._request("watch", resource, None, request)
-        stream = Stream(resource.plural, wakeup.fail, wakeup.wake)
+        stream = WatchFaults(resource.plural, wakeup.fail, wakeup.wake)
         self.faults.opened(stream)
         try:
             while True:

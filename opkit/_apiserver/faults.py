@@ -101,7 +101,7 @@ class RequestFailure:
         return self
 
 
-class Stream:
+class WatchFaults:
     """Track the faults injected into one open watch. The callbacks are called synchronously."""
 
     def __init__(self, resource: str, end: Callable[[ApiError], None], wake: Callable[[], None] = lambda: None) -> None:
@@ -122,7 +122,7 @@ class Stream:
 class StreamFailure:
     """Inject faults into the open watches of one resource. Each method returns the number of affected watches."""
 
-    def __init__(self, streams: list[Stream], expire: Callable[[], None]) -> None:
+    def __init__(self, streams: list[WatchFaults], expire: Callable[[], None]) -> None:
         self._streams = streams
         self._expire = expire
 
@@ -180,7 +180,7 @@ class FaultPlan:
 
     def __init__(self) -> None:
         self._rules: list[_Rule] = []
-        self._streams: dict[Stream, None] = {}
+        self._streams: dict[WatchFaults, None] = {}
         self.expire: Callable[[], None] = lambda: None
         """A callback, set by the server, that discards its change history so that old resourceVersions get 410 Gone."""
 
@@ -217,13 +217,13 @@ class FaultPlan:
         for stream in self._streams:
             stream.is_silent = False
 
-    def streams(self, resource: str = ANY) -> Iterator[Stream]:
+    def streams(self, resource: str = ANY) -> Iterator[WatchFaults]:
         return (stream for stream in self._streams if resource in (ANY, stream.resource))
 
-    def opened(self, stream: Stream) -> None:
+    def opened(self, stream: WatchFaults) -> None:
         self._streams[stream] = None
 
-    def closed(self, stream: Stream) -> None:
+    def closed(self, stream: WatchFaults) -> None:
         self._streams.pop(stream, None)
 
 

@@ -39,7 +39,7 @@ from opkit._core.api.body import Raw
 _FIRST_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
 
 
-class Store:
+class ClusterStore:
     """
     Store the objects of a simulated cluster, and implement the API verbs on them.
 
@@ -107,7 +107,7 @@ class Store:
         """
         return self._catalog.endpoint_of(body)
 
-    def respell(self, key: Key, name: str, *, rename: bool) -> None:
+    def add_kind_alias(self, key: Key, name: str, *, rename: bool) -> None:
         """
         Accept `name` as another spelling of a kind, such as `WebApp` for `Webapp`.
 

@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.kind import Kind
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api import namespace_patterns
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resolution import unresolved
@@ -18,10 +18,10 @@ WATCHED = ((crds.GROUP, "v1", crds.PLURAL), ("", "v1", "namespaces"))
 
 
 # Cached, because the resources are requested often and rarely change.
-_known: weakref.WeakKeyDictionary[Store, tuple[list[Kind], list[Resource]]] = weakref.WeakKeyDictionary()
+_known: weakref.WeakKeyDictionary[ClusterStore, tuple[list[Kind], list[Resource]]] = weakref.WeakKeyDictionary()
 
 
-def resources(store: Store) -> list[Resource]:
+def resources(store: ClusterStore) -> list[Resource]:
     """Return all served resources, in every version."""
     kinds, known = store.kinds(), _known.get(store)
     if known is not None and known[0] == kinds:  # a changed CRD produces a new Kind
@@ -37,7 +37,7 @@ def resources(store: Store) -> list[Resource]:
 
 
 def of(
-    store: Store,
+    store: ClusterStore,
     selectors: Collection[ResourceSelector],
     patterns: frozenset[str],
     clusterwide: bool,

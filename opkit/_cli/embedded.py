@@ -18,7 +18,7 @@ import yaml
 
 from opkit._apiserver import topology
 from opkit._apiserver.storage.records import Record
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._cli.failure import Failure
 from opkit._core.api.body import metadata
 from opkit._core.api.resource import Resource
@@ -84,7 +84,7 @@ def _is_listening(port: int) -> bool:
 class CreatedObjects:
     """Report the objects that were added to a store after this instance was created. Only metadata is shown."""
 
-    def __init__(self, store: Store, plan: Plan) -> None:
+    def __init__(self, store: ClusterStore, plan: Plan) -> None:
         self._store = store
         self._plan = plan
         self._initial = {record.uid for _, record in store.all_records()}

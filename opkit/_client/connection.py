@@ -18,14 +18,14 @@ from opkit._client.auth.credential_cache import CredentialCache
 from opkit._client.auth.logins import login
 from opkit._client.auth.proxies import ignored_proxy_hint
 from opkit._client.decoding import decode
-from opkit._client.permissions import explained
+from opkit._client.permissions import with_rbac_hint
 from opkit._client.transport.fence import Fence, is_write
 from opkit._client.transport.http import Response
 from opkit._client.transport.kopf_logins import call_login_handlers
 from opkit._client.transport.responses import error_message, is_transient, response_error, unreadable_response_error
 from opkit._client.transport.retries import has_unknown_outcome, is_repeatable, is_version_on_create
 from opkit._client.transport.server_warnings import ServerWarnings
-from opkit._client.transport.sessions import LiveCredentials, Session, Sessions
+from opkit._client.transport.sessions import HttpSessions, LiveCredentials, Session
 from opkit._core.api.body import Raw, serialize
 from opkit._core.safe_text import without_credentials
 from opkit.errors import ApiError, CredentialsError, Unreachable
@@ -96,7 +96,7 @@ class Connection:
         self._cache: CredentialCache[Infos] = CredentialCache(self._login.read, first_pause=_LOGIN_PAUSE)
         self._logging_in = asyncio.Lock()
         self._used: Infos = ()
-        self._sessions = Sessions(fence, connect=_CONNECT if connect is None else connect)
+        self._sessions = HttpSessions(fence, connect=_CONNECT if connect is None else connect)
         self._retries = retries
         self._is_closed = False
         self.warnings = ServerWarnings()
@@ -233,7 +233,7 @@ class Connection:
                 )
                 if pause is None:
                     self._on_failure(error, path)
-                failure = explained(error, method, path, params=params, media_type=media_type, payload=payload)
+                failure = with_rbac_hint(error, method, path, params=params, media_type=media_type, payload=payload)
                 if pause is None:
                     failure._unconfirmed = unconfirmed
                     raise failure from error.__cause__

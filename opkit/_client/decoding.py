@@ -22,8 +22,8 @@ def _decoder() -> Decode:
     try:
         import orjson
     except ImportError:
-        return fallback(_loads)
-    return fallback(orjson.loads)
+        return with_json_fallback(_loads)
+    return with_json_fallback(orjson.loads)
 
 
 _scan = json.JSONDecoder().raw_decode
@@ -37,7 +37,7 @@ def _loads(text: bytes) -> Any:
     return value
 
 
-def fallback(fast: Decode) -> Decode:
+def with_json_fallback(fast: Decode) -> Decode:
     """Return a decoder that tries `fast` first, and then `json.loads`."""
 
     def decode(text: bytes) -> Any:

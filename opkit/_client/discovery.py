@@ -35,7 +35,7 @@ Get = Callable[[str], Awaitable[Any]]
 """A function that GETs a path and returns the decoded response. Raises `ApiError`."""
 
 
-class Found(list[Resource]):
+class GroupResources(list[Resource]):
     """Hold the discovered resources of one API group, and the API versions whose discovery failed."""
 
     failed: frozenset[str] = frozenset()
@@ -48,18 +48,18 @@ async def scan_groups(get: Get) -> list[str]:
     return ["", *(str(group["name"]) for group in _entries(document, "groups") if group.get("name"))]
 
 
-async def scan_group(get: Get, group: str) -> Found:
+async def scan_group(get: Get, group: str) -> GroupResources:
     """Return the resources in all versions of a group; none if the group does not exist. Raises `ApiError`."""
     if not group:
-        return Found(_resources(await _fetch(get, "/api/v1", "resources"), "", "v1", preferred=True))
+        return GroupResources(_resources(await _fetch(get, "/api/v1", "resources"), "", "v1", preferred=True))
     try:
         document = await _fetch(get, f"/apis/{group}", "versions")
     except NotFound:
-        return Found()
+        return GroupResources()
     preferred = (document.get("preferredVersion") or {}).get("version")
     versions = [str(entry.get("version") or "") for entry in _entries(document, "versions")]
     documents = await asyncio.gather(*(_scan_version(get, group, version) for version in versions))
-    found = Found()
+    found = GroupResources()
     found.failed = frozenset(version for version, one in zip(versions, documents, strict=True) if one is None)
     for version, one in zip(versions, documents, strict=True):
         found += _resources(one or {}, group, version, version == preferred)
@@ -305,7 +305,7 @@ class Discovery:
 
     def _incomplete_groups(self) -> set[str]:
         """Return the API groups in which the discovery of at least one version failed."""
-        return {group for group, found in self._known.items() if isinstance(found, Found) and found.failed}
+        return {group for group, found in self._known.items() if isinstance(found, GroupResources) and found.failed}
 
     def mark_stale(self, group: str) -> None:
         """
@@ -531,7 +531,9 @@ class Discovery:
     def _is_discovery_failing(self, resource: Resource) -> bool:
         """Return whether discovery is failing for a resource's group or version."""
         found = self._known.get(resource.group)
-        return resource.group in self._failed or (isinstance(found, Found) and resource.version in found.failed)
+        return resource.group in self._failed or (
+            isinstance(found, GroupResources) and resource.version in found.failed
+        )
 
     async def _is_gone(self, resource: Resource, in_this_version: bool) -> bool:
         """

@@ -53,7 +53,7 @@ class _Permission:
         )
 
 
-def explained(
+def with_rbac_hint(
     error: ApiError,
     method: str,
     path: str,

@@ -13,7 +13,7 @@ from typing import Any, get_args
 
 from opkit._apiserver.faults import FaultPlan, RequestFailure
 from opkit._apiserver.storage.watchers import Selection
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.writes import payloads
 from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit._core.api.body import Body, clone, metadata, serialize
@@ -33,7 +33,7 @@ _OTHER_CLIENT = Options(manager="someone-else")
 class ClusterEdits:
     """Read and modify a test's cluster as a client other than the operator."""
 
-    def __init__(self, store: Store, plan: Plan, recorder: Recorder) -> None:
+    def __init__(self, store: ClusterStore, plan: Plan, recorder: Recorder) -> None:
         self.store = store
         self._faults = FaultPlan()
         self._recorder = recorder

@@ -18,7 +18,7 @@ from typing import Any, Protocol, Self, TypeVar, cast
 
 from opkit._apiserver import topology
 from opkit._apiserver.storage.watchers import Selection
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, clone, metadata
 from opkit._core.api.patches import differing_paths
 from opkit.errors import NotFound
@@ -42,7 +42,7 @@ _TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d
 class Replayable(Protocol):
     """Describe the injector methods that a replay needs."""
 
-    store: Store
+    store: ClusterStore
     history: History
 
     def drain(self) -> None: ...
@@ -97,7 +97,12 @@ class History:
         self._depth = 0
 
     def call(
-        self, method: str, function: Callable[..., R], args: tuple[Any, ...], options: Mapping[str, Any], store: Store
+        self,
+        method: str,
+        function: Callable[..., R],
+        args: tuple[Any, ...],
+        options: Mapping[str, Any],
+        store: ClusterStore,
     ) -> R:
         """Call `function`, and record it as a step if it succeeds and is not nested in another step."""
         step = None
@@ -133,7 +138,7 @@ def _references(value: Any) -> Iterator[Raw]:
             yield from _references(item)
 
 
-def _owners(store: Store, uids: Collection[str]) -> dict[str, Handle]:
+def _owners(store: ClusterStore, uids: Collection[str]) -> dict[str, Handle]:
     """Return the objects that have these UIDs."""
     return {
         record.uid: Handle(kind.preferred.resource(), record.name, record.namespace or None, record.uid)
@@ -156,7 +161,9 @@ def _by_name(value: Any) -> Any:
     return (value.resource, value.name, value.namespace) if isinstance(value, Handle) else value
 
 
-def check(history: History, expected: Store, fresh: Callable[[], Replayable], ignore: Collection[str] = ()) -> None:
+def check(
+    history: History, expected: ClusterStore, fresh: Callable[[], Replayable], ignore: Collection[str] = ()
+) -> None:
     """
     Replay a test's steps, killing the operator at each step in turn, and compare the final states with `expected`.
 
@@ -191,7 +198,7 @@ def _play(injector: Replayable, steps: list[Step], killed_after: int, begun: boo
     injector.settle()
 
 
-def state(store: Store, ignore: Collection[str] = ()) -> dict[str, Raw]:
+def state(store: ClusterStore, ignore: Collection[str] = ()) -> dict[str, Raw]:
     """Return a store's objects by kind and name, without UIDs, versions, times and the dotted paths in `ignore`."""
     bodies: dict[str, Raw] = {}
     for resource in topology.resources(store):

@@ -9,7 +9,7 @@ from typing import Any
 
 from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, clone
 from opkit._core.files.crd_files import find_crds
 from opkit._registry.plan.plan import Plan
@@ -18,12 +18,12 @@ from opkit.errors import ApiError
 logger = logging.getLogger("opkit.testing")
 
 
-def crds_of(store: Store) -> Endpoint:
+def crds_of(store: ClusterStore) -> Endpoint:
     """Return the endpoint of a store's CRDs."""
     return store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
 
 
-def define(store: Store, plan: Plan, folders: Iterable[Path]) -> None:
+def define(store: ClusterStore, plan: Plan, folders: Iterable[Path]) -> None:
     """Create the CRDs of the plan's typed classes, and those in these folders."""
     definitions = crds_of(store)
     typed = {body["metadata"]["name"]: body for body in plan.definitions}

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 from opkit._apiserver.faults import FaultPlan
 from opkit._apiserver.http.embedded import EmbeddedServer, embedded_server
 from opkit._apiserver.http.manifests import apply, load
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 
 T = TypeVar("T")
 
@@ -46,7 +46,7 @@ class EmbeddedCluster:
         self._running: EmbeddedServer | None = None
 
     @property
-    def store(self) -> Store:
+    def store(self) -> ClusterStore:
         return self._embedded.server.store
 
     @property

@@ -11,7 +11,7 @@ from opkit._apiserver import topology
 from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.storage.storage import Key
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.resource import ResourceSelector
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import parameter_names, plural_of, singular_of
@@ -23,7 +23,7 @@ _GROUP = "example.com"
 class Guesses:
     """Create and correct the placeholder CRDs of one simulated API server."""
 
-    def __init__(self, store: Store, plan: Plan) -> None:
+    def __init__(self, store: ClusterStore, plan: Plan) -> None:
         self._store = store
         self._plan = plan
         self._made: dict[Key, ResourceSelector] = {}
@@ -61,7 +61,7 @@ class Guesses:
         if group != kind.group or (selector.version is None and version not in kind.served_versions):
             self._define(selector, group, version)
         if wanted.name[0].isupper() and not selector.name[0].isupper():
-            self._store.respell((group, kind.plural), wanted.name, rename=not is_primary)
+            self._store.add_kind_alias((group, kind.plural), wanted.name, rename=not is_primary)
 
     def _is_served(self, selector: ResourceSelector) -> bool:
         return bool(selector.select(topology.resources(self._store)))

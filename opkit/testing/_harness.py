@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import TracebackType
 from typing import Any
 
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.config.settings import Settings
 from opkit.testing._convergence import History
 from opkit.testing._crds import define
@@ -56,7 +56,7 @@ class Harness(Records, abc.ABC):
         self._code = handlers if isinstance(handlers, Code) else Code.of(handlers)
         self._owns_code = True
         with self._releasing_on_error():
-            store = Store(self._wall, random.Random(seed), collect_garbage=collect_garbage)
+            store = ClusterStore(self._wall, random.Random(seed), collect_garbage=collect_garbage)
             self._plan = self._code.registry.compile(self._settings)
             super().__init__(store, self._plan, Recorder(now))
             define(store, self._plan, self._code.folders)

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Literal
 
 from opkit._apiserver.faults import StreamFailure
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, metadata
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.triggers import Trigger
@@ -320,6 +320,6 @@ class FakeEventInjector(Harness, Observations):
             check(self.history, self.store, fresh, ignore)
 
 
-def _versions(store: Store) -> dict[str, int]:
+def _versions(store: ClusterStore) -> dict[str, int]:
     """Return the version of each object by UID, with 0 for Events."""
     return {record.uid: 0 if kind.plural == "events" else record.version for kind, record in store.all_records()}

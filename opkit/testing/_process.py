@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.report import Call
@@ -52,7 +52,7 @@ class Connection(SimulatedCluster):
     beginning = 0
     """The number of watch requests that are still awaiting their response."""
 
-    def __init__(self, store: Store, guesses: Guesses | None = None, **options: Any) -> None:
+    def __init__(self, store: ClusterStore, guesses: Guesses | None = None, **options: Any) -> None:
         super().__init__(store, **options)
         self._guesses = guesses
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from opkit._apiserver import topology
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.crd.objects import Object, resource_args_of
@@ -40,7 +40,7 @@ Reference = Handle | Sequence[str]
 ResourceName = str | Sequence[str] | Resource | type[Object]
 
 
-def endpoint_of(store: Store, resource: Resource) -> Endpoint:
+def endpoint_of(store: ClusterStore, resource: Resource) -> Endpoint:
     return store.endpoint(resource.group, resource.version, resource.plural)
 
 
@@ -57,7 +57,7 @@ class Target:
 class NameResolver:
     """Resolve names to resources. For an ambiguous name, prefer the resources that the handlers declare."""
 
-    def __init__(self, store: Store, plan: Plan, guesses: Guesses) -> None:
+    def __init__(self, store: ClusterStore, plan: Plan, guesses: Guesses) -> None:
         self._guesses = guesses
         self._store = store
         self._planned = tuple(plan.named_resources())

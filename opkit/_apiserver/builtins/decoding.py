@@ -288,7 +288,7 @@ _read_resource = _quantity_reader(is_resource=True)
 
 
 _read_int32 = _integer_reader(1 << 31, "int32")
-_read_base64 = _string_reader(scalars.encoded, "[]uint8")
+_read_base64 = _string_reader(scalars.normalize_base64, "[]uint8")
 
 
 def _read_int_or_string(value: Any, unknown: list[str]) -> Any:

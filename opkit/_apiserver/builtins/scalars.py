@@ -68,7 +68,7 @@ def _parse_error(text: str, layout: _Layout) -> str:
     return f'parsing time "{text}": extra text: "{text[position:]}"'
 
 
-def encoded(text: str) -> str:
+def normalize_base64(text: str) -> str:
     """Validate base64 and remove its line breaks."""
     plain = text.replace("\n", "").replace("\r", "")
     try:

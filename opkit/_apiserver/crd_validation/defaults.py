@@ -7,7 +7,7 @@ from typing import Any
 
 from opkit._apiserver.errors import Cause, bad_value
 from opkit._apiserver.schemas import cel_rules
-from opkit._apiserver.schemas.checks import Checks
+from opkit._apiserver.schemas.checks import SchemaValidator
 from opkit._apiserver.schemas.schema import identity_causes
 from opkit._apiserver.schemas.structure import SchemaNode, plain, walk
 from opkit._core.api.body import Raw
@@ -34,7 +34,7 @@ def _default_causes(schema: Raw, path: str, *, is_root: bool) -> Iterator[Cause]
     if identities:
         yield from identities
         return
-    found, _ = Checks(_without_int_or_string(schema), any_format=True).validate(value, "")
+    found, _ = SchemaValidator(_without_int_or_string(schema), any_format=True).validate(value, "")
     for cause in found or cel_rules.causes(structure, value):
         field = "" if cause.field in ("", "<nil>") else f".{cause.field.lstrip('.')}"
         yield Cause(cause.reason, path + field, cause.message)

@@ -12,11 +12,11 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
 from opkit._apiserver.faults import FaultPlan
-from opkit._apiserver.http.manifests import after, apply, load
+from opkit._apiserver.http.manifests import apply, load, with_generated_crds
 from opkit._apiserver.http.server import ApiServer, write_kubeconfig
-from opkit._apiserver.http.state import StateKeeper, open_store
+from opkit._apiserver.http.state import StateSaver, open_store
 from opkit._apiserver.http.state_lock import locked
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit._core.timing.clock import time_of_day
 
@@ -75,9 +75,9 @@ async def embedded_server(
         if file is not None:
             stack.enter_context(locked(file))
         store = open_store(file, lambda is_empty: _new_store(is_empty, collect_garbage))
-        await apply(store, after(definitions, bodies))
+        await apply(store, with_generated_crds(definitions, bodies))
         if file is not None:
-            await stack.enter_async_context(StateKeeper(store, file))
+            await stack.enter_async_context(StateSaver(store, file))
         if reservation is None:
             server = ApiServer(store, port=port, faults=faults)
         else:
@@ -90,5 +90,5 @@ async def embedded_server(
         yield EmbeddedServer(server, server.kubeconfig(kubeconfig))
 
 
-def _new_store(is_empty: bool, collect_garbage: bool) -> Store:
-    return Store(time_of_day, random.Random(), collect_garbage=collect_garbage, is_empty=is_empty)
+def _new_store(is_empty: bool, collect_garbage: bool) -> ClusterStore:
+    return ClusterStore(time_of_day, random.Random(), collect_garbage=collect_garbage, is_empty=is_empty)

@@ -18,7 +18,7 @@ from opkit._apiserver.http.routes import NoSuchPath, Route
 from opkit._apiserver.http.watches import WatchStream
 from opkit._apiserver.kinds.builtin_kinds import RETURNED_WHEN_DELETED
 from opkit._apiserver.storage.records import Record
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.writes.delete import DeleteResult
 from opkit._apiserver.writes.evict import EVICTION
 from opkit._apiserver.writes.options import DeleteOptions, Options, bad_options, check_propagation
@@ -30,7 +30,7 @@ Handler = Callable[[web.BaseRequest, Route], Awaitable[web.StreamResponse]]
 
 
 class ResourceHandlers:
-    def __init__(self, store: Store, faults: FaultPlan) -> None:
+    def __init__(self, store: ClusterStore, faults: FaultPlan) -> None:
         self._store = store
         self._faults = faults
         self._random = random.Random()

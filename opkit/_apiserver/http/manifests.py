@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit._core.files import limits, reader
 from opkit.errors import NotFound, OpkitError
@@ -35,7 +35,7 @@ def load(paths: Iterable[str | Path]) -> list[Raw]:
     return sorted(bodies, key=_rank)
 
 
-def after(definitions: Sequence[Raw], bodies: Sequence[Raw]) -> list[Raw]:
+def with_generated_crds(definitions: Sequence[Raw], bodies: Sequence[Raw]) -> list[Raw]:
     """
     Return the CRDs that opkit generated, followed by the objects from manifest files.
 
@@ -113,7 +113,7 @@ def _rank(body: Raw) -> int:
     return _FIRST.index(body["kind"]) if body["kind"] in _FIRST else len(_FIRST)
 
 
-async def apply(store: Store, bodies: Sequence[Raw]) -> list[Raw]:
+async def apply(store: ClusterStore, bodies: Sequence[Raw]) -> list[Raw]:
     """
     Apply objects in order, and return them as stored. The namespace defaults to `default`.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit.errors import ApiError
 
 
@@ -23,7 +23,7 @@ class Route:
     subresource: str = ""
 
 
-def resolve(store: Store, parts: list[str]) -> Route:
+def resolve(store: ClusterStore, parts: list[str]) -> Route:
     """
     Resolve the segments of a URL path below /api or /apis to a resource, namespace, name and subresource.
 
@@ -36,7 +36,7 @@ def resolve(store: Store, parts: list[str]) -> Route:
     raise NoSuchPath
 
 
-def _resolve(store: Store, group: str, version: str, rest: list[str]) -> Route:
+def _resolve(store: ClusterStore, group: str, version: str, rest: list[str]) -> Route:
     namespace = None
     # /namespaces/NAME/status is a subresource, whereas /namespaces/NAME/pods is a collection.
     if rest[0] == "namespaces" and len(rest) > 2 and rest[2] not in ("status", "finalize"):

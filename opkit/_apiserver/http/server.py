@@ -25,7 +25,7 @@ from opkit._apiserver.http.documents import discovery, openapi
 from opkit._apiserver.http.handlers import ResourceHandlers
 from opkit._apiserver.http.protobuf import swagger
 from opkit._apiserver.http.routes import NoSuchPath
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit.errors import ApiError
 
@@ -77,7 +77,7 @@ class ApiServer:
 
     def __init__(
         self,
-        store: Store,
+        store: ClusterStore,
         *,
         host: str = "127.0.0.1",
         port: int = 0,

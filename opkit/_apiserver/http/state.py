@@ -21,7 +21,7 @@ from opkit._apiserver.http.state_migration import Migration
 from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.storage.records import Record
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit.errors import OpkitError
 
@@ -40,7 +40,7 @@ class StateError(OpkitError):
     """Report a state file that is invalid, unreadable or unwritable."""
 
 
-def load(path: Path, store: Store) -> bool:
+def load(path: Path, store: ClusterStore) -> bool:
     """
     Restore a state file into an empty store, and return whether the file existed. Raises `StateError`.
 
@@ -103,7 +103,7 @@ def _back_up(path: Path, text: bytes) -> Path:
     return backup
 
 
-def open_store(path: Path | None, make: Callable[[bool], Store]) -> Store:
+def open_store(path: Path | None, make: Callable[[bool], ClusterStore]) -> ClusterStore:
     """
     Return an in-memory store with the objects of a state file, or a new store if there is no file.
 
@@ -151,19 +151,19 @@ def _replace(path: Path, text: bytes) -> None:
         os.close(folder)
 
 
-class StateKeeper:
+class StateSaver:
     """
     Save the embedded API server's objects to a file on entering the `async with` block, after changes, and on exit.
     """
 
-    def __init__(self, store: Store, path: Path) -> None:
+    def __init__(self, store: ClusterStore, path: Path) -> None:
         self._store = store
         self._path = path
         self._dirty = asyncio.Event()
         self._writing = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
 
-    async def __aenter__(self) -> StateKeeper:
+    async def __aenter__(self) -> StateSaver:
         # Save immediately, so that an unwritable file is reported at startup.
         await self._save()
         self._store.observe(self._dirty.set)

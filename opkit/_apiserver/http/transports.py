@@ -46,7 +46,7 @@ class ChunkedTransport:
         return self._response  # aiohttp ends it
 
 
-class Messages:
+class WebSocketTransport:
     """Send each event as a WebSocket text message. Client messages other than close are ignored."""
 
     def __init__(self, protocols: tuple[str, ...], on_close: Callable[[], None]) -> None:
@@ -89,7 +89,7 @@ def choose(request: web.BaseRequest, on_close: Callable[[], None]) -> WatchTrans
         raise ApiError.of(
             400, "BadRequest", "the WebSocket handshake is malformed, or offers more than one subprotocol"
         )
-    return Messages(protocols, on_close)
+    return WebSocketTransport(protocols, on_close)
 
 
 def is_websocket(request: web.BaseRequest) -> bool:

@@ -11,14 +11,14 @@ import contextlib
 
 from aiohttp import web
 
-from opkit._apiserver.faults import FaultPlan, Stream
+from opkit._apiserver.faults import FaultPlan, WatchFaults
 from opkit._apiserver.http import transports, views
 from opkit._apiserver.http.queries import ListQuery
 from opkit._apiserver.http.transports import WatchTransport
 from opkit._apiserver.http.views import ObjectView
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.watchers import Watcher
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.wakeup import Wakeup
 from opkit.errors import ApiError
 
@@ -30,7 +30,9 @@ _LAST_BOOKMARK = 2.0
 class WatchStream:
     """Serve one watch until it times out, the client disconnects or the server stops."""
 
-    def __init__(self, store: Store, endpoint: Endpoint, view: ObjectView, query: ListQuery, timeout: float) -> None:
+    def __init__(
+        self, store: ClusterStore, endpoint: Endpoint, view: ObjectView, query: ListQuery, timeout: float
+    ) -> None:
         self._store = store
         self._endpoint = endpoint
         self._view = view
@@ -47,7 +49,7 @@ class WatchStream:
 
     async def serve(self, request: web.BaseRequest, faults: FaultPlan) -> web.StreamResponse:
         transport = transports.choose(request, self.stop)
-        stream = Stream(self._endpoint.kind.plural, self._wakeup.fail, self._wakeup.wake)
+        stream = WatchFaults(self._endpoint.kind.plural, self._wakeup.fail, self._wakeup.wake)
         since = None if self._query.initial_events else self._start
         try:
             watcher = self._store.watch(self._endpoint, self._query.selection, since, self._wakeup.wake)
@@ -75,7 +77,7 @@ class WatchStream:
             watcher.close()
         return await transport.close()
 
-    async def _pump(self, transport: WatchTransport, watcher: Watcher, stream: Stream) -> None:
+    async def _pump(self, transport: WatchTransport, watcher: Watcher, stream: WatchFaults) -> None:
         loop = asyncio.get_running_loop()
         is_first = True
         while True:

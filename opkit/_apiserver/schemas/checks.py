@@ -40,7 +40,7 @@ def object_level_error(path: str, message: str) -> Cause:
     return Cause("FieldValueInvalid", "<nil>", f'Invalid value: "": {errors.show(path)} {message}')
 
 
-class Checks:
+class SchemaValidator:
     """
     Validate values against one node of an OpenAPI schema. Validators for child nodes are created on first use.
 
@@ -60,7 +60,7 @@ class Checks:
         self._required: list[str] = schema.get("required") or []
         self._map_keys = (schema.get("x-kubernetes-list-map-keys") or ()) if _is_map_list(schema) else ()
         self._properties: dict[str, Raw] = schema.get("properties") or {}
-        self._below: dict[Any, Checks] = {}
+        self._below: dict[Any, SchemaValidator] = {}
         self._additional = schema.get("additionalProperties")
         self._has_alternatives = any(schema.get(word) not in (None, []) for word in ("anyOf", "oneOf", "allOf", "not"))
         self.plain = _PLAIN.get(kind or "") if schema.keys() <= _ANNOTATIONS else None
@@ -173,20 +173,20 @@ class Checks:
         _add(causes, inner)
         return score
 
-    def _property(self, name: str) -> Checks | None:
+    def _property(self, name: str) -> SchemaValidator | None:
         if (known := self._below.get(name)) is not None:
             return known
         if (schema := self._properties.get(name)) is not None:
             return self._child(name, schema)
         return self._child(("additionalProperties",), self._additional) if isinstance(self._additional, dict) else None
 
-    def _child(self, key: Any, schema: Raw) -> Checks:
+    def _child(self, key: Any, schema: Raw) -> SchemaValidator:
         """
         Return the validator for a subschema, cached under `key`: a property name, or a tuple such as `("anyOf", 0)`.
         """
         known = self._below.get(key)
         if known is None:
-            known = self._below[key] = Checks(schema, any_format=self._any_format)
+            known = self._below[key] = SchemaValidator(schema, any_format=self._any_format)
         return known
 
     def _validate_list(self, value: list[Any], path: str, old: Any, causes: list[Cause]) -> int:
@@ -262,7 +262,7 @@ def _validate_all_of(results: list[ValidationResult], path: str) -> ValidationRe
     return causes, sum(score for _, score in results)
 
 
-def _descend(below: Checks, item: Any, path: str, old: Any, causes: list[Cause]) -> int:
+def _descend(below: SchemaValidator, item: Any, path: str, old: Any, causes: list[Cause]) -> int:
     found, score = below.validate(item, path, old)
     # Ratcheting: an unchanged invalid value must not block updates to other fields.
     if found and (old is NOTHING or not below.is_unchanged(old, item)):

@@ -9,7 +9,7 @@ from typing import Any
 from opkit._apiserver import errors
 from opkit._apiserver.errors import Cause, bad_value, duplicate, required
 from opkit._apiserver.schemas import cel_rules
-from opkit._apiserver.schemas.checks import NOTHING, Checks
+from opkit._apiserver.schemas.checks import NOTHING, SchemaValidator
 from opkit._apiserver.schemas.structure import SchemaNode, SchemaValue, walk
 from opkit._core.api.body import Raw, clone
 from opkit._core.api.names import kind_problem
@@ -21,7 +21,7 @@ class Schema:
     def __init__(self, source: Raw) -> None:
         self.source = clone(source)
         self._structure = SchemaNode(self.source, is_root=True)
-        self._checks = Checks(self.source)
+        self._checks = SchemaValidator(self.source)
 
     def complete(self, body: Raw, unknown: list[str]) -> Raw:
         """Return a pruned and defaulted copy, with metadata unchanged. Pruned paths are added to `unknown`."""
@@ -41,7 +41,7 @@ class Schema:
         found: list[Cause] = []
         schema = (self.source.get("properties") or {}).get("status")
         if schema is not None and "status" in body and body["status"] != old.get("status"):
-            causes, _ = Checks(schema).validate(body["status"], "", old.get("status", NOTHING))
+            causes, _ = SchemaValidator(schema).validate(body["status"], "", old.get("status", NOTHING))
             found = [Cause(cause.reason, _below_status(cause.field), cause.message) for cause in causes]
         return self._more_causes(found, body, old)
 

@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from opkit._apiserver.http.manifests import after, apply, files_in, load
-from opkit._apiserver.store import Store
+from opkit._apiserver.http.manifests import apply, files_in, load, with_generated_crds
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, reference
 
 
 class Contents:
     """Keep an embedded API server up to date with manifest files."""
 
-    def __init__(self, store: Store, manifests: Sequence[str | Path]) -> None:
+    def __init__(self, store: ClusterStore, manifests: Sequence[str | Path]) -> None:
         self._store = store
         self._manifests = manifests
         self._applied: dict[tuple[str, str], Raw] = {}
@@ -30,7 +30,7 @@ class Contents:
 
     async def renew(self, definitions: Sequence[Raw]) -> None:
         """Apply the new or changed manifests and CRDs. Raises `ManifestError` and `ApiError`."""
-        for body in after(definitions, load(self._manifests)):
+        for body in with_generated_crds(definitions, load(self._manifests)):
             key = body["kind"], reference(body)
             if self._applied.get(key) != body:
                 await apply(self._store, [body])

@@ -37,7 +37,7 @@ _Signature = tuple[tuple[int, int, int] | None, ...]
 
 
 @dataclasses.dataclass(frozen=True, slots=True, repr=False)
-class Reading(Generic[T]):
+class LoadedCredentials(Generic[T]):
     """
     Hold loaded credentials with their source files, their expiry, and whether reloading them is cheap.
 
@@ -61,7 +61,7 @@ class CredentialCache(Generic[T]):
 
     def __init__(
         self,
-        read: Callable[[], Reading[T]],
+        read: Callable[[], LoadedCredentials[T]],
         *,
         first_pause: float = 5.0,
         now: Callable[[], float] = time.monotonic,
@@ -71,7 +71,7 @@ class CredentialCache(Generic[T]):
         self._first_pause = first_pause
         self._now, self._wall = now, wall
         self._lock = threading.RLock()
-        self._reading: Reading[T] | None = None
+        self._reading: LoadedCredentials[T] | None = None
         # The file signatures at the last successful read, and at the last attempt.
         self._signature: _Signature = ()
         self._attempted_signature: _Signature = ()

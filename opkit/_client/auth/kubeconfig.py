@@ -236,7 +236,7 @@ def check(*, path: str | Path | None = None, context: str | None = None) -> None
     _MergedKubeconfig(path, context)
 
 
-def needs_another_client(*, path: str | Path | None = None, context: str | None = None) -> bool:
+def uses_auth_provider(*, path: str | Path | None = None, context: str | None = None) -> bool:
     """Return whether the kubeconfig's user has an `auth-provider`, which opkit can use only through kopf's logins."""
     return bool(_MergedKubeconfig(path, context).user.get("auth-provider"))
 

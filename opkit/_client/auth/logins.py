@@ -16,7 +16,7 @@ from typing import Any
 
 from opkit._client.auth import kubeconfig as kubeconfigs
 from opkit._client.auth.connection_info import ConnectionInfo, Infos
-from opkit._client.auth.credential_cache import Reading
+from opkit._client.auth.credential_cache import LoadedCredentials
 from opkit._client.auth.proxies import proxy_of_environment
 from opkit.errors import CredentialsError
 
@@ -35,12 +35,12 @@ class Login:
     `works_without_loop` is false if `read` needs the event loop to be running, as login handlers do.
     """
 
-    read: Callable[[], Reading[Infos]]
+    read: Callable[[], LoadedCredentials[Infos]]
     works_without_loop: bool = True
 
 
 def login(
-    from_kopf: Callable[[], Reading[Infos]],
+    from_kopf: Callable[[], LoadedCredentials[Infos]],
     *,
     has_handlers: bool,
     path: str | Path | None,
@@ -59,7 +59,7 @@ def login(
     if not is_named and (SERVICE_ACCOUNT / "token").exists() and not kubeconfigs.is_selected():
         return Login(lambda: read_service_account(trust_env))
     if is_named or kubeconfigs.exists():
-        if not kubeconfigs.needs_another_client(path=path, context=context):
+        if not kubeconfigs.uses_auth_provider(path=path, context=context):
             return Login(_KubeconfigLogin(trust_env, path, context).read)
         if is_named:
             raise CredentialsError(
@@ -70,7 +70,7 @@ def login(
     return Login(from_kopf, works_without_loop=False)
 
 
-def _with_overrides(reading: Reading[Infos]) -> Reading[Infos]:
+def _with_overrides(reading: LoadedCredentials[Infos]) -> LoadedCredentials[Infos]:
     """Add the kubeconfig's TLS server name and impersonation settings to the credentials that kopf has loaded."""
     overrides = kubeconfigs.overrides()
     if not any(overrides.values()):
@@ -78,7 +78,7 @@ def _with_overrides(reading: Reading[Infos]) -> Reading[Infos]:
     return dataclasses.replace(reading, value=tuple(ConnectionInfo(**vars(one), **overrides) for one in reading.value))
 
 
-def read_service_account(trust_env: bool = False) -> Reading[Infos]:
+def read_service_account(trust_env: bool = False) -> LoadedCredentials[Infos]:
     """Read the credentials of this pod's service account."""
     token, authority = SERVICE_ACCOUNT / "token", SERVICE_ACCOUNT / "ca.crt"
     server = _in_cluster_server()
@@ -89,7 +89,7 @@ def read_service_account(trust_env: bool = False) -> Reading[Infos]:
         default_namespace=_read_optional_file(SERVICE_ACCOUNT / "namespace"),
         proxy_url=_proxy(server, trust_env),
     )
-    return Reading((info,), files=(str(token),), is_cheap=True)
+    return LoadedCredentials((info,), files=(str(token),), is_cheap=True)
 
 
 def _in_cluster_server() -> str:
@@ -114,14 +114,14 @@ class _KubeconfigLogin:
         self._trust_env, self._path, self._context = trust_env, path, context
         self._server: str | None = None
 
-    def read(self) -> Reading[Infos]:
+    def read(self) -> LoadedCredentials[Infos]:
         found = kubeconfigs.load(path=self._path, context=self._context)
         if self._server is not None and found.server != self._server:
             raise CredentialsError("the kubeconfig now points to another server: restart the operator to use it")
         # Pin the context, so that `kubectl config use-context` does not affect the operator.
         self._server, self._context = found.server, found.context
         files = (found.token_path, found.certificate_path, found.key_path)
-        return Reading(
+        return LoadedCredentials(
             (connection_info(found, self._trust_env),),
             files=tuple(file for file in files if file),
             is_cheap=not found.from_plugin,

@@ -14,12 +14,12 @@ from typing import Any
 import kopf
 
 from opkit._client.auth.connection_info import Infos
-from opkit._client.auth.credential_cache import Reading
+from opkit._client.auth.credential_cache import LoadedCredentials
 from opkit._client.transport import kopf_adapter
 from opkit.errors import CredentialsError
 
 
-def taking_only_known(function: Callable[..., Any]) -> Callable[..., Any]:
+def dropping_unknown_arguments(function: Callable[..., Any]) -> Callable[..., Any]:
     """
     Wrap a login handler so that it receives only the keyword arguments that it declares.
 
@@ -46,7 +46,7 @@ def taking_only_known(function: Callable[..., Any]) -> Callable[..., Any]:
 
 def call_login_handlers(
     functions: Sequence[Callable[..., Any]], settings: kopf.OperatorSettings | None, loop: asyncio.AbstractEventLoop
-) -> Reading[Infos]:
+) -> LoadedCredentials[Infos]:
     """
     Return the credentials from these login handlers, or from kopf's built-in logins if there are none.
 
@@ -62,7 +62,7 @@ def call_login_handlers(
         raise CredentialsError("the login was cancelled: the operator is stopping") from None
     infos = sorted(found, key=lambda info: -info.priority)
     ends = [info.expiration for info in infos if info.expiration is not None]
-    return Reading(_without_expiration(infos), expiration=min(ends, key=_in_utc, default=None))
+    return LoadedCredentials(_without_expiration(infos), expiration=min(ends, key=_in_utc, default=None))
 
 
 def _registry(functions: Sequence[Callable[..., Any]]) -> kopf.OperatorRegistry:
@@ -70,7 +70,7 @@ def _registry(functions: Sequence[Callable[..., Any]]) -> kopf.OperatorRegistry:
     for number, function in enumerate(functions):
         name = getattr(function, "__name__", "login")
         login = kopf.on.login(registry=registry, id=f"{name}-{number}", errors=kopf.ErrorsMode.PERMANENT)
-        login(taking_only_known(function))
+        login(dropping_unknown_arguments(function))
     return registry
 
 

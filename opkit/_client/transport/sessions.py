@@ -32,7 +32,7 @@ class Session:
     transport: Transport
 
 
-class Sessions:
+class HttpSessions:
     """Track the current HTTP sessions, in order of priority, and the replaced sessions that are still open."""
 
     def __init__(self, fence: Fence | None = None, connect: float | None = None) -> None:

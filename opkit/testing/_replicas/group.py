@@ -17,7 +17,7 @@ from typing import Any, Protocol
 
 from opkit._apiserver import topology
 from opkit._apiserver.storage.watchers import Selection
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
 from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit._core.config.settings import LeaderElectionMode, Settings
@@ -134,7 +134,7 @@ class ReconcileTracker(Observer):
     def _note(self, uid: str, controller: str, body: Raw) -> None:
         self._seen[uid, controller] = max(self._seen.get((uid, controller), 0), _generation(body))
 
-    def missing(self, store: Store, plan: Plan) -> Iterator[str]:
+    def missing(self, store: ClusterStore, plan: Plan) -> Iterator[str]:
         """Yield a message for each object that was not reconciled after its last change."""
         for one in plan.resources:
             for found in one.resource.select(topology.resources(store))[:1]:

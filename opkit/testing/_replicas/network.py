@@ -24,7 +24,7 @@ from opkit._apiserver.cluster import bookmark
 from opkit._apiserver.faults import Fault, FaultPlan
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.watchers import Selection, Watcher
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.wakeup import Wakeup
 from opkit._core.api.body import identity
 from opkit._core.api.protocol import Batch, Topology
@@ -299,7 +299,7 @@ class Pod(Protocol):
 class NetworkConnection(Connection):
     """Connect a replica to the API server over the simulated network. A cancelled request may never arrive."""
 
-    def __init__(self, store: Store, guesses: Guesses, server: ApiServer, pod: Pod, on_write: OnWrite) -> None:
+    def __init__(self, store: ClusterStore, guesses: Guesses, server: ApiServer, pod: Pod, on_write: OnWrite) -> None:
         """Connect a pod to the server. `on_write` is called after the server has executed each write."""
         super().__init__(store, guesses)
         self._server = server
@@ -447,7 +447,7 @@ class _Inbox:
         """Return the next item, or `None` when the watch ends. Raises `ApiError` for a server error or a timeout."""
         while not self._arrived:
             if not await self._wakeup.wait(timeout):
-                raise ApiError.of(0, message="the watch was silent for too long")
+                raise ApiError.of(0, message="the watch received no data within its inactivity timeout")
         item = self._arrived.popleft()
         if isinstance(item, ApiError):
             raise item

@@ -19,13 +19,13 @@ def clients():
 
 
 def test_fabric8_websocket_watch_sees_each_write_once(clients, environment, monkeypatch):
-    opened, real = [], transports.Messages.open
+    opened, real = [], transports.WebSocketTransport.open
 
     async def open(self, request):
         opened.append(request.path)
         await real(self, request)
 
-    monkeypatch.setattr(transports.Messages, "open", open)
+    monkeypatch.setattr(transports.WebSocketTransport, "open", open)
     done = subprocess.run([*clients, "client"], env=environment, capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr
     assert opened

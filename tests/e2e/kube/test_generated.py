@@ -86,7 +86,7 @@ def test_missing_permission_on_owner_finalizers_is_logged_with_the_fix(site, tmp
     manifest = SAMPLES / "webapp/manifests/webapp.yaml"
     site.kubectl("apply", "-f", manifest)
     with installed.at_work(tmp_path):
-        eventually(lambda: "an owner needs update on its finalizers: add to a Role: " in log.read_text(), 30)
+        eventually(lambda: "on the owner's finalizers: add to a Role: " in log.read_text(), 30)
         site.kubectl("delete", "-f", manifest, "--timeout=20s")
 
 

@@ -51,10 +51,10 @@ def test_every_field_is_applied_or_named(group, field):
     [
         ("watching.label_selectors['configmaps'] = 'a=b'", "still reconciled; use label_selector="),
         ("execution.executor = ThreadPoolExecutor(77)", "settings.parallel.threads"),
-        ("persistence.progress_storage = kopf.SmartProgressStorage(prefix='a.io')", "no counterpart"),
-        ("persistence.diffbase_storage.prefix = 'a.io'", "no counterpart"),
+        ("persistence.progress_storage = kopf.SmartProgressStorage(prefix='a.io')", "no equivalent setting"),
+        ("persistence.diffbase_storage.prefix = 'a.io'", "no equivalent setting"),
         ("networking.error_backoffs = itertools.count()", "settings.retry"),
-        ("admission.server = kopf.WebhookServer()", "no webhooks"),
+        ("admission.server = kopf.WebhookServer()", "no admission webhooks"),
         ("networking.request_timout = 5", "check the spelling"),
         ("trust_env = True", "check the spelling"),
         ("networking.request_timeout = 5", None),

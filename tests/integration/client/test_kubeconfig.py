@@ -186,7 +186,7 @@ def test_missing_plugin_is_named_in_the_error(write):
 
 def test_an_auth_provider_is_left_to_the_client_libraries(write):
     write(a=config({"auth-provider": {"name": "oidc"}}))
-    assert kubeconfig.needs_another_client()
+    assert kubeconfig.uses_auth_provider()
 
 
 def with_top(**fields):
@@ -235,7 +235,7 @@ def with_plugin(**fields):
         pytest.param(with_top(users="secret"), "users has to be a list, not a string", id="users"),
         pytest.param(with_top(users=["secret"]), r"users\[0\] has to be a mapping, not a string", id="user"),
         pytest.param(with_top(users=[{"user": {"token": "secret"}}]), r"users\[0\].name is missing", id="no-name"),
-        pytest.param(with_top(users=config()["users"] * 2), r"users\[1\].name is 'u', the name of another", id="twice"),
+        pytest.param(with_top(users=config()["users"] * 2), r"users\[1\].name repeats the name 'u'", id="twice"),
         pytest.param(with_top(**{"current-context": ["c"]}), "current-context has to be a string", id="current"),
         pytest.param(with_top(kind="Pod"), "kind has to be Config", id="kind"),
         pytest.param(with_top(apiVersion="v2"), "apiVersion has to be v1", id="version"),
@@ -315,9 +315,9 @@ def test_field_of_the_wrong_type_is_rejected(write, content, expected):
         ),
         pytest.param(config({"tokenFile": "/dev/null"}), "token file /dev/null is empty", id="empty-token-file"),
         pytest.param(config({"tokenFile": "."}), "can't be read", id="token-folder"),
-        pytest.param(config(cluster={"server": "ftp://x"}), "server is not the address", id="ftp"),
-        pytest.param(config(cluster={"server": "https://"}), "server is not the address", id="no-host"),
-        pytest.param(config(cluster={"server": "https://x:port"}), "server is not the address", id="no-port"),
+        pytest.param(config(cluster={"server": "ftp://x"}), "the server field is not a valid URL", id="ftp"),
+        pytest.param(config(cluster={"server": "https://"}), "the server field is not a valid URL", id="no-host"),
+        pytest.param(config(cluster={"server": "https://x:port"}), "the server field is not a valid URL", id="no-port"),
         pytest.param(with_top(contexts=[{"name": "c"}]), "names no cluster in its context 'c'", id="empty-context"),
         pytest.param(
             with_top(contexts=[{"name": "c", "context": {"cluster": "c", "user": "x"}}]),
@@ -401,7 +401,7 @@ def test_explicit_path_and_context_override_the_defaults(write, monkeypatch):
     monkeypatch.setenv("KUBECONFIG", str(folder / "a" / "config"))
     assert kubeconfig.load(path=folder / "b" / "config", context="c").server == "https://two"
     assert kubeconfig.load(context="c").server == "https://one"
-    assert not kubeconfig.needs_another_client(path=str(folder / "b" / "config"), context="c")
+    assert not kubeconfig.uses_auth_provider(path=str(folder / "b" / "config"), context="c")
     for path, context, expected in (
         (folder / "b" / "config", None, "has no context named 'other'"),
         (folder / "none", "c", "none does not exist"),
@@ -556,7 +556,7 @@ def test_v1beta1_plugin_needs_no_interactive_mode(ask):
         pytest.param({"status": {"token": "secret", "expirationTimestamp": "soon"}}, "did not print", id="stamp"),
         pytest.param({"status": {}}, "neither a token nor a certificate", id="nothing"),
         pytest.param({"status": None}, "did not print an ExecCredential", id="null"),
-        pytest.param({"status": {"clientKeyData": "secret"}}, "not both", id="key-alone"),
+        pytest.param({"status": {"clientKeyData": "secret"}}, "printed only one", id="key-alone"),
         pytest.param(
             {"apiVersion": V1BETA1, "status": {"token": "secret"}}, "did not respond in version", id="version"
         ),

@@ -312,7 +312,7 @@ def test_an_explicit_kubeconfig_wins_in_a_pod_unless_it_is_missing_or_empty(pod,
 def test_an_auth_provider_does_not_bypass_impersonation(monkeypatch, tmp_path):
     user = {"auth-provider": {"name": "oidc"}, "as": "ops"}
     monkeypatch.setenv("KUBECONFIG", str(kubeconfig(tmp_path / "config", {"server": "https://one"}, user)))
-    reading = logins.Reading((kopf.ConnectionInfo(server="https://one", token="t"),))
+    reading = logins.LoadedCredentials((kopf.ConnectionInfo(server="https://one", token="t"),))
     (info,) = logins.login(lambda: reading, has_handlers=False, path=None, context=None, trust_env=False).read().value
     assert (info.token, info.impersonation) == ("t", (("Impersonate-User", "ops"),))
 

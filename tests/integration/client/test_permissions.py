@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from opkit._client.permissions import explained
+from opkit._client.permissions import with_rbac_hint
 from opkit._core.api.resource import Resource
 from opkit.errors import ApiError, Forbidden
 from tests.integration.client.scripted import ScriptedServer, status_answer
@@ -15,7 +15,7 @@ SHOP = "/apis/example.com/v1/namespaces/shop/webapps/a"
 
 
 def said(message, method="patch", path=SHOP, **request):
-    return str(explained(Forbidden(message), method, path, **request))
+    return str(with_rbac_hint(Forbidden(message), method, path, **request))
 
 
 @pytest.mark.rule("20.6")
@@ -118,18 +118,18 @@ def test_block_owner_deletion_needs_update_on_the_owners_finalizers():
 )
 def test_403_unrelated_to_rbac_is_unchanged(message):
     error = Forbidden(message)
-    assert explained(error, "post", "/api/v1/namespaces/n/pods", media_type=APPLY) is error
+    assert with_rbac_hint(error, "post", "/api/v1/namespaces/n/pods", media_type=APPLY) is error
 
 
 @pytest.mark.parametrize(
     "error", [ApiError("x", status=500), ApiError("x", status=401), Forbidden("", reason="NotLeading")]
 )
 def test_other_errors_are_unchanged(error):
-    assert explained(error, "get", "/api/v1/pods") is error
+    assert with_rbac_hint(error, "get", "/api/v1/pods") is error
 
 
 def test_explained_error_keeps_its_details():
-    error = explained(Forbidden("", details={"name": "a"}), "get", "/api/v1/pods")
+    error = with_rbac_hint(Forbidden("", details={"name": "a"}), "get", "/api/v1/pods")
     assert isinstance(error, Forbidden) and error.details == {"name": "a"} and error.status == 403
 
 
@@ -146,7 +146,8 @@ def test_client_adds_the_missing_rule_to_a_403():
 
     explanation, times = asyncio.run(main())
     assert explanation == (
-        '403 Forbidden: configmaps "shop" is forbidden; apply needs both patch and create (create is missing): add to '
+        '403 Forbidden: configmaps "shop" is forbidden; '
+        "server-side apply needs both patch and create (create is missing): add to "
         'a Role in the namespace n: {apiGroups: [""], resources: [configmaps], verbs: [patch, create]}'
     )
     assert times == 1

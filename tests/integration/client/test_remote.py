@@ -523,7 +523,7 @@ def test_dropped_connection_raises_after_the_earlier_events(watched):
 def test_silent_watch_times_out(watched, steps):
     """This detects half-open connections."""
     taken = watched(*steps, patience=0.2)
-    assert isinstance(taken[-1], Unreachable) and "silent" in str(taken[-1])
+    assert isinstance(taken[-1], Unreachable) and "inactivity timeout" in str(taken[-1])
 
 
 @pytest.mark.rule("10.7")

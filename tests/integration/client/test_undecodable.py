@@ -95,7 +95,10 @@ def test_undecodable_object_is_skipped_in_a_list(bad, others, caplog):
     names = [f"good-{number}" for number in range(others)]
     calls, lists = run([listed(item("bad", 1, bad), *(item(name, 1) for name in names))], [stream(*LAST)])
     assert set(calls) == {*names, "last"} and lists == 1
-    assert "Skipping ConfigMap default/bad, which can't be decoded: it " in caplog.text and "s3cret" not in caplog.text
+    assert (
+        "Skipping ConfigMap default/bad, which can't be decoded: its JSON " in caplog.text
+        and "s3cret" not in caplog.text
+    )
 
 
 @pytest.mark.rule("1.12")
@@ -114,7 +117,7 @@ def test_undecodable_object_survives_a_relist_and_is_reconciled_once_fixed(bad):
 def test_stale_cached_state_is_not_reconciled(bad, caplog):
     watches = [stream(pause(0.2), line("MODIFIED", "one", 11, bad), pause(1.5), *LAST)]
     assert run([listed(item("one", 1))], watches, requeue_after=1) == (["one", "last"], 1)
-    assert "422 Undecodable: it " in caplog.text
+    assert "422 Undecodable: its JSON " in caplog.text
 
 
 def test_deletion_of_an_undecodable_object_is_handled(bad):

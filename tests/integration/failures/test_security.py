@@ -19,8 +19,8 @@ import pytest
 
 import opkit
 from opkit._apiserver.http.server import ApiServer
-from opkit._apiserver.http.state import StateKeeper
-from opkit._apiserver.store import Store
+from opkit._apiserver.http.state import StateSaver
+from opkit._apiserver.store import ClusterStore
 from opkit._client.auth import kubeconfig
 from opkit._client.injected import clients
 from opkit._core.api.resource import Resource
@@ -293,12 +293,12 @@ def test_state_file_is_readable_by_its_owner_only(tmp_path, open_umask):
     path = tmp_path / "state"
 
     async def main(store):
-        async with StateKeeper(store, path):
+        async with StateSaver(store, path):
             pass
 
     with FakeEventInjector(secrets_operator()) as op:
         op.add("secrets", "plain", data={"key": SECRET})
-        assert isinstance(op.store, Store)
+        assert isinstance(op.store, ClusterStore)
         asyncio.run(main(op.store))
     assert path.stat().st_size > 0
     assert mode(path) == 0o600

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 
 START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 
@@ -53,7 +53,7 @@ def clock():
 
 def make_store(clock, **options):
     """Return a store with the CRD for shops."""
-    store = Store(clock, random.Random(0), **options)
+    store = ClusterStore(clock, random.Random(0), **options)
     store.create(store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions"), copy.deepcopy(DEFINITION))
     return store
 

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.writes.options import Options
 from opkit.errors import Conflict
 from tests.unit.apiserver.conftest import DEFINITION, Clock
@@ -42,7 +42,7 @@ SPEC = {
 @pytest.fixture
 def apply():
     """Return a function that applies a spec as a field manager and returns the resulting spec."""
-    store = Store(Clock(), random.Random(0))
+    store = ClusterStore(Clock(), random.Random(0))
     definition = copy.deepcopy(DEFINITION)
     definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"] = {
         "type": "object",
@@ -123,7 +123,7 @@ def test_forced_apply_takes_ownership(apply):
 @pytest.fixture
 def apply_builtin():
     """Return a function that applies the spec of a built-in kind as a field manager."""
-    store = Store(Clock(), random.Random(0))
+    store = ClusterStore(Clock(), random.Random(0))
 
     def run(manager, kind, spec):
         endpoint = store.endpoint_of({"apiVersion": "v1", "kind": kind})

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from opkit._apiserver.builtins import scalars, types
-from opkit._apiserver.builtins.decoding import Unreadable, decode
+from opkit._apiserver.builtins.decoding import DecodeError, decode
 from opkit._core.api import quantities
 
 
@@ -46,7 +46,7 @@ def test_invalid_quantity_is_rejected(text):
     [
         (scalars.time, "2020-01-01T02:00:00.5+02:00", "2020-01-01T00:00:00Z"),
         (scalars.micro_time, "2020-01-01T02:00:00.123456+02:00", "2020-01-01T00:00:00.123456Z"),
-        (scalars.encoded, "YQ=\n=", "YQ=="),
+        (scalars.normalize_base64, "YQ=\n=", "YQ=="),
     ],
 )
 def test_times_become_utc_and_base64_loses_line_breaks(read, text, expected):
@@ -78,7 +78,7 @@ def test_unknown_fields_are_dropped_and_reported_by_path():
 
 
 def test_body_that_is_not_an_object_is_rejected():
-    with pytest.raises(Unreadable, match=r"array into Go value of type v1\.Pod"):
+    with pytest.raises(DecodeError, match=r"array into Go value of type v1\.Pod"):
         decode("core.v1.Pod", [], [])
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._apiserver.faults import NO_FAULT, FaultPlan, Stream
+from opkit._apiserver.faults import NO_FAULT, FaultPlan, WatchFaults
 
 
 @pytest.mark.parametrize(
@@ -53,8 +53,8 @@ def test_unreachable_differs_from_a_lost_response():
 def test_watch_faults_affect_only_open_watches_of_that_resource():
     plan, ended = FaultPlan(), []
     shops, pods = (
-        Stream("shops", lambda error: ended.append(("shops", error.status))),
-        Stream("pods", ended.append),
+        WatchFaults("shops", lambda error: ended.append(("shops", error.status))),
+        WatchFaults("pods", ended.append),
     )
     plan.opened(shops)
     plan.opened(pods)
@@ -66,7 +66,7 @@ def test_watch_faults_affect_only_open_watches_of_that_resource():
 
 def test_clear_removes_all_faults():
     plan = FaultPlan()
-    stream = Stream("shops", lambda error: None)
+    stream = WatchFaults("shops", lambda error: None)
     plan.opened(stream)
     plan.watch().silence()
     plan.fail("get").times(5)

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from opkit._apiserver.schemas.checks import Checks
+from opkit._apiserver.schemas.checks import SchemaValidator
 from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit.errors import ApiError
 from tests.unit.apiserver.conftest import DEFINITION, Clock, make_store
@@ -135,7 +135,7 @@ def test_no_request_breaks_the_store(prepared, request_, patch_type, junk):
 
 def test_many_validation_errors_are_collected_quickly():
     """Deduplication must not compare each error with all others."""
-    checks = Checks({"type": "array", "items": {"type": "integer"}})
+    checks = SchemaValidator({"type": "array", "items": {"type": "integer"}})
     before = time.process_time()
     causes, _ = checks.validate(["x"] * 20_000, "spec.a")
     assert len(causes) == 20_000 and time.process_time() - before < 10

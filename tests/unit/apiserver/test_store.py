@@ -10,7 +10,7 @@ from opkit._apiserver.schemas.checks import same
 from opkit._apiserver.schemas.schema import Schema
 from opkit._apiserver.storage.storage import FIRST_VERSION
 from opkit._apiserver.storage.watchers import Selection
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit.errors import ApiError, NotFound
 from tests.unit.apiserver.conftest import Clock, make_store, shop
 
@@ -122,7 +122,7 @@ def test_compaction_expires_old_versions_and_continue_tokens(store, shops):
 
 
 def test_version_1_is_expired_on_a_new_store():
-    store = Store(Clock(), random.Random(0))
+    store = ClusterStore(Clock(), random.Random(0))
     assert store.version > FIRST_VERSION
     with pytest.raises(ApiError) as caught:
         store.watch(store.endpoint("", "v1", "configmaps"), Selection(), 1, lambda: None)

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from opkit._client.auth.credential_cache import CredentialCache, Reading
+from opkit._client.auth.credential_cache import CredentialCache, LoadedCredentials
 from opkit.errors import CredentialsError
 
 START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
@@ -29,7 +29,7 @@ class Login:
             raise CredentialsError(self.fails)
         expiration = None if self.lives is None else self.wall() + datetime.timedelta(seconds=self.lives)
         value = f"{self.gives}-{self.readings}" if self.gives == "new" else self.gives
-        return Reading((value,), self.files, self.is_cheap, expiration, self.slow_files)
+        return LoadedCredentials((value,), self.files, self.is_cheap, expiration, self.slow_files)
 
 
 @pytest.fixture
@@ -65,7 +65,9 @@ def test_already_expired_credentials_are_used_until_rejected(login, lives):
 def test_naive_expiration_is_utc(login):
     """This matches kopf."""
     login.keeper = CredentialCache(
-        lambda: Reading("t", expiration=datetime.datetime(2030, 1, 1, 0, 1)), now=lambda: login.time, wall=login.wall
+        lambda: LoadedCredentials("t", expiration=datetime.datetime(2030, 1, 1, 0, 1)),
+        now=lambda: login.time,
+        wall=login.wall,
     )
     login.keeper.start()
     assert not login.keeper.is_due()

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from opkit._client.decoding import decode, fallback
+from opkit._client.decoding import decode, with_json_fallback
 
 EVENT = {"type": "ADDED", "object": {"n": 2**63 - 1, "x": 1.5, "text": "漢字 😀", "none": None, "list": [True, {}]}}
 
@@ -26,7 +26,7 @@ def test_standard_library_is_only_a_fallback():
             raise ValueError("refused")
         return "fast"
 
-    assert (fallback(refusing)(b"1"), fallback(refusing)(b"2")) == (1, "fast")
+    assert (with_json_fallback(refusing)(b"1"), with_json_fallback(refusing)(b"2")) == (1, "fast")
 
 
 @pytest.mark.parametrize("text", [b' {"a": 1}\r\n', b'\xef\xbb\xbf{"a": 1}', '{"a": 1}'.encode("utf-16")])

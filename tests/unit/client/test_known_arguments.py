@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from opkit._client.transport.kopf_logins import taking_only_known
+from opkit._client.transport.kopf_logins import dropping_unknown_arguments
 
 
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
@@ -16,7 +16,7 @@ def test_wrapper_passes_only_declared_arguments_and_keeps_the_name(is_async):
     def plain(logger, memo=None):
         return logger, memo
 
-    function = taking_only_known(asynchronous if is_async else plain)
+    function = dropping_unknown_arguments(asynchronous if is_async else plain)
     given = {"logger": "l", "settings": "s"}
     found = asyncio.run(function(**given)) if is_async else function(**given)
     assert found == ("l", None) and function.__name__ in ("asynchronous", "plain")
@@ -27,4 +27,4 @@ def test_function_with_kwargs_is_not_wrapped():
     def login(**given):
         return given
 
-    assert taking_only_known(login) is login
+    assert dropping_unknown_arguments(login) is login

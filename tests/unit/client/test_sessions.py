@@ -5,12 +5,12 @@ import asyncio
 import pytest
 
 from opkit._client.auth.connection_info import ConnectionInfo
-from opkit._client.transport.sessions import Sessions
+from opkit._client.transport.sessions import HttpSessions
 from opkit.errors import CredentialsError
 
 
 async def host_of(server):
-    sessions = Sessions()
+    sessions = HttpSessions()
     sessions.open((ConnectionInfo(server=server),))
     await sessions.close()
     return sessions.current[0].host

@@ -11,7 +11,7 @@ from aiohttp.test_utils import make_mocked_request
 
 import opkit
 from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._cli.supervisor import merging
 from opkit._endpoints import health
 from opkit._endpoints.health import Phase, readiness
@@ -33,7 +33,7 @@ def registry():
 
 
 def empty_store():
-    return Store(lambda: datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), random.Random(0))
+    return ClusterStore(lambda: datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), random.Random(0))
 
 
 @pytest.mark.rule("16.3")

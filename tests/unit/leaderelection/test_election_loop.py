@@ -9,7 +9,7 @@ import random
 import pytest
 
 from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.protocol import EventType
 from opkit._leaderelection.election_loop import ElectionLoop, LeaseClient
 from opkit._leaderelection.elector import ElectionState, ElectionTimings
@@ -54,7 +54,7 @@ class Field:
     def __init__(self):
         self.loop = VirtualLoop()
         self.clock = VirtualClock(self.loop, START)
-        store = Store(self.clock.wall, random.Random(0))
+        store = ClusterStore(self.clock.wall, random.Random(0))
         self.server = Server(store, self.loop.time)
         self.leases = store.endpoint("coordination.k8s.io", "v1", "leases")
         self.reported = {}

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._leaderelection.fence_check import LEASES, refusal
 from opkit._leaderelection.record import empty_lease
 from opkit.testing._virtual_time import VirtualLoop
@@ -16,7 +16,7 @@ REFUSED = "leases \"web\" is forbidden: ValidatingAdmissionPolicy 'opkit-fence.d
 
 @pytest.fixture
 def cluster():
-    return SimulatedCluster(Store(lambda: datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), random.Random(0)))
+    return SimulatedCluster(ClusterStore(lambda: datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), random.Random(0)))
 
 
 def asked(cluster):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from opkit._apiserver.kinds.kind import Endpoint, Kind
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import version_rank
 
@@ -25,20 +25,20 @@ def core_versions() -> Raw:
     return {"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []}
 
 
-def groups(store: Store) -> Raw:
+def groups(store: ClusterStore) -> Raw:
     """Return the APIGroupList, which excludes the core group."""
     names = sorted({kind.group for kind in store.kinds() if kind.group})
     found = [document for name in names if (document := _group(store, name))]
     return {"kind": "APIGroupList", "apiVersion": "v1", "groups": found}
 
 
-def group(store: Store, name: str) -> Raw | None:
+def group(store: ClusterStore, name: str) -> Raw | None:
     """Return an APIGroup, or `None` if the group is not served."""
     document = _group(store, name)
     return {"kind": "APIGroup", "apiVersion": "v1", **document} if document else None
 
 
-def _group(store: Store, name: str) -> Raw | None:
+def _group(store: ClusterStore, name: str) -> Raw | None:
     served = {version for kind in store.kinds() if kind.group == name for version in kind.served_versions}
     versions = [
         {"groupVersion": f"{name}/{version}", "version": version}
@@ -47,13 +47,13 @@ def _group(store: Store, name: str) -> Raw | None:
     return {"name": name, "versions": versions, "preferredVersion": versions[0]} if versions else None
 
 
-def endpoints(store: Store, group: str, version: str) -> list[Endpoint]:
+def endpoints(store: ClusterStore, group: str, version: str) -> list[Endpoint]:
     """Return an `Endpoint` for each kind that is served in this API group and version."""
     found = [kind.endpoint(version) for kind in store.kinds() if kind.group == group]
     return [endpoint for endpoint in found if endpoint is not None]
 
 
-def resources(store: Store, group: str, version: str) -> Raw | None:
+def resources(store: ClusterStore, group: str, version: str) -> Raw | None:
     """Return the APIResourceList of a group version, or `None` if it is not served."""
     served = endpoints(store, group, version)
     if not served:

@@ -7,7 +7,7 @@ from typing import Any
 
 from opkit._apiserver.http.documents import discovery, schemas
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 
 _INFO = {"title": "opkit", "version": "v1"}
@@ -20,14 +20,14 @@ _OPEN = ("x-kubernetes-preserve-unknown-fields", "x-kubernetes-int-or-string", "
 _KEPT = ("type", "format", "description", "required", "enum", "default")
 
 
-def index(store: Store, prefix: str) -> Raw:
+def index(store: ClusterStore, prefix: str) -> Raw:
     """Return the OpenAPI v3 index, with one URL under `prefix` for each group version."""
     versions = {(kind.group, version) for kind in store.kinds() for version in kind.served_versions}
     paths = sorted(f"apis/{group}/{version}" if group else f"api/{version}" for group, version in versions)
     return {"paths": {path: {"serverRelativeURL": f"{prefix}/openapi/v3/{path}"} for path in paths}}
 
 
-def document(store: Store, group: str, version: str) -> Raw | None:
+def document(store: ClusterStore, group: str, version: str) -> Raw | None:
     """Return the OpenAPI v3 document of a group version, or `None` if it is not served."""
     endpoints = discovery.endpoints(store, group, version)
     if not endpoints:
@@ -36,7 +36,7 @@ def document(store: Store, group: str, version: str) -> Raw | None:
     return {"openapi": "3.0.0", "info": _INFO, "paths": paths, "components": {"schemas": _schemas(endpoints, 3)}}
 
 
-def swagger(store: Store) -> Raw:
+def swagger(store: ClusterStore) -> Raw:
     """Return the OpenAPI v2 document."""
     found = [kind.endpoint(version) for kind in store.kinds() for version in kind.served_versions]
     endpoints = [endpoint for endpoint in found if endpoint is not None]

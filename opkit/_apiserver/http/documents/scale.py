@@ -9,7 +9,7 @@ from opkit._apiserver.http.documents import jsonpath
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import patches
 from opkit._apiserver.storage.records import Record
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.writes.options import Options
 from opkit._core.api.body import Raw
 
@@ -34,7 +34,7 @@ def read(endpoint: Endpoint, record: Record) -> Raw:
     return scale
 
 
-def write(store: Store, endpoint: Endpoint, record: Record, scale: Any, options: Options) -> Record:
+def write(store: ClusterStore, endpoint: Endpoint, record: Record, scale: Any, options: Options) -> Record:
     """Set an object's replicas from a Scale, whose resourceVersion is a precondition."""
     spec = scale.get("spec") if isinstance(scale, dict) else None
     replicas = spec.get("replicas", 0) if isinstance(spec, dict) else 0

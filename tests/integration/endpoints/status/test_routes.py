@@ -11,7 +11,7 @@ import pytest
 
 import opkit
 from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._endpoints.server import listeners
 from opkit._endpoints.server.address import Address
 from opkit._endpoints.server.listeners import arrange, opened
@@ -47,7 +47,7 @@ async def served(routes=route_group, **options):
         if name == "bad":
             raise ValueError("this Secret is not good")
 
-    store = Store(lambda: datetime.datetime.now(datetime.UTC), random.Random(0))
+    store = ClusterStore(lambda: datetime.datetime.now(datetime.UTC), random.Random(0))
     secrets = store.endpoint("", "v1", "secrets")
     store.create(store.endpoint("", "v1", "namespaces"), {"metadata": {"name": "shop"}}, None)
     for name in ("good", "bad"):

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit.testing._embedded import EmbeddedCluster
 
 DEFINITION = """
@@ -50,7 +50,7 @@ def utc_now():
 
 
 def new_store(**options):
-    return Store(utc_now, random.Random(0), **options)
+    return ClusterStore(utc_now, random.Random(0), **options)
 
 
 @pytest.fixture

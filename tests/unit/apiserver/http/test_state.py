@@ -182,7 +182,7 @@ def test_failed_save_is_logged_and_retried_on_the_next_change(tmp_path, monkeypa
     maps = store.endpoint("", "v1", "configmaps")
 
     async def main():
-        async with state.StateKeeper(store, path):
+        async with state.StateSaver(store, path):
             with monkeypatch.context() as broken:
                 broken.setattr(os, "replace", lambda *_: (_ for _ in ()).throw(OSError(28, "No space left on device")))
                 store.create(maps, {"metadata": {"name": "lost"}}, "default")
@@ -201,7 +201,7 @@ def test_changes_are_saved_promptly_and_on_shutdown(tmp_path):
     maps = store.endpoint("", "v1", "configmaps")
 
     async def main():
-        async with state.StateKeeper(store, path):
+        async with state.StateSaver(store, path):
             assert path.exists()
             store.create(maps, {"metadata": {"name": "soon"}}, "default")
             async with asyncio.timeout(10):

@@ -6,14 +6,14 @@ import random
 
 import pytest
 
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._cli.reload.contents import Contents
 from opkit.testing._crds import permissive
 
 
 @pytest.fixture
 def store():
-    return Store(lambda: datetime.datetime.now(datetime.UTC), random.Random(0))
+    return ClusterStore(lambda: datetime.datetime.now(datetime.UTC), random.Random(0))
 
 
 def data(store):

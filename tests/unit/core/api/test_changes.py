@@ -5,7 +5,7 @@ import dataclasses
 
 import pytest
 
-from opkit._client.discovery import Discovery, Found
+from opkit._client.discovery import Discovery, GroupResources
 from opkit._core.api.protocol import Mark
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit.errors import ApiError, Forbidden, NotFound, Unreachable
@@ -249,7 +249,7 @@ def test_bare_name_does_not_switch_to_a_new_resource_in_another_group(scenario):
 
 
 def partly(resources, *failed):
-    found = Found(resources)
+    found = GroupResources(resources)
     found.failed = frozenset(failed)
     return found
 

@@ -5,7 +5,7 @@ import traceback
 import pytest
 
 import opkit
-from opkit._client.permissions import explained
+from opkit._client.permissions import with_rbac_hint
 from opkit.errors import ApiError
 
 PATH = "/api/v1/namespaces/shop/secrets/db"
@@ -14,7 +14,7 @@ PLAIN, ENCODED = "swordfish", "c3dvcmRmaXNo"
 
 def redacted(message, payload=None, path=PATH, status=422):
     error = ApiError.of(status, message=message, details={"causes": [{"field": "patch", "message": message}]})
-    return explained(error, "PATCH", path, payload=payload)
+    return with_rbac_hint(error, "PATCH", path, payload=payload)
 
 
 @pytest.mark.parametrize(

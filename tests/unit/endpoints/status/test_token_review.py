@@ -9,7 +9,7 @@ import types
 import pytest
 
 from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._endpoints.status.token_review import Reviewer, Reviews
 from opkit.errors import Unreachable
 
@@ -91,7 +91,7 @@ def test_unreachable_server_is_logged_once_per_outage(caplog):
 
 
 def test_missing_review_api_is_logged_with_an_alternative(caplog):
-    store = Store(lambda: datetime.datetime.now(datetime.UTC), random.Random(0))
+    store = ClusterStore(lambda: datetime.datetime.now(datetime.UTC), random.Random(0))
     assert ask(SimulatedCluster(store), "any")[0] == 500
     (record,) = caplog.records
     assert record.getMessage().endswith(

@@ -9,7 +9,7 @@ import pytest
 
 import opkit
 from opkit._apiserver.cluster import SimulatedCluster
-from opkit._apiserver.store import Store
+from opkit._apiserver.store import ClusterStore
 from opkit._core.timing.clock import LoopClock
 from opkit._runtime.manager.manager import ShutdownSignal, Stopped
 from opkit.testing._crds import permissive
@@ -32,7 +32,7 @@ class Run:
     """Run an operator in virtual time and record when it ends."""
 
     def __init__(self, loop, registry, grace=5.0, connect=None):
-        store = Store(lambda: datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), random.Random(0))
+        store = ClusterStore(lambda: datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), random.Random(0))
         endpoint = store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
         store.create(endpoint, permissive("webs", "Web", "example.com"))
         settings = opkit.Settings()
