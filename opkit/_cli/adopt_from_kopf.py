@@ -45,7 +45,7 @@ class KopfMetadata:
     """Store the kopf metadata found on one object."""
 
     finalizers: dict[int, str]
-    """The finalizers, by list index."""
+    """kopf's finalizers on the object, by their index in `metadata.finalizers`."""
     annotations: dict[str, str]
     status: object
     """The value of `status.kopf`, where older kopf versions stored their progress."""
@@ -71,7 +71,7 @@ class KopfMetadata:
 
     def patches(self, *, has_status: bool) -> Iterator[tuple[str | None, Patch]]:
         """
-        Yield (subresource, JSON patch) pairs that remove the metadata, provided that it has not changed.
+        Yield (subresource, JSON patch) pairs that remove kopf's metadata from the object, unless it has changed.
 
         The finalizer is in the last patch, because removing it may complete the object's deletion.
         """
@@ -92,7 +92,11 @@ class KopfMetadata:
 
 
 def other_prefixes(raw: Raw, names: KopfNames) -> set[str]:
-    """Return the custom annotation prefixes that kopf has marked. Unrelated annotations may share them."""
+    """
+    Return the annotation prefixes that have a `kopf-managed` annotation but are not in `names`.
+
+    They are not removed automatically, because unrelated annotations may have the same prefix.
+    """
     parts = [key.partition("/") for key in _annotations(raw) if not names.owns(key)]
     return {prefix for prefix, _, name in parts if name == _MARKER}
 
@@ -118,10 +122,10 @@ _TRIES = 10
     "namespaces",
     multiple=True,
     callback=namespace_names,
-    help="Namespaces, separated by commas. May be repeated.",
+    help="Process objects in these namespaces, separated by commas. May be repeated.",
 )
 @click.option("-A", "--all-namespaces", "everywhere", is_flag=True, help="Process objects in all namespaces.")
-@click.option("--yes", is_flag=True, help="Apply the changes. Without this flag, only list them.")
+@click.option("--yes", is_flag=True, help="Remove kopf's metadata. Without this flag, only list it.")
 @click.option(
     "--finalizer",
     "finalizers",
@@ -178,7 +182,7 @@ async def _resolved(cluster: RemoteCluster, resource: str) -> Resource:
 async def _objects(
     cluster: RemoteCluster, kind: Resource, names: Sequence[str], namespaces: Collection[str], everywhere: bool
 ) -> AsyncIterator[Raw]:
-    """Yield the selected objects. Raises `NotFoundFailure` if a name matches no object."""
+    """Yield the objects that the command line selects. Raises `NotFoundFailure` if a name matches no object."""
     missing = set(names)
     places: Collection[str | None] = namespaces
     if everywhere or not kind.namespaced:
@@ -208,13 +212,13 @@ class _Adoption:
         self._names = names
 
     async def run(self, objects: Sequence[Raw], is_meant: bool) -> int:
-        """List or remove the metadata, and return the exit status."""
+        """Print kopf's metadata on each object, remove it if `--yes` was given, and return the exit status."""
         count = failures = 0
         for raw in objects:
             if not (traces := KopfMetadata.of(raw, self._names)):
                 continue
             count += 1
-            ends = " It is being deleted, and kopf's delete handlers will not run." if is_deleting(raw) else ""
+            ends = " The object is being deleted, and kopf's delete handlers will not run." if is_deleting(raw) else ""
             try:
                 if is_meant:
                     await self._remove(raw)
@@ -225,7 +229,10 @@ class _Adoption:
                 echo_lines([f"{self._kind.plural} {reference(raw)}: {traces}.{ends}"])
         self._summarize(len(objects), count, failures, is_meant)
         for prefix in sorted({one for raw in objects for one in other_prefixes(raw, self._names)}):
-            echo(f"Note: found kopf annotations with a custom prefix; add --prefix {prefix}", err=True)
+            echo(
+                f"Note: found kopf annotations with a custom prefix; to remove them too, add --prefix {prefix}",
+                err=True,
+            )
         return 1 if failures else 0
 
     def _summarize(self, total: int, count: int, failures: int, is_meant: bool) -> None:

@@ -30,7 +30,7 @@ from opkit.errors import ApiError, OpkitError
 @click.option(
     "--data",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Persist the server's objects in this file between runs.",
+    help="Save the server's objects in this file, so that they survive a restart.",
 )
 @click.option(
     "--garbage-collection/--no-garbage-collection",

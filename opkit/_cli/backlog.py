@@ -1,4 +1,4 @@
-"""Implement `opkit backlog`, which lists the requests in a shared queue."""
+"""Implement `opkit backlog`, which lists the reconcile requests in a shared work queue (PostgreSQL or Redis)."""
 
 from __future__ import annotations
 
@@ -26,12 +26,18 @@ from opkit.backlog import Backlog, Counts, Waiting
     metavar="NS",
     multiple=True,
     callback=namespace_names,
-    help="Only objects in these namespaces, separated by commas. May be repeated.",
+    help="Select only objects in these namespaces, separated by commas. May be repeated.",
 )
 @click.option(
-    "--limit", type=click.IntRange(min=1), default=20, show_default=True, help="Maximum number of requests to list."
+    "--limit",
+    type=click.IntRange(min=1),
+    default=20,
+    show_default=True,
+    help="Maximum number of reconcile requests to list.",
 )
-@click.option("--forget", metavar="CONTROLLER", help="Delete the queued requests of a removed or renamed controller.")
+@click.option(
+    "--forget", metavar="CONTROLLER", help="Delete the queued reconcile requests of a removed or renamed controller."
+)
 @click.option(
     "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
 )
@@ -47,14 +53,17 @@ def backlog(
     output: str,
 ) -> None:
     """
-    List the requests in a shared queue, and the workers that have claimed them.
+    List the reconcile requests in a shared work queue (PostgreSQL or Redis).
+
+    A request is due (waiting for a worker process), scheduled (due later) or claimed (a worker is processing it). If a
+    worker stops responding, its claim expires and the request becomes due again.
 
     RESOURCE, NAME and --namespace select objects, also for --forget. The exit status is 1 if the queue is unreachable.
 
     Example: opkit backlog webapps --queue redis://localhost
     """
     if backlog is None:
-        raise click.UsageError("no queue given; pass --queue URL or set OPKIT_QUEUE")
+        raise click.UsageError("no shared queue was specified; pass --queue URL or set OPKIT_QUEUE")
 
     def is_chosen(one: Waiting) -> bool:
         entry = one.entry
@@ -65,7 +74,10 @@ def backlog(
         await backlog.open()
         try:
             if forget is not None:
-                echo(f"Deleted {await _forget(backlog, forget, is_chosen)} queued requests of {forget}.", err=True)
+                echo(
+                    f"Deleted {await _forget(backlog, forget, is_chosen)} queued reconcile requests of {forget}.",
+                    err=True,
+                )
             counts = await backlog.counts()
             kinds = sorted({kind for kind, _ in counts if resource is None or _means(resource, kind)})
             # Backends cannot search by name or namespace, so filtering needs all entries of the resource.
@@ -85,7 +97,7 @@ def backlog(
 
 
 async def _forget(backlog: Backlog, controller: str, is_chosen: Callable[[Waiting], bool]) -> int:
-    """Delete a controller's selected queue entries that no worker is processing, and return how many were deleted."""
+    """Delete a controller's selected reconcile requests that no worker is processing, and return their number."""
     counts = await backlog.counts()
     found = await backlog.waiting(limit=sum(map(_total, counts.values())) + 1)
     waiting = [one for one in found if one.holder is None and one.entry.controller == controller]
@@ -129,6 +141,7 @@ def _as_json(counts: Mapping[tuple[str, str], Counts], found: Sequence[Waiting])
 
 
 _CONTROLLERS = ("RESOURCE", "CONTROLLER", "DUE", "SCHEDULED", "CLAIMED")
+_LEGEND = "DUE: waiting for a worker. SCHEDULED: due later. CLAIMED: a worker is processing the request."
 _ENTRIES = ("OBJECT", "CONTROLLER", "STATE", "ATTEMPT", "TRIGGERS")
 
 
@@ -137,7 +150,7 @@ def _shown(counts: Mapping[tuple[str, str], Counts], found: Sequence[Waiting], l
         yield "The queue is empty."
         return
     rows = [(*place, str(one.due), str(one.scheduled), str(one.held)) for place, one in sorted(counts.items())]
-    yield table([_CONTROLLERS, *rows])
+    yield f"{table([_CONTROLLERS, *rows])}\n{_LEGEND}"
     if found:
         more = "\nUse --limit to list more." if len(found) > limit else ""
         yield table([_ENTRIES, *map(_entry, found[:limit])]) + more

@@ -30,8 +30,8 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bo
     """
     Validate the handlers in PATHS (default: handlers.py) without a cluster.
 
-    Print the compiled plan, or every problem with its file and line. The exit status is 1 if there are problems, and 2
-    if a file does not exist.
+    Print each resource with its controllers, handlers and options, or every problem with its file and line. The exit
+    status is 1 if there are problems, and 2 if a file does not exist.
 
     Example: opkit check handlers.py
     """
@@ -55,7 +55,7 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bo
 
 
 def _print_problems(problems: Iterable[Problem], form: str) -> int:
-    """Print the problems on standard output, since they are the command's result."""
+    """Print the problems in the handlers on standard output, since they are the command's result, and return 1."""
     problems = list(problems)
     if form == "json":
         echo(json.dumps({"plan": None, "problems": [_as_dict(problem) for problem in problems]}, indent=2))

@@ -34,7 +34,11 @@ class ChildProcess:
     async def start(
         cls, command: Sequence[str], variables: Callable[[int], dict[str, str]], pass_fds: Sequence[int] = ()
     ) -> ChildProcess:
-        """Start a process. `variables` returns its extra environment, given the descriptor of its socket."""
+        """
+        Start a child process that shares a socket pair with this process.
+
+        `variables` is called with the file descriptor of the child's socket, and returns extra environment variables.
+        """
         ours, theirs = socket.socketpair()
         ours.setblocking(False)
         with theirs:
@@ -53,7 +57,7 @@ class ChildProcess:
         return cls(process, ours)
 
     def go_ahead(self) -> None:
-        """Let the process continue from `wait_for_go_ahead`."""
+        """Send the start message, which the child process is waiting for before it continues its startup."""
         with contextlib.suppress(ConnectionError):  # the process has exited
             self.link.send(_GO)
 
@@ -65,7 +69,7 @@ class ChildProcess:
         return status if status >= 0 else 128 - status
 
     def terminate(self) -> None:
-        """Send SIGTERM. A second one aborts the process's graceful shutdown."""
+        """Send SIGTERM to the child process. A second SIGTERM aborts its graceful shutdown."""
         with contextlib.suppress(ProcessLookupError):
             self._process.terminate()
 
@@ -80,12 +84,12 @@ class ChildProcess:
 
 
 def keep_private(descriptor: int) -> None:
-    """Keep subprocesses of handlers from inheriting a descriptor, which they would hold open."""
+    """Keep subprocesses of handlers from inheriting a file descriptor, which they would hold open."""
     os.set_inheritable(descriptor, False)
 
 
 def wait_for_go_ahead(link: socket.socket, report: bytes = b"") -> None:
-    """Send `report` to the parent, and block until its start message. Exit if the parent is gone."""
+    """Send `report` to the parent process, and block until it allows this child to start. Exit if it is gone."""
     with contextlib.suppress(ConnectionError):
         if report:
             link.sendall(report)

@@ -42,13 +42,17 @@ def chosen_cluster(kubeconfig: str | None, context: str | None) -> Iterator[None
 
 
 def embedded_environment(kubeconfig: Path) -> contextlib.AbstractContextManager[None]:
-    """Point client libraries and child processes at the embedded server, and hide a pod's cluster from them."""
+    """
+    Point KUBECONFIG at the embedded API server for the duration of a `with` block.
+
+    The in-cluster variables are unset, so that client libraries and subprocesses in a pod can't reach the real cluster.
+    """
     return _environment(KUBECONFIG=str(kubeconfig), KUBERNETES_SERVICE_HOST=None, KUBERNETES_SERVICE_PORT=None)
 
 
 @contextlib.contextmanager
 def _environment(**variables: str | None) -> Iterator[None]:
-    """Set environment variables for the duration of the block. `None` unsets one."""
+    """Set environment variables for the duration of the block. A value of `None` unsets the variable."""
 
     def update(values: dict[str, str | None]) -> None:
         for name, value in values.items():

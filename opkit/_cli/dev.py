@@ -31,7 +31,7 @@ _POLL_INTERVAL = 0.2
 
 
 def free_address() -> Address:
-    """Return a loopback address for the web UI: the in-cluster port if it is free, otherwise any free port."""
+    """Return a loopback address for the web UI: port 8091, as in generated Deployments, or else any free port."""
     for port in (PAGE_PORT, 0):
         with contextlib.suppress(OSError), socket.create_server((LOOPBACK, port)) as listener:
             return Address(LOOPBACK, listener.getsockname()[1])
@@ -108,7 +108,9 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
     if given := [option for name, option in _WITHOUT.items() if options[name]]:
         raise click.UsageError(f"{given[0]} is not supported by `opkit dev`; use `opkit run`")
     if not cluster and (options["kubeconfig"] or options["context"]):
-        raise click.UsageError("to use the cluster of a kubeconfig, add --cluster")
+        raise click.UsageError(
+            "--kubeconfig and --context need --cluster; without it, `opkit dev` uses an embedded API server"
+        )
     if cluster and (options["embedded"] or options["applied"] or options["data"] or options["write_kubeconfig"]):
         raise click.UsageError("--embedded, --apply, --data and --write-kubeconfig cannot be combined with --cluster")
     command = [sys.executable, "-P", "-m", "opkit", "run", *context.meta[__name__]]
@@ -134,7 +136,7 @@ def _log(text: str) -> None:
 
 
 async def _nothing(_: object) -> None:
-    """Skip installing CRDs with `--cluster`, because a half-written handler file must not change a real cluster."""
+    """Apply no CRDs. Used with `--cluster`, because a half-written handler file must not change a real cluster."""
 
 
 async def _embedded(
@@ -158,7 +160,7 @@ async def _embedded(
 
 
 async def _run(versions: Reloader, page: _Page) -> int:
-    """Run until a signal arrives. A second signal kills the child processes."""
+    """Run the operator with reloading until a signal arrives. A second signal kills the child processes."""
     running = asyncio.create_task(versions.run(), name="versions")
     async with page:
         with _signals(running, versions), contextlib.suppress(asyncio.CancelledError):

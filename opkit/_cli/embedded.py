@@ -63,7 +63,7 @@ def written_kubeconfig(source: Path, target: Path | None) -> Iterator[Path]:
 
 
 def _embedded_port(file: Path) -> int | None:
-    """Return the server's port if a file is a kubeconfig with only an embedded server's entries, otherwise `None`."""
+    """Return the port in a kubeconfig that an embedded API server wrote, or `None` for any other file."""
     try:
         config = yaml.safe_load(file.read_bytes()) if file.is_file() else {}
         names = [[one["name"] for one in config[part]] for part in ("clusters", "contexts", "users")]
@@ -82,7 +82,7 @@ def _is_listening(port: int) -> bool:
 
 
 class CreatedObjects:
-    """Report the objects that were added to a store after this instance was created. Only metadata is shown."""
+    """List the objects created in the embedded API server since this instance was made, by kind, name and owner."""
 
     def __init__(self, store: ClusterStore, plan: Plan) -> None:
         self._store = store
@@ -118,7 +118,9 @@ class CreatedObjects:
         return "\n".join(lines)
 
     def hint(self, arguments: Sequence[str], kubeconfig: Path | None) -> str:
-        """Return the commands that repeat `opkit run` with these arguments, keep it running, and list its objects."""
+        """
+        Return a tip with two shell commands: `opkit run` without `--until-idle`, and `kubectl get` for its objects.
+        """
         command = [*_program(), "run", *_without_idle_options(arguments, add_kubeconfig=kubeconfig is None)]
         served = topology.resources(self._store)
         primary = [found for one in self._plan.resources for found in one.resource.select(served)]
@@ -144,7 +146,7 @@ def _program() -> list[str]:
 
 
 def _without_idle_options(arguments: Sequence[str], *, add_kubeconfig: bool) -> list[str]:
-    """Remove `--until-idle` and `--timeout`, and optionally add `--write-kubeconfig`."""
+    """Return `opkit run` arguments without `--until-idle` and `--timeout`, optionally with `--write-kubeconfig`."""
     end = arguments.index("--") if "--" in arguments else len(arguments)
     kept, options = [], iter(arguments[:end])
     for option in options:

@@ -1,7 +1,8 @@
 """
-Turn the HTTP options of `opkit run` into listeners, for one process or for several.
+Create the HTTP listeners that `opkit run` options request: probes, metrics, reconcile triggers and the web UI.
 
-An invalid option is a usage error; a port in use is a failure. An endpoint's code is imported only if it is enabled.
+An invalid option exits with status 2, and a port in use with status 1. An endpoint's code is imported only if it is
+enabled.
 """
 
 from __future__ import annotations
@@ -32,26 +33,26 @@ _REVIEWED = "kubernetes"
 
 
 class RouteProvider(Protocol):
-    """Provide the route groups that listeners can serve."""
+    """Provide the HTTP routes of an operator, which runs either in this process or in several child processes."""
 
     def health(self, path: str) -> RouteGroup:
-        """Return the health routes, with liveness at `path`."""
+        """Return the HTTP routes of the liveness probe (at `path`) and the readiness probe."""
 
     def metrics(self) -> RouteGroup:
         """Return the metrics route. Raises `ValueError` if prometheus-client is not installed."""
 
     def triggers(self, token: str) -> RouteGroup:
-        """Return the trigger routes, protected by a bearer token."""
+        """Return the HTTP routes that trigger a reconcile, protected by a bearer token."""
 
     def reviews(self) -> TokenCheck:
-        """Return a function that checks tokens with the API server."""
+        """Return a function that authenticates a bearer token with a Kubernetes TokenReview."""
 
     def state(self, authenticator: Authenticator) -> RouteGroup:
         """Return the routes of the status API and the web UI."""
 
 
 class OperatorRoutes:
-    """Provide the route groups of an operator in this process."""
+    """Provide the HTTP routes of an operator that runs in this process."""
 
     def __init__(self, operator: Operator) -> None:
         self._operator = operator
@@ -85,7 +86,7 @@ class OperatorRoutes:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _Requested:
-    """Describe an endpoint requested on the command line, before the operator exists."""
+    """Describe an HTTP endpoint that a command-line option enables, before the operator exists."""
 
     option: str
     address: Address
@@ -95,16 +96,18 @@ class _Requested:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class EndpointOptions:
-    """Store all endpoints requested on the command line."""
+    """Store all HTTP endpoints that the command line enables."""
 
     requested: tuple[_Requested, ...]
 
     def port(self, option: str) -> int | None:
-        """Return the port given with an option, if any."""
+        """Return the port given with a command-line option such as `--trigger`, or `None` if it was not used."""
         return next((one.address.port for one in self.requested if one.option == option), None)
 
     def listeners(self, shown: RouteProvider) -> list[Listener]:
-        """Return the listeners for these endpoints. Raises `UsageError` if their addresses conflict."""
+        """
+        Return the HTTP listeners that serve the enabled endpoints. Raises `UsageError` if their addresses conflict.
+        """
         if not self.requested:
             return []
         from opkit._endpoints.server.listeners import arrange
@@ -128,13 +131,21 @@ def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:
     @click.option(
         "--metrics", metavar="ADDRESS", help="Serve Prometheus metrics at /metrics on this address, e.g. :8080."
     )
-    @click.option("--metrics-tls", metavar="DIR", help="A directory with tls.crt and tls.key for --metrics.")
     @click.option(
-        "--trigger", metavar="ADDRESS", help="Accept reconcile requests over HTTP on this address, e.g. 127.0.0.1:8090."
+        "--metrics-tls", metavar="DIR", help="A directory with tls.crt and tls.key, to serve --metrics over HTTPS."
+    )
+    @click.option(
+        "--trigger",
+        metavar="ADDRESS",
+        help="Serve an HTTP endpoint that triggers reconciles on this address, e.g. 127.0.0.1:8090.",
     )
     @click.option("--trigger-token", metavar="FILE", help="A file with the bearer token for --trigger.")
     @click.option("--page", metavar="ADDRESS", help="Serve the web UI and the status API on this address, e.g. :8091.")
-    @click.option("--page-tls", metavar="DIR", help="A directory with tls.crt and tls.key for --page.")
+    @click.option(
+        "--page-tls",
+        metavar="DIR",
+        help="A directory with tls.crt and tls.key, to serve the web UI (--page) over HTTPS.",
+    )
     @click.option(
         "--page-token",
         metavar="FILE",
@@ -145,7 +156,7 @@ def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:
         "page_names",
         metavar="HOST",
         multiple=True,
-        help="An allowed Host header for --page. May be repeated.",
+        help="A host name that the web UI (--page) accepts in the Host header. May be repeated.",
     )
     @functools.wraps(function)
     def wrapper(
@@ -245,7 +256,7 @@ def _read_token(file: str) -> str:
 
 @contextlib.asynccontextmanager
 async def opened(listeners: list[Listener]) -> AsyncIterator[None]:
-    """Keep the listeners open until the block ends. Raises `Failure` and `UsageError`."""
+    """Keep the HTTP listeners open until the block ends. Raises `Failure` and `UsageError`."""
     async with contextlib.AsyncExitStack() as stack:
         if listeners:
             from opkit._endpoints.server import listeners as server

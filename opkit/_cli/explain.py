@@ -26,7 +26,7 @@ from opkit._endpoints.status.formatting import because, duration, moment, one_li
     callback=one_namespace,
     help="The object's namespace. Optional if the name is unique.",
 )
-@click.option("-f", "--follow", is_flag=True, help="Stream new entries.")
+@click.option("-f", "--follow", is_flag=True, help="Keep printing new events and reconciles as they happen.")
 @click.option(
     "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
 )
@@ -41,7 +41,7 @@ def explain(running: StatusClient, resource: str, name: str, namespace: str | No
     Example: opkit explain webapps shop -n default
     """
     if not (resource and name):
-        raise click.UsageError("name an object, as in `opkit explain webapps shop`")
+        raise click.UsageError("RESOURCE and NAME must not be empty, as in `opkit explain webapps shop`")
     found = running.get("objects", resource, namespace or "-", name)
     echo_lines(json.dumps(found, indent=2).splitlines() if output == "json" else _shown(found))
     if follow:
@@ -74,13 +74,15 @@ def _shown(found: dict[str, Any]) -> Iterator[str]:
     if found["elsewhere"] is None:
         yield from (_now(one, found["shared_queue"]) for one in found["controllers"])
     elif found["elsewhere"]:
-        yield f"Now: assigned to replica {one_line(found['elsewhere'])}; query that replica for details."
+        yield (
+            f"Now: the object is assigned to replica {one_line(found['elsewhere'])}; query that replica for details."
+        )
     else:
-        yield "Now: not assigned to any replica; run `opkit lease` to list the replicas."
+        yield "Now: the object is not assigned to any replica; run `opkit lease` to list the replicas."
 
 
 def _decision_lines(decisions: list[dict[str, Any]]) -> Iterator[str]:
-    """Format an object's decision log entries (events, reconciles and writes) as lines, with local times."""
+    """Format an object's recorded events, reconciles and writes as lines, with local times."""
     for line in describe_decisions(decisions):
         until = f" {_moment(line.until)}" if line.until is not None else ""
         yield f"{_moment(line.at):<10}{line.text}{until}"
@@ -92,20 +94,24 @@ def _moment(text: str) -> str:
 
 def _now(one: dict[str, Any], is_shared: bool) -> str:
     """
-    Describe the object's state in one controller. With a shared queue, the time of the next run is not known here.
+    Describe what one controller is doing with the object: reconciling it, waiting, or nothing.
+
+    With a shared work queue, only the queue knows the time of the next reconcile.
     """
     match one["state"]:
         case "running":
-            now = f"{one['controller']} is running, attempt {one['attempt']}"
+            now = f"{one['controller']} is reconciling this object (attempt {one['attempt']})"
         case "due":
-            now = f"{one['controller']} is queued, waiting for other runs to finish"
+            now = f"{one['controller']} has queued this object, and is waiting for other reconciles to finish"
         case "scheduled":
             why = because(one["triggers"])
-            now = f"{one['controller']} is scheduled: next run in {duration(one['due_in'])}, because {why}"
+            now = f"{one['controller']} will reconcile this object in {duration(one['due_in'])}, because {why}"
         case _ if is_shared:
-            now = f"{one['controller']} uses a shared queue; run `opkit backlog` to see its next run"
+            now = (
+                f"{one['controller']} uses a shared work queue; run `opkit backlog` to see this object's next reconcile"
+            )
         case _:
             now = f"{one['controller']} is idle until the object changes"
     return f"Now: the controller {now}." + (
-        f" The last run failed: {one_line(one['message'])}" if one["failing"] else ""
+        f" The last reconcile failed: {one_line(one['message'])}" if one["failing"] else ""
     )

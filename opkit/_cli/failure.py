@@ -43,7 +43,7 @@ def report_errors(*, debug: bool = False) -> Iterator[None]:
 
 
 def shown(problem: Problem) -> Problem:
-    """Return the problem with relative file paths, also inside its message."""
+    """Return a handler validation problem with its file paths, also those in its message, made relative."""
     here = os.path.join(os.getcwd(), "")
     message = problem.message.replace(f"({here}", "(")
     return dataclasses.replace(problem, file=short_path(problem.file), message=message)

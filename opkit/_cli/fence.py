@@ -16,14 +16,14 @@ _LIMITS = """\
 # {account} from a pod {without}.
 # Leases and Events are exempt. Requires Kubernetes 1.30 or newer.
 #
-# - Never delete these two objects; edit them instead. After the last policy that reads Leases is deleted, API servers
-#   up to 1.37 stop watching Leases. A later policy then sees stale Leases and rejects the wrong pods until every API
-#   server is restarted. To disable the policy (use "Deny" to enable it again):
+# - Never delete this policy or its binding; edit them instead. After the last policy that reads Leases is deleted, API
+#   servers up to 1.37 stop watching Leases. A later policy then sees stale Leases and rejects the wrong pods until
+#   every API server is restarted. To disable the policy (use "Deny" to enable it again):
 #     kubectl patch validatingadmissionpolicybinding {name} \\
 #       --type merge -p '{{"spec": {{"validationActions": ["Audit"]}}}}'
 # - Only the operator may use the service account: writes from other pods that use it are rejected.
 # - The token must be bound to its pod, as the tokens that Kubernetes mounts are. Other tokens are rejected.
-# - While {missing}, all writes are allowed.
+# - {missing}
 # - Each write takes about 0.25 ms longer.
 """
 
@@ -62,13 +62,15 @@ def fence(lease: str, lease_namespace: str | None, account: str, mode: str) -> N
 
 
 def written(fence: Fence) -> str:
-    """Return the policy and its binding as YAML, with their limitations in a comment."""
+    """Return the ValidatingAdmissionPolicy and its binding as YAML, after a comment that lists their limitations."""
     where = f"{fence.namespace}/{fence.lease}"
     limits = _LIMITS.format(
-        lease=f"the ring {where}" if fence.is_sharded else f"the Lease {where}",
+        lease=f"the sharded replicas of {where}" if fence.is_sharded else f"the Lease {where}",
         account=fence.account,
-        without="whose Lease in the ring is empty" if fence.is_sharded else "that does not hold the Lease",
-        missing="a pod has no Lease in the ring" if fence.is_sharded else "the Lease does not exist",
+        without="whose own Lease has no holder" if fence.is_sharded else "that does not hold the Lease",
+        missing="While a pod has no Lease of its own, all of its writes are allowed."
+        if fence.is_sharded
+        else "While the Lease does not exist, all writes are allowed.",
         name=fence.name,
     )
     return limits + yaml.safe_dump_all(fence.bodies(), sort_keys=False, width=1000)

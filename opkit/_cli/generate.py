@@ -28,7 +28,7 @@ _WHOLE = (Part.CRD, Part.ALL)
 
 
 def _part_first(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Split the optional part name off the front of the positional arguments."""
+    """Decorate the command to take an optional first argument, such as `crd` or `rbac`, out of `paths` as `part`."""
 
     @functools.wraps(function)
     def wrapper(paths: tuple[str, ...], **options: Any) -> Any:
@@ -57,11 +57,15 @@ def _part_first(function: Callable[..., Any]) -> Callable[..., Any]:
     show_default=True,
     help="The output format.",
 )
-@click.option("--observed", metavar="FILE", help="Restrict RBAC to the calls that `pytest --opkit-rbac FILE` recorded.")
+@click.option(
+    "--observed",
+    metavar="FILE",
+    help="Restrict the RBAC rules to the API requests that `pytest --opkit-rbac FILE` recorded.",
+)
 @click.option("--monitoring", "monitored", is_flag=True, help="Include the ServiceMonitor and the PrometheusRule.")
 @click.option("--no-create-namespace", is_flag=True, help="Omit the Namespace, because it already exists.")
 @opkit_source_option
-@click.option("--force", is_flag=True, help="Replace an existing Dockerfile, .dockerignore and wheel of opkit.")
+@click.option("--force", is_flag=True, help="Replace an existing Dockerfile, .dockerignore and opkit wheel.")
 @click.option("--allow-breaking", is_flag=True, help="Accept CRD changes that break existing objects or clients.")
 def generate(
     plan: Plan,
@@ -127,7 +131,10 @@ def _singulars(manifests: Manifests) -> Iterator[str]:
     """Yield a warning for each unknown resource whose name does not look like a plural."""
     for kind in manifests.undefined:
         if not kind.is_known and not kind.plural.endswith("s"):
-            yield f"{kind} is assumed to be a plural; if it is not, use the plural, which RBAC rules require"
+            yield (
+                f"{kind} is assumed to be a plural resource name; if it is not, use the plural in the "
+                "handler, because RBAC rules require it"
+            )
 
 
 def _print_lines(lines: Iterable[str], *, err: bool = True) -> bool:
@@ -160,7 +167,7 @@ def _make_image(source: BuildContext, image: Image, out: str | None, *, force: b
 
 
 def _write_image(source: BuildContext, image: Image, target: Path, *, force: bool) -> None:
-    """Write the Dockerfile and its ignore file into `target`, and the wheel into the build context."""
+    """Write the Dockerfile and .dockerignore into `target`, and opkit's wheel into the Docker build context."""
     # An existing Dockerfile may get opkit in another way.
     needs_wheel = force or not (target / "Dockerfile").exists()
     _print_lines(folder.write(target, image.files(), replace=force), err=False)
@@ -181,4 +188,6 @@ def _vendor(source: BuildContext, image: Image, *, force: bool, err: bool) -> No
     if written is not None:
         click.echo(f"wrote {written}", err=err)
     if image.hides_wheel():
-        click.echo(f".dockerignore hides the wheel from the build; add the line !{image.opkit.wheel}", err=True)
+        click.echo(
+            f".dockerignore excludes opkit's wheel from the image build; add the line !{image.opkit.wheel}", err=True
+        )

@@ -41,7 +41,7 @@ def init(name: Path, group: str, kind: str | None, plain: bool, opkit_source: Op
     except ValueError as error:
         raise click.UsageError(str(error)) from None
     if not plain and importlib.util.find_spec("pydantic") is None:
-        raise Failure("typed resources need pydantic: run `pip install pydantic`, or add --plain")
+        raise Failure("the project's models need pydantic: run `pip install pydantic`, or add --plain to use dicts")
     if name.exists() and (not name.is_dir() or any(name.iterdir())):
         raise Failure(f"{name} already exists and is not an empty directory")
     opkit = opkit_source or OpkitSource()

@@ -1,5 +1,5 @@
 """
-Define the installation options of `opkit generate` and `opkit rbac-check`.
+Define the options that `opkit generate` and `opkit rbac-check` share: the operator's name, namespaces and Lease.
 
 Options that `opkit run` also has use the same names.
 """
@@ -33,7 +33,11 @@ _NAME = bounded(DNS_LABEL, 63)
 
 
 def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the installation options, which the command receives as `plan`, `source` and `installation`."""
+    """
+    Add the options that describe how the operator is deployed, and load its handlers.
+
+    The command receives the results as `plan`, `source` and `installation`.
+    """
 
     @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
     @click.option("--name", help="The operator's name in the cluster.  [default: the resource name plus -operator]")
@@ -114,19 +118,20 @@ def opkit_source_option(function: Callable[..., Any]) -> Callable[..., Any]:
         "--opkit-source",
         metavar="URL|WHEEL",
         callback=parse,
-        help="Where the image gets opkit.  [default: a wheel of this opkit, written into the project]",
+        help="The URL or wheel from which the image installs opkit.  [default: a wheel of this opkit, written "
+        "into the project]",
     )(function)
 
 
 def known_kinds(plan: Plan, source: BuildContext) -> Kinds:
-    """Return the kinds that are built in, typed, or defined in CRD files beside the handlers."""
+    """Return a lookup of the resources that are built in, declared as classes, or in CRD files beside the handlers."""
     own = (Path(handler.file).absolute().parent for handler in plan.handlers())
     folders = [*sorted({folder for folder in own if folder.is_relative_to(source.folder)}), source.folder]
     return Kinds(plan.definitions, kinds_in_files(folders, functools.partial(click.echo, err=True)))
 
 
 def _name_of(plan: Plan) -> str:
-    """Derive the default operator name from its first resource."""
+    """Return the default operator name: the singular of the first reconciled resource, plus `-operator`."""
     return f"{singular_of(plan.resources[0].resource.name.lower())}-operator"
 
 

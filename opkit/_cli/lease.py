@@ -27,11 +27,11 @@ from opkit._leaderelection.fence_check import LEASES
 from opkit._leaderelection.overview import overview, owner
 from opkit.errors import NotFound
 
-_HEAD = ("MEMBER", "SHARDS", "RENEWED", "")
+_HEAD = ("REPLICA", "SHARDS", "RENEWED", "")
 
 
 def shown(found: dict[str, Any]) -> Iterator[str]:
-    """Format a Lease overview as lines."""
+    """Yield the output lines of `opkit lease`: the leader, or the replicas with their shards."""
     where = f"{found['namespace']}/{found['lease']}"
     yield from _leader(where, found) if found["mode"] == "single" else _ring(where, found)
 
@@ -44,7 +44,7 @@ def _leader(where: str, found: dict[str, Any]) -> Iterator[str]:
         yield f"{one_line(found['holder'])} holds the Lease {where}{since}."
     if found["silent"]:
         yield (
-            f"It has expired (last renewed {duration(found['age'])} ago, duration "
+            f"The Lease has expired (last renewed {duration(found['age'])} ago, duration "
             f"{duration(found['duration'])}): no replica is running, or none can reach the API server."
         )
     elif found["age"] is not None:
@@ -53,13 +53,16 @@ def _leader(where: str, found: dict[str, Any]) -> Iterator[str]:
 
 def _ring(where: str, found: dict[str, Any]) -> Iterator[str]:
     if found["problem"] is not None:
-        yield f"The shard map of {where} is invalid: {found['problem']}. The replicas will write a new one."
+        yield (
+            f"The shard assignment in the Lease {where} is invalid: {found['problem']}. The replicas will "
+            "write a new one."
+        )
     elif found["epoch"] is None:
-        yield f"The Lease {where} has no shard map yet."
+        yield f"The Lease {where} does not assign shards to replicas yet."
     else:
         yield (
-            f"The Lease {where} has {found['slots']} shards, assigned by {found['by']} (shard map epoch "
-            f"{found['epoch']})."
+            f"The Lease {where} divides the objects into {found['slots']} shards by {found['by']} "
+            f"(version {found['epoch']} of the shard assignment)."
         )
     if found["members"]:
         yield table([_HEAD, *map(_member, found["members"])])
@@ -72,17 +75,17 @@ def _ring(where: str, found: dict[str, Any]) -> Iterator[str]:
 def _member(one: dict[str, Any]) -> tuple[str, ...]:
     states = {
         "has no Lease": one["renewed"] is None,
-        "expired: its shards will be reassigned": one["silent"],
+        "its Lease has expired, so its shards will be reassigned": one["silent"],
         "joining": one["joins"],
         "leaving": one["leaves"],
-        "has not applied the shard map yet": not one["joins"] and not one["up_to_date"],
+        "has not applied the latest shard assignment yet": not one["joins"] and not one["up_to_date"],
     }
     age = f"{duration(one['age'])} ago" if one["age"] is not None else "-"
     return one_line(one["pod"]), str(one["count"]), age, "; ".join(state for state, is_so in states.items() if is_so)
 
 
 def shown_owner(found: dict[str, Any]) -> Iterator[str]:
-    """Format the replica that an object is assigned to."""
+    """Yield the output lines of `opkit lease --owner`, which name the replica that reconciles an object."""
     what = f"{found['resource']} {found['object']}"
     if found["owner"] is None:
         yield f"{what} is not assigned to any replica."
@@ -91,7 +94,10 @@ def shown_owner(found: dict[str, Any]) -> Iterator[str]:
         f" (shard {found['slot']})." if found["slot"] is not None else "."
     )
     if found["waits_for"] is not None:
-        yield (f"That replica is waiting for {one_line(found['waits_for'])} to finish its reconciles in this shard.")
+        yield (
+            f"That replica is waiting for the previous owner, {one_line(found['waits_for'])}, to finish its "
+            "reconciles in this shard."
+        )
 
 
 @click.command()
@@ -99,9 +105,7 @@ def shown_owner(found: dict[str, Any]) -> Iterator[str]:
 @click.option(
     "--lease-namespace", "home", metavar="NS", help="The Lease's namespace.  [default: the pod's, or the kubeconfig's]"
 )
-@click.option(
-    "--owner", "wanted", nargs=2, metavar="RESOURCE NAME", help="Show which replica this object is assigned to."
-)
+@click.option("--owner", "wanted", nargs=2, metavar="RESOURCE NAME", help="Show which replica reconciles this object.")
 @click.option("-n", "--namespace", callback=one_namespace, metavar="NS", help="The namespace of the --owner object.")
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
@@ -119,10 +123,10 @@ def lease(
     output: str,
 ) -> None:
     """
-    Show an operator's leader, or the shards of each of its replicas.
+    Show an operator's leader or, if its objects are sharded among replicas, the shards of each replica.
 
-    The Leases are read from the API server. The exit status is 1 if it is unreachable, and 3 if the Lease or the object
-    does not exist.
+    The Leases are read from the API server. The exit status is 1 if the server is unreachable, and 3 if the Lease or
+    the --owner object does not exist.
 
     Example: opkit lease --lease shop --lease-namespace shop-system
     """
@@ -176,5 +180,8 @@ async def _owned(
     except NotFound as error:
         raise NotFoundFailure(str(error)) from None
     except InvalidShardMap as error:
-        raise Failure(f"cannot determine the owner from the shard map: {error}") from None
+        raise Failure(
+            "cannot determine which replica reconciles the object, because the Lease's shard assignment is "
+            f"invalid: {error}"
+        ) from None
     return {"resource": kind.kind_name, "object": reference(body), **found}

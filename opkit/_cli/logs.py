@@ -30,7 +30,7 @@ class UserTracebackFormatter(logging.Formatter):
     """Format records with control characters escaped, and with only the user's part of a traceback."""
 
     is_whole = False
-    """Whether to show all frames."""
+    """Whether tracebacks show all frames, including opkit's own."""
 
     def format(self, record: logging.LogRecord) -> str:
         return escape_controls(super().format(record))
@@ -47,7 +47,7 @@ class UserTracebackFormatter(logging.Formatter):
 
 
 def _indented(text: str) -> str:
-    """Indent continuation lines, so that text from an object cannot pass for a log record."""
+    """Indent the continuation lines of a log message, so that text from an object cannot look like a log record."""
     return re.sub(r"\n(?=\S)", "\n  ", text)
 
 
@@ -93,7 +93,7 @@ class LogFormat(enum.StrEnum):
 
 
 class RunFilter(logging.Filter):
-    """Add the current run's object, controller, number, attempt and generation to each record."""
+    """Add the current reconcile's object, controller, ID, attempt and generation to each log record."""
 
     def filter(self, record: logging.LogRecord) -> bool:
         run = current_run.get()
@@ -175,7 +175,7 @@ class _KeptLogger(logging.Logger):
 
 
 class _Handler(logging.StreamHandler[Any]):
-    """Write log records. The subclass lets `configure` find and replace its own handler."""
+    """Write log records to a stream. This subclass lets `configure` recognize and replace its own handler."""
 
     process_lock: contextlib.AbstractContextManager[object] = contextlib.nullcontext()
     """The lock held while writing a record, if several processes share the stream."""
@@ -208,7 +208,7 @@ def _json_formatter(prefix: bool, reference_key: str, process: int | None) -> Us
     from pythonjsonlogger.json import JsonFormatter
 
     class Formatter(UserTracebackFormatter, JsonFormatter):
-        """Use kopf's JSON keys: message, timestamp, severity, and the object under the reference key."""
+        """Format records as JSON with kopf's keys: message, timestamp, severity, and the `--log-refkey` key."""
 
         def add_fields(self, log_data: dict[str, Any], record: logging.LogRecord, message_dict: dict[str, Any]) -> None:
             super().add_fields(log_data, record, message_dict)

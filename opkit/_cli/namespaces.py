@@ -1,4 +1,4 @@
-"""Parse the values of `-n`, as click callbacks."""
+"""Parse the values of the `-n` (namespace) option, as click callbacks."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from opkit._core.api import namespace_patterns
 
 
 def namespace_list(_context: click.Context, _option: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
-    """Expand the comma-separated values of a repeatable option."""
+    """Return the namespaces and patterns of a repeatable option, splitting each value at commas."""
     try:
         return namespace_patterns.split(values)
     except ValueError as error:
@@ -16,10 +16,12 @@ def namespace_list(_context: click.Context, _option: click.Parameter, values: tu
 
 
 def namespace_names(context: click.Context, option: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
-    """Expand the values for a command that does not support patterns."""
+    """Return the namespace names of a repeatable, comma-separated option, and reject patterns such as `team-*`."""
     names = namespace_list(context, option, values)
     if patterns := set(names) - namespace_patterns.exact(names):
-        raise click.BadParameter(f"{min(patterns)!r} is a pattern; this command needs names, such as 'shop,blog'")
+        raise click.BadParameter(
+            f"{min(patterns)!r} is a pattern; this command needs namespace names, such as 'shop,blog'"
+        )
     return names
 
 

@@ -1,4 +1,4 @@
-"""Print text that can contain data from a cluster."""
+"""Print text with control characters escaped, because it can contain untrusted data from a cluster."""
 
 from __future__ import annotations
 
@@ -15,5 +15,5 @@ def echo(text: str, *, err: bool = False) -> None:
 
 
 def echo_lines(lines: Iterable[str], *, err: bool = False) -> None:
-    """Print each text as one line. Names of some kinds, such as ClusterRoles, can contain line feeds."""
+    """Print each string on one line, escaping line feeds, which names of some kinds (ClusterRoles) can contain."""
     click.echo("\n".join(map(escape_line, lines)), err=err)

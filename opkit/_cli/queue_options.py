@@ -1,4 +1,4 @@
-"""Define the shared queue options of `opkit run` and `opkit backlog`."""
+"""Define the options of `opkit run` and `opkit backlog` for a work queue shared through PostgreSQL or Redis."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ _ROLES = [role.value for role in Role]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class QueueOptions:
-    """Store the shared queue options given on the command line."""
+    """Store the command-line options for a work queue that several processes share."""
 
     backlog: Backlog | None
     role: str | None
 
     def apply(self, settings: Settings) -> None:
-        """Copy the options that were given into the settings."""
+        """Copy the `--queue` and `--role` options, if given, into the operator's settings."""
         if self.backlog is not None:
             settings.queue.strategy = self.backlog
         if self.role is not None:
@@ -34,13 +34,14 @@ class QueueOptions:
 
 
 def backlog_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options that select a shared queue, which the command receives as `backlog`."""
+    """Add `--queue` and `--queue-name`. The command receives the shared work queue that they name as `backlog`."""
 
     @click.option(
         "--queue",
         metavar="URL",
         envvar="OPKIT_QUEUE",
-        help="The URL of a shared queue: postgresql://... or redis://...  [env: OPKIT_QUEUE]",
+        help="The URL of a work queue that several processes share: postgresql://... or redis://...  [env: "
+        "OPKIT_QUEUE]",
     )
     @click.option(
         "--queue-name",
@@ -48,7 +49,7 @@ def backlog_options(function: Callable[..., Any]) -> Callable[..., Any]:
         default="opkit",
         envvar="OPKIT_QUEUE_NAME",
         show_default=True,
-        help="The queue's name in the backend. Use one per operator and cluster.",
+        help="The queue's name in PostgreSQL or Redis. Use a different name for each operator and cluster.",
     )
     @functools.wraps(function)
     def wrapper(queue: str | None, queue_name: str, **options: Any) -> Any:
@@ -67,12 +68,13 @@ def _from_url(url: str, name: str) -> Backlog:
 
 
 def queue_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the shared queue options of `opkit run`, which the command receives as `queue`."""
+    """Add `--queue`, `--queue-name` and `--role` to `opkit run`, which receives them as `queue`."""
 
     @click.option(
         "--role",
         type=click.Choice(_ROLES),
-        help="Whether this process fills the shared queue, runs its requests, or both.",
+        help="With --queue: only watch objects and enqueue reconcile requests (watch), only run handlers "
+        "(work), or do both (all).",
     )
     @backlog_options
     @functools.wraps(function)

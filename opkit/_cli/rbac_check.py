@@ -51,7 +51,7 @@ def rbac_check(
 
 
 async def _missing(rules: Mapping[RoleScope, Iterable[Rule]], kubeconfig: str | None, context: str | None) -> list[str]:
-    """Return a line for each verb that is not allowed."""
+    """Return an output line for each permission in `rules` that the current credentials lack."""
     cluster, slots = RemoteCluster(kubeconfig=kubeconfig, context=context), asyncio.Semaphore(_AT_ONCE)
 
     async def ask(place: RoleScope, rule: Rule, verb: str, name: str | None) -> str | None:

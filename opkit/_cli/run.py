@@ -52,7 +52,7 @@ class ElectionOptions:
     identity: str | None
 
     def apply(self, settings: Settings) -> None:
-        """Copy the options that were given into the settings."""
+        """Copy the leader election options that were given into the operator's settings."""
         election = settings.leader_election
         if self.mode is not None:
             election.mode = LeaderElectionMode(self.mode)
@@ -97,7 +97,9 @@ def election_options(function: Callable[..., Any]) -> Callable[..., Any]:
         mode = LeaderElectionMode.NONE.value if standalone else mode
         if options.get("until_idle") and mode not in (None, "none"):
             other = "--leader-election" if options.get("processes") is None else "--processes"
-            raise click.UsageError(f"--until-idle is for one replica: it can't be combined with {other}")
+            raise click.UsageError(
+                f"--until-idle only works with a single replica, so it can't be combined with {other}"
+            )
         return function(election=ElectionOptions(mode, lease, lease_namespace, identity), **options)
 
     return wrapper
@@ -121,7 +123,7 @@ _ELECTION = "for several replicas, use --leader-election single --lease NAME"
 def _rejecting(instead: str) -> Callable[[click.Context, click.Parameter, Any], None]:
     def refuse(context: click.Context, parameter: click.Parameter, value: Any) -> None:
         if value and not context.resilient_parsing:
-            raise click.UsageError(f"{parameter.opts[-1]} is an option of kopf: {instead}")
+            raise click.UsageError(f"{parameter.opts[-1]} is a kopf option that opkit does not support: {instead}")
 
     return refuse
 
@@ -140,13 +142,20 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
     """Add the logging options, which have the same names and meanings as in kopf."""
 
     @click.option("-v", "--verbose", is_flag=True, help="Log at debug level.")
-    @click.option("-d", "--debug", is_flag=True, help="Also log messages from libraries, and show tracebacks.")
+    @click.option(
+        "-d",
+        "--debug",
+        is_flag=True,
+        help="Log at debug level, including messages from libraries, and show full tracebacks.",
+    )
     @click.option("-q", "--quiet", is_flag=True, help="Log only warnings and errors.")
     @click.option(
         "--log-format", type=click.Choice(_FORMATS), default="full", show_default=True, help="The log format."
     )
     @click.option("--log-prefix/--no-log-prefix", default=None, help="Put [namespace/name] before messages.")
-    @click.option("--log-refkey", help="Key of the object's reference in JSON logs.  [default: object]")
+    @click.option(
+        "--log-refkey", help="The key under which JSON logs identify the reconciled object.  [default: object]"
+    )
     @functools.wraps(function)
     def wrapper(
         verbose: bool,
@@ -177,7 +186,7 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 class _Run(click.Command):
-    """Keep the raw arguments, so that the summary can print a variant of the command."""
+    """Keep the raw arguments, so that `--until-idle` can print the command that keeps the operator running."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[__name__] = list(args)
@@ -212,14 +221,18 @@ class _Run(click.Command):
     callback=lambda _context, _option, path: path and path.absolute(),  # handlers may change the directory
     help="Write the embedded server's kubeconfig to this file, for kubectl. It is removed on exit.",
 )
-@click.option("--until-idle", is_flag=True, help="Exit with a summary once everything is reconciled.")
+@click.option("--until-idle", is_flag=True, help="Exit with a summary once all objects are reconciled.")
 @click.option(
     "--timeout",
     type=click.FloatRange(min=0, min_open=True),
     metavar="S",
     help="Time limit for --until-idle, in seconds.",
 )
-@click.option("--strategy", type=click.Choice(_STRATEGIES), help="Which updates trigger a reconcile.")
+@click.option(
+    "--strategy",
+    type=click.Choice(_STRATEGIES),
+    help="Which updates of an object trigger a reconcile: changes of its generation, or all updates.",
+)
 @click.option(
     "--parallel",
     type=click.IntRange(min=1),
@@ -266,11 +279,11 @@ def run(
     if namespaces and clusterwide:
         raise click.UsageError("either --namespace or --all-namespaces can be used, not both")
     if applied and not embedded:
-        raise click.UsageError("--apply is for the embedded server: add --embedded, or use `kubectl apply -f`")
+        raise click.UsageError("--apply only works with --embedded; for a real cluster, use `kubectl apply -f`")
     if data and not embedded:
-        raise click.UsageError("--data is for the embedded server: add --embedded")
+        raise click.UsageError("--data only works with --embedded")
     if write_kubeconfig and not embedded:
-        raise click.UsageError("--write-kubeconfig is for the embedded server: add --embedded")
+        raise click.UsageError("--write-kubeconfig only works with --embedded")
     if timeout is not None and not until_idle:
         raise click.UsageError("--timeout only works with --until-idle")
     if embedded and (kubeconfig or context):
@@ -358,7 +371,7 @@ def _answering(link: socket.socket, operator: Operator) -> contextlib.AbstractAs
 
 
 def _share(count: int, endpoints: EndpointOptions, server: contextlib.AbstractAsyncContextManager[None]) -> int:
-    """Run `count` child processes with this command line, and present them as one operator."""
+    """Run `count` child processes with this command line, serve their merged endpoints, and return the exit status."""
     from opkit._cli.supervisor import parent
     from opkit._cli.supervisor.supervisor import Supervisor
     from opkit._cli.supervisor.worker import log_lock
@@ -429,9 +442,10 @@ async def _cancel_tasks() -> list[str]:
 
 def _reserve_embedded() -> Reservation:
     """
-    Point the environment at the future embedded server until the command ends.
+    Reserve a port and kubeconfig for the embedded API server, and set KUBECONFIG until the command ends.
 
-    This must precede loading the handlers and kopf: the `kubernetes` client reads KUBECONFIG when it is imported.
+    Call this before loading the handlers and kopf, because the `kubernetes` client reads KUBECONFIG when it is
+    imported.
     """
     from opkit._apiserver.http.embedded import reserve
 

@@ -59,7 +59,7 @@ class SignalThread:
 
     def reinstall(self) -> bool:
         """
-        Install this thread's signal wakeup descriptor, and return whether other code had replaced it.
+        Make this thread's socket the signal wakeup descriptor, and return whether other code had replaced it.
 
         Every `loop.add_signal_handler` call replaces the descriptor, and the thread then misses signals. Call this
         method in the main thread.
@@ -90,7 +90,7 @@ _running = 0
 
 
 class _Blocked(threading.local):
-    """Store the forking thread's previous signal mask, or `None` if the mask was not changed."""
+    """Store each thread's signal mask from before a fork, or `None` if signals were not blocked for the fork."""
 
     before: set[int | signal.Signals] | None = None
 
@@ -113,7 +113,7 @@ def default_signals_in_forks() -> Iterator[None]:
 
 
 def _block() -> None:
-    """Block signals in the forking thread and its child. Other threads still receive them."""
+    """Block SIGINT and SIGTERM before a fork, in the forking thread and its child. Other threads still receive them."""
     _blocked.before = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS) if _running else None
 
 
@@ -146,7 +146,7 @@ _NUMBERS = (signal.SIGINT, signal.SIGTERM)
 
 
 STUCK = 70
-"""The exit status of a process that could not stop its work before another replica takes over."""
+"""The exit status of a process that could not stop its handlers before another replica takes over its objects."""
 
 
 class Stoppable(Protocol):
@@ -162,7 +162,7 @@ class Signals:
     """Stop an operator on signals, and enforce the shutdown deadline."""
 
     def __init__(self, operator: Stoppable, *, is_child: bool = False) -> None:
-        """Set `is_child` if a parent process receives, logs and forwards the user's signals."""
+        """Prepare to stop `operator` on signals. Set `is_child` if a parent process logs and forwards the signals."""
         self._operator = operator
         self._level = logging.DEBUG if is_child else logging.INFO
         self._first = 0
@@ -173,7 +173,9 @@ class Signals:
     @contextlib.contextmanager
     def handling(self, loop: asyncio.AbstractEventLoop) -> Iterator[None]:
         """
-        Handle signals during the block, even while the loop is blocked. Call this from the loop, in the main thread.
+        Handle SIGINT and SIGTERM inside the `with` statement, even while the event loop is blocked.
+
+        Call this from the event loop, in the main thread.
         """
         for number in _NUMBERS:
             signal.signal(number, self._interrupt)
@@ -186,12 +188,12 @@ class Signals:
             self._thread = self._loop = None
 
     def _on_signal_in_thread(self, number: int) -> None:
-        """Handle a signal in the signal thread, unless other code has installed its own handler."""
+        """Handle a signal on the signal-reading thread, unless other code has installed its own handler for it."""
         if self._has_handler(number):
             self._handle(number)
 
     def _interrupt(self, number: int, frame: FrameType | None) -> None:
-        """Handle a signal in the main thread if the signal thread missed or skipped it."""
+        """Handle a signal in the main thread, if the dedicated signal-reading thread missed or skipped it."""
         if self._thread is None or not self._has_handler(number) or self._thread.reinstall():
             self._handle(number)
 
@@ -209,16 +211,22 @@ class Signals:
             self._loop.call_soon_threadsafe(self._log_stop, signal.Signals(number))
 
     def _log_stop(self, number: signal.Signals) -> None:
-        logger.log(self._level, "Stopping on %s: running handlers may finish; a second signal stops them.", number.name)
+        logger.log(
+            self._level,
+            "Stopping on %s: waiting for running handlers to finish. Send a second signal to stop immediately.",
+            number.name,
+        )
 
     def time_left(self) -> float | None:
-        """Return the seconds left to wait for a blocked loop, or `None` if no signal has arrived."""
+        """
+        Return the seconds until shutdown stops waiting for a blocked event loop, or `None` before the first signal.
+        """
         if self._at is None:
             return None
         return max(0.0, self._at + self._operator.settings.shutdown.grace - time.monotonic()) + _CLEANUP_TIME
 
     def give_up(self, who: str) -> None:
-        """Exit as on a second signal, because the loop has been blocked for too long."""
+        """Exit immediately, because the event loop has blocked the shutdown for too long."""
         _exit(
             128 + self._first,
             logging.ERROR,
@@ -236,12 +244,16 @@ class Signals:
 
 
 def exit_with_leftovers(what: Sequence[str], status: int) -> None:
-    """Log the work that cannot be stopped, and exit."""
+    """Log a warning for each thread, process or task that is still running, and exit without waiting for them."""
     _exit(status, logging.WARNING, *(f"{one}; exiting without waiting for it." for one in what))
 
 
 def exit_for_handover(what: Sequence[str]) -> None:
-    """Exit because work is still running that another replica is about to take over. Thread-safe."""
+    """
+    Exit immediately, because handlers are still running on objects that another replica may take over.
+
+    Safe to call from any thread.
+    """
     suffix = "is still running, but another process may now take over its work: exiting."
     _exit(STUCK, logging.ERROR, *(f"{one} {suffix}" for one in what))
 

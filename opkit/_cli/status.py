@@ -40,7 +40,7 @@ def status(running: StatusClient, output: str) -> None:
 
 
 def shown(found: dict[str, Any]) -> Iterator[str]:
-    """Yield the sections of the output, most important first."""
+    """Yield the text sections that `opkit status` prints, most important first."""
     yield "\n".join(_headline(found["operator"]))
     yield table([_HEAD, *map(_controller, found["controllers"])])
     if found["running"]:
@@ -58,7 +58,7 @@ def _headline(operator: dict[str, Any]) -> Iterator[str]:
     state = phase if operator["ready"] else f"NOT READY, {phase}"
     reason = "" if operator["phase"] in ("ready", "stopping") else f": {operator['reason']}"
     files, several = " ".join(operator["files"]), operator.get("processes", ())
-    who = f"process {operator['pid']}" + (f" with {len(several)} others" if several else "")
+    who = f"process {operator['pid']}" + (f" with {len(several)} child processes" if several else "")
     yield (
         f"{operator['name']} ({files}, {who}, opkit {operator['version']}) is {state}{reason}. "
         f"Up {duration(operator['uptime'])}."
@@ -137,7 +137,7 @@ def _unserved(found: dict[str, Any]) -> Iterator[str]:
     if not (found["operator"]["ready"] or found["streams"]):
         return  # before startup and after shutdown, the watched resources are unknown
     for name in dict.fromkeys(one["resource"] for one in found["controllers"] if not one["served"]):
-        yield f"{name} is not watched: its CustomResourceDefinition or its namespace is missing."
+        yield f"{name} is not watched: its CRD or the watched namespace does not exist."
 
 
 def _streams(streams: Sequence[dict[str, Any]]) -> Iterator[str]:
@@ -145,15 +145,18 @@ def _streams(streams: Sequence[dict[str, Any]]) -> Iterator[str]:
         if one["problem"]:
             yield f"Cannot watch {one['stream']}: {one_line(one['problem'])}"
         elif not one["listed"]:
-            yield f"The first list of {one['stream']} has not succeeded yet ({one['failures']} failures in a row)."
+            yield (
+                f"The initial list request for {one['stream']} has not succeeded yet ({one['failures']} "
+                "failures in a row)."
+            )
         elif one["silent"]:
             yield (
-                f"{one['stream']} has had no event or bookmark for {duration(one['silent_for'])}; the cache "
-                "may be stale."
+                f"The watch on {one['stream']} has had no event or bookmark for "
+                f"{duration(one['silent_for'])}; the cache may be stale."
             )
 
 
 def _polls(polls: dict[str, str]) -> Iterator[str]:
     for name, error in polls.items():
         if error != "ok":
-            yield f"Poll {name} is failing: {one_line(error)}"
+            yield f"The poll handler {name} is failing: {one_line(error)}"

@@ -79,7 +79,7 @@ class StatusClient:
             message = _message(response.read())
         if response.status == 404 and message:
             raise NotFoundFailure(message)
-        hint = "; pass it with --token-file" if response.status == 401 else ""
+        hint = "; pass the bearer token with --token-file" if response.status == 401 else ""
         raise Failure(
             f"{self._what} returned HTTP {response.status}: "
             f"{message or 'check the URL and the log of the operator'}{hint}"
@@ -94,10 +94,13 @@ def _message(body: bytes) -> str:
 
 
 def status_client_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options that select an operator, which the command receives as `running`."""
+    """Add `--url`, `--token-file` and `--pid`. The command receives a `StatusClient` for that operator as `running`."""
 
     @click.option(
-        "--url", metavar="URL", envvar="OPKIT_URL", help="The URL of the operator's --page address.  [env: OPKIT_URL]"
+        "--url",
+        metavar="URL",
+        envvar="OPKIT_URL",
+        help="The URL at which the operator serves its web UI (`opkit run --page`).  [env: OPKIT_URL]",
     )
     @click.option("--token-file", metavar="FILE", help="A file with the bearer token for --url.")
     @click.option("--pid", type=int, metavar="PID", help="The operator's process ID, if several run on this machine.")
@@ -132,15 +135,15 @@ def at_url(url: str, token_file: str | None) -> StatusClient:
 
 
 def _here(pid: int | None) -> StatusClient:
-    """Return a client for the operator that this user runs on this machine."""
+    """Return a status API client for an operator that the current OS user runs on this machine."""
     found = sockets.live_sockets() if hasattr(socket, "AF_UNIX") else []
     if pid is not None:
         found = [path for path in found if sockets.pid_of(path) == pid]
     if not found:
-        raise Failure(_NONE if pid is None else f"process {pid} is not an operator of this user")
+        raise Failure(_NONE if pid is None else f"process {pid} is not an opkit operator run by the current user")
     if len(found) > 1:
         raise UsageFailure(
-            f"several operators are running here, choose one with --pid: {', '.join(map(_named, found))}"
+            f"several operators are running on this machine; choose one with --pid: {', '.join(map(_named, found))}"
         )
     return _behind(found[0])
 

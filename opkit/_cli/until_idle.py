@@ -36,7 +36,7 @@ _NAMED = 5
 
 
 class IdleWatch:
-    """Watch an operator until it is idle, cannot make progress, or times out."""
+    """Stop an operator once it is idle, cannot make progress or reaches `--timeout`, and report the result."""
 
     def __init__(self, operator: Operator, summary: Summary, timeout: float | None) -> None:
         self._operator = operator
@@ -47,10 +47,10 @@ class IdleWatch:
         self.problems: list[str] = []
         """The problems other than failed handler calls, one line each."""
         self.created = self.hint = ""
-        """The list of created objects and the closing hint for the summary. Both are set only with `--embedded`."""
+        """The table of created objects, and the tip on how to keep the operator running. Set only with `--embedded`."""
 
     async def run(self) -> None:
-        """Stop the operator when there is nothing to wait for."""
+        """Wait until the operator has no outstanding work or the timeout expires, and then stop the operator."""
         # The clock binds to the running loop, so create it here.
         clock = LoopClock()
         began, quiet_since = clock.now(), None
@@ -60,7 +60,7 @@ class IdleWatch:
             waiting = self._waiting_for(now)
             if self._timeout is not None and now - began >= self._timeout:
                 self.problems.append(
-                    f"not idle within {self._timeout:g} s: {_few(waiting) or 'runs or events kept occurring'}"
+                    f"not idle within {self._timeout:g} s: {_few(waiting) or 'reconciles or events kept occurring'}"
                 )
                 break
             if waiting:
@@ -72,7 +72,7 @@ class IdleWatch:
         self._operator.stop()
 
     def report(self) -> int:
-        """Print the summary, and return the exit status."""
+        """Print the table of handler calls and any problems, and return the exit status of `opkit run --until-idle`."""
         echo(str(self._summary))
         if self.created:
             echo(f"\n{self.created}")
@@ -83,14 +83,17 @@ class IdleWatch:
         return 1 if self._summary.failed or self.problems else 0
 
     def _waiting_for(self, now: float) -> list[str]:
-        """Describe the work that is still outstanding."""
+        """Describe what keeps the operator from being idle: API discovery, unsynced caches or pending reconciles."""
         unserved = self._operator.unserved()
         if unserved is None:
             return self._still(now, "the operator has not connected yet", self._operator.is_connected, _DISCOVERY)
         if unserved:
             # Keep waiting for the other resources even if one CRD is missing.
-            return self._still(now, f"{', '.join(unserved)} is not served", True, _CRD_TIMEOUT) or self._due()
-        if waiting := [f"{one} is not synced" for one in self._unlisted(hopeless=False)]:
+            return (
+                self._still(now, f"the API server does not serve {', '.join(unserved)}", True, _CRD_TIMEOUT)
+                or self._due()
+            )
+        if waiting := [f"the cache of {one} is not synced" for one in self._unlisted(hopeless=False)]:
             return waiting
         self._incomplete_since = None
         return self._due()
@@ -101,7 +104,9 @@ class IdleWatch:
         return [what] if now - self._incomplete_since < timeout else []
 
     def _unlisted(self, *, hopeless: bool) -> list[str]:
-        """Return the unsynced watches: those given up on if `hopeless`, otherwise those that may still sync."""
+        """
+        Return the watches whose initial list is incomplete: those that failed too often if `hopeless`, else the rest.
+        """
         streams = [stream for stream in self._operator.statistics().streams if not stream.listed]
         return [str(stream.scope) for stream in streams if (stream.failures >= _MAX_LIST_FAILURES) is hopeless]
 
@@ -112,24 +117,24 @@ class IdleWatch:
         return [_shown(one) for one in pending if one.key not in self._failing and _counts(one)]
 
     def _keep_failing(self, pending: Collection[Pending]) -> set[str]:
-        """Return the UIDs of the objects that keep failing. An object stays in this set while it is being retried."""
+        """Return the UIDs of the objects whose reconciles failed too often to wait for, also during a retry."""
         running = {one.key for one in pending if one.running}
         by_attempt = {one.key for one in pending if one.attempt > _ATTEMPTS}
         return by_attempt | self._summary.keep_failing(_ATTEMPTS) | (self._failing & running)
 
     def _conclude(self) -> None:
         for resource in self._operator.unserved() or ():
-            self.problems.append(f"{resource} is not served: apply its CustomResourceDefinition")
+            self.problems.append(f"the API server does not serve {resource}: apply its CustomResourceDefinition")
         if self._operator.unserved() is None and not self.problems:
             self.problems.append("API discovery failed: see the log")
         for scope in self._unlisted(hopeless=True):
             self.problems.append(f"cannot list {scope}: see the log for the server's response")
         for name, why in self._operator.statistics().failing.items():
-            self.problems.append(f"{name} fails: {why}" if why else f"{name} fails")
+            self.problems.append(f"{name} is failing: {why}" if why else f"{name} is failing")
 
 
 def _counts(one: Pending) -> bool:
-    """Return whether a request is running, or is due soon for a reason other than a resync or requeue."""
+    """Return whether to wait for a reconcile: it is running, or due soon for a reason other than resync or requeue."""
     return one.running or (not one.triggers <= _NOT_DUE and one.due_in <= _WAIT_FOR_RETRIES)
 
 

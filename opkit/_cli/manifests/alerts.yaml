@@ -36,7 +36,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} {{ $labels.resource }} have been failing for half an hour."
-          description: "`opkit status` lists them with their errors."
+          description: "`opkit status` lists the objects with their errors."
 
       - alert: OperatorDeletionStuck
         expr: max by (namespace, job, resource) (opkit_oldest_terminating_seconds) > 1800
@@ -55,7 +55,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.controller }}: {{ $value }} objects are queued, and no reconcile is finishing."
-          description: Stuck reconciles occupy all workers. `opkit status` lists them with their durations.
+          description: Stuck reconciles occupy all workers. `opkit status` lists the reconciles and their durations.
 
       - alert: OperatorRunStuck
         expr: |

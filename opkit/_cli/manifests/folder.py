@@ -1,7 +1,8 @@
 """
 Write generated files to a directory, or compare them with its contents.
 
-Other files in the directory are never deleted or reported as stale, unless they start with the generated-file marker.
+Other files in the directory are never deleted or reported as stale, unless they start with the comment that `opkit
+generate` writes.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from opkit.errors import OpkitError
 
 def write(folder: Path, files: Mapping[str, str], *, whole: bool = False, replace: bool = True) -> Iterator[str]:
     """
-    Write the files that changed, and yield a line for each action.
+    Write the generated files that differ from those in `folder`, and yield a "wrote" or "deleted" line for each.
 
     With `whole`, delete generated CRD files that are not in `files`. Without `replace`, keep existing files.
     """
@@ -52,10 +53,10 @@ def differences(folder: Path, files: Mapping[str, str], *, whole: bool) -> Itera
 
 
 def broken(folder: Path, definitions: Iterable[Raw]) -> Iterator[str]:
-    """Yield the breaking changes from the CRDs in the directory to the given ones."""
+    """Yield the breaking changes that `definitions` would make to the CRDs previously generated in `folder`."""
     definitions = list(definitions)
     for path in _left_over(folder, {file_of(one): "" for one in definitions}):
-        yield f"{path.stem}: no longer defined by any class"
+        yield f"{path.stem}: no longer defined by any class with @opkit.resource"
     for definition in definitions:
         name = definition["metadata"]["name"]
         path = folder / file_of(definition)
@@ -63,16 +64,16 @@ def broken(folder: Path, definitions: Iterable[Raw]) -> Iterator[str]:
             there = next(filter(None, reader.read_documents(path)), None) if path.exists() else None
             changes = list(breaking_changes(there, definition)) if there else []
         except reader.FileError as error:
-            changes = [f"cannot be compared with the previous CRD: {error}"]
+            changes = [f"the new CRD cannot be compared with the previous one: {error}"]
         except (KeyError, TypeError, AttributeError):
-            changes = [f"cannot be compared with the previous CRD: {path} does not contain one"]
+            changes = [f"the new CRD cannot be compared with the previous one: {path} does not contain a CRD"]
         except OSError as error:
             raise OpkitError(f"cannot read {path}: {error.strerror}") from error
         yield from (f"{name}: {change}" for change in changes)
 
 
 def _read(path: Path) -> str | None:
-    """Return the text of a file, or `None` if it is missing. Line endings and a byte order mark make no difference."""
+    """Return a file's text with normalized line endings and no byte order mark, or `None` if the file is missing."""
     try:
         return reader.read_text(path)
     except FileNotFoundError:
@@ -84,7 +85,7 @@ def _read(path: Path) -> str | None:
 
 
 def _left_over(folder: Path, files: Mapping[str, str]) -> list[Path]:
-    """Return the generated CRD files that are not in `files`."""
+    """Return the previously generated CRD files in `folder` that are no longer among `files`."""
     there = sorted((folder / DEFINITIONS).glob("*.yaml"))
     return [
         path for path in there if f"{DEFINITIONS}/{path.name}" not in files and (_read(path) or "").startswith(MARK)

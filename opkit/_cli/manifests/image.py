@@ -1,8 +1,8 @@
 """
 Write the Dockerfile of an operator, and locate the handlers in its image.
 
-`uv.lock`, `requirements.txt` or `pyproject.toml` beside the handlers lists what is installed. opkit itself comes from
-an `OpkitSource`, unless that file names a source for it.
+The dependencies come from `uv.lock`, `requirements.txt` or `pyproject.toml` beside the handlers. opkit itself is
+installed from a wheel or URL (`OpkitSource`), unless that file already says where to get it.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ ENV PATH=/venv/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 COPY --from=build /venv /venv
 WORKDIR {home}
 COPY . {home}
-# OpenShift assigns its own user ID, and runAsNonRoot needs a numeric USER elsewhere.
+# Any user ID can read the files, because OpenShift assigns its own. Elsewhere, runAsNonRoot needs a numeric USER.
 RUN ["chmod", "-R", "a+rX", "{home}"]
 ENV HOME=/tmp
 USER 65532:65532
@@ -76,14 +76,16 @@ _LOCKED_SOURCE = re.compile(rf'\{{ (?:git = |url = |registry = "{_REMOTE}|path =
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class BuildContext:
-    """Store the directory that becomes `/app` in the image, and the handler arguments for `opkit run`."""
+    """Store the Docker build context, which becomes `/app`, and the `opkit run` arguments that name its handlers."""
 
     folder: Path
     handlers: tuple[str, ...]
 
     @classmethod
     def of(cls, paths: Iterable[str], modules: Iterable[str]) -> BuildContext:
-        """Locate the handlers given on a command line. Modules are assumed to be in the current directory."""
+        """
+        Return the build context for the given handler paths and modules. Modules must be in the current directory.
+        """
         places = [_meant(Path(path).absolute()) for path in paths]
         modules = tuple(modules)
         roots = [*map(_root, places), *([Path.cwd()] if modules else [])]
@@ -93,7 +95,7 @@ class BuildContext:
 
 
 class Image:
-    """Describe the image of one operator."""
+    """Generate the Dockerfile and .dockerignore for an operator's container image."""
 
     def __init__(self, source: BuildContext, plan: Plan, opkit: OpkitSource | None) -> None:
         """Read the project's dependencies. `opkit` is the `--opkit-source` value, if given. Raises `OpkitError`."""
@@ -107,18 +109,20 @@ class Image:
         else:
             is_listed = bool(_LISTED_SOURCE.search(self._dependencies))
         if is_listed and opkit is not None:
-            raise OpkitError(f"{self._file} names a source of opkit already; change it there, or omit --opkit-source")
+            raise OpkitError(
+                f"{self._file} already says where to install opkit from; change it there, or omit --opkit-source"
+            )
         self.opkit = None if is_listed else opkit or OpkitSource()
         """Where the Dockerfile installs opkit from; `None` if the project's dependencies include it."""
 
     def files(self) -> dict[str, str]:
-        """Return the Dockerfile and its ignore file by name."""
+        """Return the contents of the Dockerfile and .dockerignore, by file name."""
         command = json.dumps(["run", *self._source.handlers])
         dockerfile = _DOCKERFILE.format(home=_HOME, install="\n".join(self._install()), command=command)
         return {"Dockerfile": dockerfile, ".dockerignore": _IGNORED}
 
     def hides_wheel(self) -> bool:
-        """Return whether the project's `.dockerignore` keeps the wheel out of the build."""
+        """Return whether the project's `.dockerignore` excludes opkit's wheel from the image build."""
         file = self._source.folder / ".dockerignore"
         if self.opkit is None or self.opkit.wheel is None or not file.is_file():
             return False
@@ -132,7 +136,7 @@ class Image:
         return is_hidden
 
     def _install(self) -> Iterator[str]:
-        """Yield the instructions that fill the virtual environment."""
+        """Yield the Dockerfile instructions that install opkit and the project's dependencies."""
         url = self.opkit.url if self.opkit is not None else None
         if re.search(r"git\+|\bgit = ", f"{url} {self._dependencies}"):
             yield _run("sh", "-c", _GIT)
@@ -142,12 +146,12 @@ class Image:
             yield "ENV UV_PROJECT_ENVIRONMENT=/venv UV_NO_CACHE=1"
             skipped = ("--no-install-package", DISTRIBUTION) if self._locked and self.opkit else ()
             yield _run("uv", "sync", "--frozen", "--no-dev", "--no-editable", *skipped)
-            # Afterwards, because the sync removes what is not locked.
+            # Install opkit last, because `uv sync` removes packages that are not in the lock file.
             yield from self._install_opkit("uv", "pip", "install", "--no-sources", "--python", "/venv")
             return
         if self.opkit is not None and self.opkit.wheel is not None:
             yield f"COPY {self.opkit.wheel} {_HOME}/{Path(self.opkit.wheel).parent}/"
-        # First, so that it satisfies a requirement that only names it.
+        # Install opkit first, so that pip does not look for it on PyPI when the project lists it by name.
         yield from self._install_opkit(*_PIP)
         if self._file == _REQUIREMENTS:
             # Options and paths refer to other files of the project.
@@ -160,7 +164,7 @@ class Image:
 
     def _install_opkit(self, *installer: str) -> Iterator[str]:
         if self.opkit is not None:
-            yield "# opkit is not on PyPI."
+            yield "# opkit is not on PyPI, so it is installed from a wheel or a URL."
             yield _run(*installer, self.opkit.requirement(self._extras))
 
 
@@ -178,13 +182,13 @@ def _without_comments(file: Path) -> str:
 
 
 def _extras(plan: Plan) -> list[str]:
-    """Return the opkit extras that the handlers require."""
+    """Return the pip extras of opkit, such as `metrics`, that the image needs for these handlers."""
     clients = {library for handler in plan.handlers() for _, library in handler.clients}
     return sorted({"metrics", *clients, *(("models",) if plan.definitions else ())})
 
 
 def _meant(place: Path) -> Path:
-    """Resolve a directory to its handlers.py, if any, so that both paths give the same manifests."""
+    """Return a directory's handlers.py, or else the path itself, so that `.` and `handlers.py` give the same output."""
     handlers = place / "handlers.py"
     return handlers if handlers.is_file() else place
 

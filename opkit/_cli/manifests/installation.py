@@ -10,7 +10,7 @@ from opkit._core.config.settings import LeaderElectionMode
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class Installation:
-    """Describe one installation of an operator, as given on the command line."""
+    """Describe how an operator is deployed: its name, namespace, image, watched namespaces and leader election."""
 
     name: str
     """The name of the Deployment and the ServiceAccount."""
@@ -27,7 +27,7 @@ class Installation:
     metrics_tls: str | None = None
     """The path in the container at which the metrics certificate is mounted."""
     is_namespace_named: bool = False
-    """Whether the user chose the namespace. Other workloads may use it then."""
+    """Whether the user chose the operator's namespace, in which case other workloads may share it."""
     create_namespace: bool = True
 
     def metadata(self, namespace: str | None) -> Raw:
@@ -37,7 +37,7 @@ class Installation:
 
     @property
     def has_default_namespace(self) -> bool:
-        """Return whether the namespace is the one that is derived from the name."""
+        """Return whether the operator runs in its default namespace, `NAME-system`."""
         return self.namespace == f"{self.name}-system"
 
     @property
@@ -68,15 +68,15 @@ class Installation:
 
     @property
     def lease_home(self) -> str:
-        """Return the namespace of the Leases."""
+        """Return the namespace of the leader election Leases."""
         return self.lease_namespace or self.namespace
 
     @property
     def has_patterns(self) -> bool:
-        """Return whether a namespace is given as a kopf-style pattern, which requires watching Namespaces."""
+        """Return whether a watched namespace is a pattern such as `team-*`, which requires watching Namespaces."""
         return any(mark in name for name in self.served for mark in "*?!,[")
 
     @property
     def places(self) -> tuple[str | None, ...]:
-        """Return the namespaces that need RBAC permissions; `None` means cluster-wide."""
+        """Return the namespaces in which the operator needs RBAC permissions; `None` means cluster-wide."""
         return (None,) if not self.served or self.has_patterns else tuple(sorted(set(self.served)))

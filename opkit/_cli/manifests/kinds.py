@@ -1,8 +1,8 @@
 """
-Resolve the resources of a plan to the group, plural and scope that RBAC rules need.
+Resolve the resources that handlers name to the group, plural and scope that RBAC rules need.
 
-No server is contacted. A custom resource with neither a class nor a CRD file must be named by its group and plural, and
-is assumed to be namespaced.
+No server is contacted. A custom resource with neither an `@opkit.resource` class nor a CRD file must be named by its
+group and plural, and is assumed to be namespaced.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ _MORE_NAMESPACED = {
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RbacKind:
-    """Describe a resource as far as RBAC rules need it."""
+    """Store what RBAC rules need to know about a resource: its group, plural, scope and status subresource."""
 
     group: str
     plural: str
@@ -57,7 +57,7 @@ class RbacKind:
     has_status: bool = True
     other_names: frozenset[str] = frozenset()
     is_known: bool = True
-    """Whether the plural and the scope are known rather than assumed."""
+    """Whether the resource's plural and scope come from a CRD or the built-in list, rather than from a guess."""
     is_external: bool = False
     """Whether the resource needs a CRD that opkit does not generate."""
 
@@ -70,22 +70,30 @@ class RbacKind:
 
 
 class Kinds:
-    """Look up kinds in the CRDs of typed resources, the built-in kinds and the kinds from CRD files, in this order."""
+    """Look up resources by name: among `@opkit.resource` classes, then built-in kinds, then CRD files."""
 
     def __init__(self, definitions: Iterable[Raw] = (), from_files: Iterable[RbacKind] = ()) -> None:
         self._known = [*map(kind_of, definitions), *_builtin(), *from_files]
         self.assumed: dict[RbacKind, None] = {}
-        """The kinds that were looked up and not found, as an ordered set."""
+        """The resources that were not found and are assumed to be namespaced. The dict is an ordered set."""
 
     def find(self, selector: ResourceSelector) -> RbacKind:
-        """Return the kind that a selector names. Raises `ValueError` with one sentence."""
+        """
+        Return the resource that a handler's selector names. Raises `ValueError` if its group or plural is unknown.
+        """
         found = next((kind for kind in self._known if kind.is_meant_by(selector)), None)
         if found is not None:
             return found
         if selector.group is None:
-            raise ValueError(f'name the group of {selector.name}, as in ("example.com", "v1", "{selector.name}")')
+            raise ValueError(
+                f'the API group of {selector.name} is unknown; specify it, as in ("example.com", "v1", '
+                f'"{selector.name}")'
+            )
         if selector.name != selector.name.lower():
-            raise ValueError(f"{selector.name} is a kind: rules need its plural, as in `kubectl api-resources`")
+            raise ValueError(
+                f"{selector.name} is a kind, but RBAC rules need the plural resource name that `kubectl "
+                "api-resources` shows"
+            )
         return self.named(selector.group, selector.name)
 
     def named(self, group: str, plural: str) -> RbacKind:
@@ -111,7 +119,7 @@ def _builtin() -> Iterator[RbacKind]:
 
 
 def kind_of(crd: Raw, *, is_external: bool = False) -> RbacKind:
-    """Return the kind that a CRD defines."""
+    """Return the group, names and scope of the resource that a CRD defines."""
     spec = crd["spec"]
     names = spec["names"]
     return RbacKind(
@@ -126,7 +134,7 @@ def kind_of(crd: Raw, *, is_external: bool = False) -> RbacKind:
 
 
 def kinds_in_files(folders: Iterable[Path], warn: Warn) -> Iterator[RbacKind]:
-    """Yield the kinds of the CRD files beside the handlers, nearest first."""
+    """Yield the resources that the CRD files beside the handlers define, nearest file first."""
     for file, crd in find_crds(folders, warn):
         # A kustomize patch of a CRD has no names, and says nothing about the kind.
         is_complete = isinstance(crd.get("spec"), dict) and "names" in crd["spec"]

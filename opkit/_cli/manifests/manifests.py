@@ -38,7 +38,7 @@ _IMAGE = re.compile(r"(?P<name>.*?)(:(?P<tag>[^:/@]+))?(@(?P<digest>.*))?", re.D
 
 
 class Part(enum.StrEnum):
-    """Name the parts that can be generated."""
+    """Name the outputs that the first argument of `opkit generate` can select."""
 
     CRD = "crd"
     RBAC = "rbac"
@@ -61,7 +61,7 @@ class Manifests:
         self._rules = rules
 
     def objects(self, part: Part, *, monitored: bool) -> dict[str, list[Raw]]:
-        """Return the objects of a part by file name. With `monitored`, `all` includes monitoring."""
+        """Return the manifests of `part` (CRDs, RBAC, etc.) by file name. `all` includes monitoring if `monitored`."""
         installation = self._installation
         found: dict[str, list[Raw]] = {}
         if part in (Part.CRD, Part.ALL):
@@ -76,7 +76,7 @@ class Manifests:
         return found
 
     def in_order(self, part: Part, *, monitored: bool) -> list[Raw]:
-        """Return the objects of a part, including their Namespace, in apply order."""
+        """Return the manifests of `part` (CRDs, RBAC, etc.) and their Namespace, in the order to apply them."""
         objects = [one for found in self.objects(part, monitored=monitored).values() for one in found]
         home = namespace(self._installation)
         if home is not None and part in (Part.RBAC, Part.MONITORING):
@@ -85,7 +85,7 @@ class Manifests:
 
     def files(self, part: Part, *, monitored: bool) -> dict[str, str]:
         """
-        Return the generated files of a part, by name.
+        Return the YAML text of each generated file of `part` (CRDs, RBAC, etc.), by file name.
 
         For `all`, monitoring.yaml is always generated, but kustomization.yaml lists it only if `monitored` is true.
         """
@@ -96,11 +96,11 @@ class Manifests:
         return written
 
     def comment(self) -> str:
-        """Return a YAML comment that lists the CRDs that are not generated."""
+        """Return a YAML comment that lists the CRDs that opkit does not generate, or an empty string."""
         if not self.undefined:
             return ""
         names = ", ".join(map(str, self.undefined))
-        return f"# No handler class defines these resources, so apply their CRDs separately: {names}\n"
+        return f"# No @opkit.resource class defines these resources, so apply their CRDs separately: {names}\n"
 
     def _kustomization(self, files: Iterable[str]) -> Raw:
         # Use only fields that the kustomize in kubectl 1.14 supports.
@@ -127,6 +127,6 @@ def file_of(definition: Raw) -> str:
 
 
 def _undefined(plan: Plan, kinds: Kinds) -> list[RbacKind]:
-    """Return the primary resources of the plan that are neither typed nor built in."""
+    """Return the reconciled custom resources that have no `@opkit.resource` class, and so no generated CRD."""
     found = (kinds.find(resource.resource) for resource in plan.resources)
     return sorted({kind for kind in found if kind.is_external}, key=str)

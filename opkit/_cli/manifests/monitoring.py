@@ -1,7 +1,7 @@
 """
 Generate the Service, ServiceMonitor and PrometheusRule for the Prometheus Operator.
 
-The rules come from `alerts.yaml`, and are restricted to one installation.
+The alert rules come from `alerts.yaml`, and are restricted to the operator's own namespace and job.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def _scheme(installation: Installation) -> Raw:
 
 
 def alerts(installation: Installation) -> list[Raw]:
-    """Return the alert groups, restricted to this installation's namespace and job."""
+    """Return the Prometheus alert rule groups, restricted to the operator's own namespace and job."""
     text = importlib.resources.files("opkit._cli.manifests").joinpath("alerts.yaml").read_text(encoding="utf-8")
     groups: list[Raw] = yaml.safe_load(text)["groups"]
     ours = f'namespace="{installation.namespace}",job="{installation.name}"'

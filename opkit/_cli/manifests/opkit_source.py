@@ -11,7 +11,7 @@ from pathlib import Path
 
 from opkit._cli.manifests.wheel import DISTRIBUTION, build_wheel, wheel_name
 
-# Without the underscore, the automatic discovery of setuptools would take it for a second package, and fail.
+# Without the underscore, setuptools would discover the directory as a second top-level package, and fail.
 VENDOR = "_vendor"
 
 _URL = re.compile(r"""(https?|git\+(https?|ssh|file))://[^\s"'\\]+""")
@@ -36,8 +36,8 @@ class OpkitSource:
         file = Path(urllib.parse.unquote(urllib.parse.urlsplit(text).path) if is_file_url else text).absolute()
         if file.is_dir():
             raise ValueError(
-                f"{text} is a directory, which an image build cannot read; omit the option to use the installed opkit, "
-                f"or pass the wheel that `pip wheel --no-deps {text}` builds"
+                f"{text} is a directory, which an image build cannot read; omit --opkit-source to use the "
+                f"installed opkit, or pass the wheel that `pip wheel --no-deps {text}` builds"
             )
         if not (file.match("opkit_k8s-*.whl") and zipfile.is_zipfile(file)):
             raise ValueError(
@@ -52,7 +52,7 @@ class OpkitSource:
         return None if self.url else f"{VENDOR}/{self.file.name if self.file else wheel_name()}"
 
     def requirement(self, extras: Iterable[str]) -> str:
-        """Return the argument for `pip install` in the project's directory."""
+        """Return the `pip install` argument that installs opkit with these extras, from the project's directory."""
         listed = ",".join(sorted(extras))
         return f"{DISTRIBUTION}[{listed}] @ {self.url}" if self.url else f"./{self.wheel}[{listed}]"
 

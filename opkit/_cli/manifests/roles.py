@@ -17,7 +17,7 @@ def account(installation: Installation) -> Raw:
 
 
 def roles(installation: Installation, rules: Mapping[RoleScope, Sequence[Rule]]) -> Iterator[Raw]:
-    """Yield a role and a binding for each namespace, and for the cluster scope."""
+    """Yield a Role and RoleBinding for each namespace, and a ClusterRole and its binding for cluster-wide rules."""
     subject = {"kind": "ServiceAccount", "name": installation.name, "namespace": installation.namespace}
     for place, found in rules.items():
         kind = "ClusterRole" if place is None else "Role"

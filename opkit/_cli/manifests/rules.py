@@ -1,7 +1,7 @@
 """
-Derive the minimal RBAC rules of an operator from its plan and installation.
+Derive the minimal RBAC rules of an operator from its handlers and deployment options.
 
-The rules must allow every request that the runtime makes. `tests/e2e/kube/test_generated.py` runs operators under them.
+The rules must allow every API request that opkit makes. `tests/e2e/kube/test_generated.py` runs operators under them.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ _OWNED = ("create", "delete", "patch")
 _EVENTS = ("create", "patch")
 
 RoleScope = str | None
-"""A namespace, or `None` for the cluster scope."""
+"""The namespace of a Role, or `None` for a ClusterRole."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True, order=True)
 class Rule:
-    """Allow verbs on one resource, optionally only on named objects."""
+    """Represent an RBAC rule that allows verbs on one resource, optionally only on named objects."""
 
     group: str
     resource: str
@@ -56,7 +56,7 @@ class Rules:
             self._verbs.setdefault(place, {}).setdefault((group, resource, names), set()).update(verbs)
 
     def on(self, kind: RbacKind, verbs: Iterable[str], subresource: str = "") -> None:
-        """Allow verbs on a kind in every namespace where it is watched."""
+        """Add an RBAC rule that allows verbs on a resource in every namespace where the operator watches it."""
         resource = f"{kind.plural}/{subresource}" if subresource else kind.plural
         self.add(kind.group, resource, verbs, at=self.places_of(kind))
 
@@ -64,12 +64,12 @@ class Rules:
         return self._installation.places if kind.namespaced else (None,)
 
     def places_of_events(self, kind: RbacKind) -> tuple[RoleScope, ...]:
-        """Return the namespaces of a kind's Events. Events about cluster-scoped objects go to `default`."""
+        """Return the namespaces in which Events about a resource are created: `default` if it is cluster-scoped."""
         places = self._installation.places
         return places if kind.namespaced or None in places else ("default",)
 
     def found(self) -> dict[RoleScope, list[Rule]]:
-        """Return the sorted rules: cluster-wide ones first, then those of each namespace."""
+        """Return the sorted RBAC rules by namespace, starting with the cluster-wide rules under `None`."""
         return {
             place: sorted(Rule(*key, tuple(sorted(verbs))) for key, verbs in self._verbs[place].items())
             for place in sorted(self._verbs, key=lambda place: (place is not None, place))
@@ -80,7 +80,7 @@ def rules_for(
     plan: Plan, installation: Installation, usage: Usage | None = None, kinds: Kinds | None = None
 ) -> dict[RoleScope, list[Rule]]:
     """
-    Return the rules by namespace. With `usage`, the verbs recorded in tests replace the default write verbs.
+    Return the operator's RBAC rules by namespace. With `usage`, verbs recorded in tests replace the default writes.
 
     Raises `RegistrationError` for resources whose group or plural cannot be determined.
     """
@@ -111,7 +111,7 @@ def assumptions(kinds: Kinds, installation: Installation) -> Iterator[str]:
 
 
 def not_allowed(usage: Usage, rules: Mapping[RoleScope, Iterable[Rule]]) -> Iterator[str]:
-    """Yield a message for each recorded request that no rule allows, with the `opkit.rbac` call that fixes it."""
+    """Yield a message for each API request of the tests that no RBAC rule allows, with the `opkit.rbac` call to add."""
     rest = {key: set(verbs) for key, verbs in usage.used.items()}
     for rule in itertools.chain.from_iterable(rules.values()):
         rest.get((rule.group, rule.resource), set()).difference_update(rule.verbs)
@@ -120,13 +120,13 @@ def not_allowed(usage: Usage, rules: Mapping[RoleScope, Iterable[Rule]]) -> Iter
             words = ", ".join(f'"{verb}"' for verb in sorted(verbs))
             where = f', group="{group}"' if group else ""
             yield (
-                f"tests {' and '.join(sorted(verbs))} {resource}, which no rule allows: "
+                f"the tests use {' and '.join(sorted(verbs))} on {resource}, which no RBAC rule allows: "
                 f'add opkit.rbac("{resource}", verbs=[{words}]{where})'
             )
 
 
 class _Plan:
-    """Add the rules for the resources of a plan, and collect problems with their names."""
+    """Add the RBAC rules for the resources that handlers name, and collect the names that cannot be resolved."""
 
     def __init__(self, rules: Rules, kinds: Kinds, usage: Usage | None) -> None:
         self._rules = rules
@@ -135,7 +135,7 @@ class _Plan:
         self.problems: list[Problem] = []
 
     def add(self, resource: ResourcePlan) -> None:
-        """Add the rules for a primary resource and its secondary resources."""
+        """Add the RBAC rules for a reconciled resource, and for the resources that it owns or watches."""
         for kind in self._named([resource.resource], resource.controllers[0].reconcile):
             self._add_primary(kind, has_finalizers=bool(resource.finalizers))
         for controller in resource.controllers:
@@ -154,7 +154,7 @@ class _Plan:
         self._rules.add("", "events", _EVENTS, at=self._rules.places_of_events(kind))
 
     def _used(self, kind: RbacKind, guess: Collection[str], subresource: str = "") -> Collection[str]:
-        """Return the verbs recorded in tests, or `guess` if there is no recording."""
+        """Return the verbs that tests used on a resource, or the default verbs `guess` without `--observed`."""
         return guess if self._usage is None else self._usage.verbs(kind, subresource)
 
     def _named(self, selectors: Iterable[ResourceSelector], handler: Handler) -> Iterator[RbacKind]:
@@ -166,7 +166,7 @@ class _Plan:
 
 
 def _add_installation(rules: Rules, installation: Installation) -> None:
-    """Add the rules that the runtime itself needs: CRDs, Namespaces and Leases."""
+    """Add the RBAC rules that opkit needs regardless of the handlers: for CRDs, Namespaces and Leases."""
     if None in installation.places:
         # `get` distinguishes a deleted CRD from one that is temporarily not served.
         rules.add("apiextensions.k8s.io", "customresourcedefinitions", _FOLLOW, at=(None,))

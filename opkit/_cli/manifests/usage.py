@@ -10,7 +10,7 @@ from opkit._core.files import reader
 from opkit.errors import OpkitError
 
 Used = Mapping[tuple[str, str], frozenset[str]]
-"""The verbs by group and resource."""
+"""The RBAC verbs that tests used, by (API group, resource)."""
 
 
 class UnusableUsage(OpkitError):
@@ -18,14 +18,14 @@ class UnusableUsage(OpkitError):
 
 
 class Usage:
-    """Store the verbs that tests used on each resource."""
+    """Store the RBAC verbs that an operator's tests used on each resource."""
 
     def __init__(self, used: Used) -> None:
         self.used = used
 
     @classmethod
     def read(cls, file: str) -> Usage:
-        """Read the requests that `pytest --opkit-rbac` recorded. Raises `UnusableUsage`."""
+        """Read the API requests that `pytest --opkit-rbac` recorded. Raises `UnusableUsage`."""
         try:
             (document,) = reader.read_documents(file)
             rules = document["rules"]
@@ -45,7 +45,7 @@ class Usage:
             raise UnusableUsage(f"{file} was not written by `pytest --opkit-rbac`") from error
 
     def verbs(self, kind: RbacKind, subresource: str = "") -> frozenset[str]:
-        """Return the verbs used on a kind or on one of its subresources."""
+        """Return the RBAC verbs that tests used on a resource or on one of its subresources."""
         resource = f"{kind.plural}/{subresource}" if subresource else kind.plural
         return self.used.get((kind.group, resource), frozenset())
 

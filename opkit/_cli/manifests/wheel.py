@@ -1,8 +1,8 @@
 """
-Pack the running opkit into a wheel.
+Pack the installed opkit into a wheel.
 
-The wheel is made of the imported package and its installed metadata. So it needs no network, no build backend, and not
-the source that opkit was installed from.
+The wheel is made from the imported package and its installed metadata, so building it needs no network, build backend
+or source checkout.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ _WHEEL = "Wheel-Version: 1.0\nGenerator: opkit\nRoot-Is-Purelib: true\nTag: py3-
 
 
 def wheel_name() -> str:
-    """Return the file name of the wheel."""
+    """Return the file name of the installed opkit's wheel."""
     return f"{_stem()}-py3-none-any.whl"
 
 
 def build_wheel() -> bytes:
-    """Return the wheel. The same installation always gives the same bytes."""
+    """Return a wheel of the installed opkit. The same installed files always give the same bytes."""
     info = f"{_stem()}.dist-info"
     files = {path.relative_to(_PACKAGE.parent).as_posix(): path.read_bytes() for path in _files(_PACKAGE)}
     files |= {f"{info}/{name}": text.encode() for name, text in _metadata().items()}

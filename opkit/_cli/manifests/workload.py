@@ -41,9 +41,9 @@ def namespace(installation: Installation) -> Raw | None:
 
 def lease(installation: Installation) -> Raw | None:
     """
-    Return an empty Lease in `single` election mode, so that the first replica can lead immediately.
+    Return an empty Lease in `single` election mode, so that the first replica can become the leader immediately.
 
-    A replica waits before it creates a missing Lease, which may have been deleted while its holder is still working.
+    A replica that finds no Lease waits before creating it, in case it was deleted while its holder is still working.
     """
     if installation.election is not LeaderElectionMode.SINGLE:
         return None
@@ -117,7 +117,7 @@ def _probe(path: str, **times: int) -> Raw:
 
 
 def _arguments(installation: Installation) -> Iterator[str]:
-    """Yield the container's arguments."""
+    """Yield the `opkit run` command line of the operator's container."""
     yield "run"
     yield from installation.handlers
     yield from (f"--namespace={name}" for name in installation.served)

@@ -17,7 +17,7 @@ class FileWatcher:
     """Watch the files that a function returns. The set of files may change between polls."""
 
     def __init__(self, find: Callable[[], Iterable[Path]], since: float = math.inf) -> None:
-        """Take the first snapshot. Files modified after `since` (Unix time in nanoseconds) count as changed."""
+        """Record the files' current state. Files modified after `since` (Unix time in nanoseconds) count as changed."""
         self._find = find
         self._seen = {path: stamp if stamp[0] < since else None for path, stamp in self._look().items()}
 

@@ -15,7 +15,7 @@ from opkit._core.api.body import Raw, reference
 
 
 class Contents:
-    """Keep an embedded API server up to date with manifest files."""
+    """Apply manifest files and generated CRDs to the embedded API server whenever they change."""
 
     def __init__(self, store: ClusterStore, manifests: Sequence[str | Path]) -> None:
         self._store = store
@@ -24,7 +24,7 @@ class Contents:
         """The last applied manifest of each object, by kind and name."""
 
     def files(self) -> Iterator[Path]:
-        """Yield the current manifest files. Raises `ManifestError`."""
+        """Yield the manifest files that the `--apply` paths currently contain. Raises `ManifestError`."""
         for path in self._manifests:
             yield from files_in(Path(path))
 

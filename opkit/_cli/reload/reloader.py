@@ -1,7 +1,7 @@
 """
-Run the operator in a child process, and replace that process when files change.
+Run the operator in a child process, and replace that process when its source files change.
 
-If the new version fails to load, it prints its own error and the previous version keeps running.
+If the changed code fails to load, the new process prints the error and the previous process keeps running.
 """
 
 from __future__ import annotations
@@ -31,25 +31,25 @@ _USAGE_ERROR = 2
 
 Log = Callable[[str], None]
 Install = Callable[[Sequence[dict[str, Any]]], Awaitable[None]]
-"""A function that applies a version's CRDs. It raises `OpkitError` if they are rejected."""
+"""A function that applies the CRDs generated from the reloaded code. It raises `OpkitError` if they are rejected."""
 
 
 class Version:
-    """Manage the child process that runs one version of the operator."""
+    """Manage the child process that runs one version of the operator's code under `opkit dev`."""
 
     def __init__(self, process: ChildProcess) -> None:
         self.since = time.time_ns()
-        """The start time in nanoseconds. The process reads its files later than this."""
+        """The Unix time in nanoseconds at which the process started. Files modified later may not have been loaded."""
         self.process = process
         self._is_stopping = False
 
     @classmethod
     async def start(cls, command: Sequence[str]) -> Version:
-        """Start a process that loads the handlers and then waits for the start message."""
+        """Start an operator process that loads the handlers, and then waits until the parent allows it to run."""
         return cls(await ChildProcess.start(command, lambda link: {VARIABLE: str(link)}))
 
     async def report(self) -> dict[str, Any] | None:
-        """Wait for the process to report its files and CRDs. Return `None` if it exits first."""
+        """Wait for the operator process to report its source files and CRDs. Return `None` if it exits first."""
         text = b""
         with contextlib.suppress(ConnectionError):
             while part := await asyncio.get_running_loop().sock_recv(self.process.link, 2**16):
@@ -66,7 +66,7 @@ class Version:
         return status
 
     async def stop(self, grace: float | None = _GRACE) -> int:
-        """Stop the process gracefully, and kill it after `grace` seconds unless that is `None`."""
+        """Stop the operator process gracefully, and kill it after `grace` seconds. `None` means no time limit."""
         if not self._is_stopping:  # a second signal would abort its graceful shutdown
             self._is_stopping = True
             self.process.terminate()
@@ -79,7 +79,7 @@ class Version:
 
 
 class Reloader:
-    """Start a new version of the operator whenever its files change."""
+    """Restart the operator in a new child process whenever its source files change."""
 
     def __init__(
         self,
@@ -90,7 +90,7 @@ class Reloader:
         install: Install,
         log: Log,
     ) -> None:
-        """Watch the handler files and directories in `places`, and the manifest files that `others` returns."""
+        """Prepare to run `command`, and to watch the handler paths and the manifest files for changes."""
         self._command = command
         self._folders = {place if place.is_dir() else place.parent for place in places}
         self._files: set[Path] = set()
@@ -98,12 +98,12 @@ class Reloader:
         self._install = install
         self._log = log
         self._definitions: Sequence[dict[str, Any]] | None = None
-        """The CRDs of the newest version; `None` while it fails to load."""
+        """The CRDs generated from the latest code; `None` while that code fails to load."""
         self._now: Version | None = None
         self._next: Version | None = None
 
     async def run(self) -> int:
-        """Run until cancelled or until the command reports a usage error, and return the exit status."""
+        """Run and restart the operator until cancelled or until it exits with a usage error; return the exit status."""
         try:
             while (watched := await self._renew()) is not None:
                 await self._until(watched)
@@ -115,13 +115,17 @@ class Reloader:
                 await self._now.stop(None)
 
     def kill(self) -> None:
-        """Kill the current and the next version."""
+        """Kill the running operator process, and its replacement if one is starting."""
         for version in (self._now, self._next):
             if version is not None:
                 version.process.kill()
 
     async def _renew(self) -> FileWatcher | None:
-        """Start the next version, switch to it if it loads, and return the files to watch."""
+        """
+        Start a new operator process, switch to it if its code loads, and return a watcher for its files.
+
+        Return `None` if the command line is invalid.
+        """
         self._definitions = None
         self._next = version = await Version.start(self._command)
         # A version can hang while importing, so the next file change must be able to cancel it.
@@ -135,7 +139,11 @@ class Reloader:
         if status == _USAGE_ERROR and not self._files:
             return None
         if changed is None:
-            self._log("The previous version keeps running." if self._now is not None else "Waiting for a file change.")
+            self._log(
+                "The previous version of the operator keeps running."
+                if self._now is not None
+                else "Waiting for a file change."
+            )
         return FileWatcher(self._all_around, version.since)
 
     async def _can_install(self, definitions: Sequence[dict[str, Any]]) -> bool:
@@ -147,7 +155,7 @@ class Reloader:
         return True
 
     async def _replace(self, version: Version, files: Iterable[Path]) -> None:
-        """Stop the current version, then let the new one begin."""
+        """Stop the running operator process, and then allow its replacement to start working."""
         if self._now is not None:
             await self._now.stop()
         self._now, self._next = version, None
@@ -156,7 +164,7 @@ class Reloader:
         version.process.go_ahead()
 
     def _all_around(self) -> Iterator[Path]:
-        """Yield every file whose change could fix a load error, including files that were not imported yet."""
+        """Yield every file whose change could fix an error in loading the handlers, even if it was not imported yet."""
         yield from self._others()
         for folder in self._folders:
             yield from folder.glob("*.py")
@@ -173,7 +181,9 @@ class Reloader:
             await self._can_install(self._definitions)
 
     async def _change(self, watched: FileWatcher) -> list[Path]:
-        """Wait for a file change. An operator that exits meanwhile is not restarted until then."""
+        """
+        Wait for a file change, and return the changed files. If the operator exits first, log that and keep waiting.
+        """
         if self._now is not None:
             status, changed = await _either(self._now.end(), watched.change())
             if changed is not None:
@@ -184,7 +194,7 @@ class Reloader:
 
 
 async def _either(one: Coroutine[Any, Any, A], other: Coroutine[Any, Any, B]) -> tuple[A | None, B | None]:
-    """Wait for the first of two coroutines. The other is cancelled, and its result is `None`."""
+    """Wait until one of two coroutines finishes, and cancel the other. Return both results, `None` if cancelled."""
     tasks = asyncio.ensure_future(one), asyncio.ensure_future(other)
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

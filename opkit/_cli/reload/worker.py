@@ -1,8 +1,8 @@
 """
-Implement the child's side of `opkit dev`.
+Implement the operator process that `opkit dev` starts after each file change.
 
-The child loads its handlers while the previous version is still running, reports its files and CRDs, and waits for the
-parent's start message. It stops when the parent exits.
+The process loads its handlers while its predecessor is still running, reports its source files and CRDs to the parent,
+and waits for permission to start. It stops when the parent exits.
 """
 
 from __future__ import annotations
@@ -20,17 +20,21 @@ from opkit._registry.loader.isolation import import_library
 from opkit._runtime.operator import Operator
 
 VARIABLE = "OPKIT_SUCCESSOR"
-"""The environment variable with the descriptor of the socket to the parent."""
+"""The environment variable that holds the file descriptor of the socket to the parent `opkit dev` process."""
 
 
 class DevChild:
-    """Represent this process as a child of `opkit dev`."""
+    """Communicate with the `opkit dev` process that started this operator process."""
 
     def __init__(self, link: socket.socket) -> None:
         self._link = link
 
     def await_turn(self, operator: Operator) -> None:
-        """Report the operator's files and CRDs, and wait for the start message. Exit if the parent is gone."""
+        """
+        Report the source files and CRDs to `opkit dev`, and block until it has stopped the previous operator process.
+
+        Exit if `opkit dev` is gone.
+        """
         # Do the slowest import while the previous version is still running.
         import_library("opkit._client.remote")
         message = {"files": loaded_files(), "definitions": operator.plan.definitions}
@@ -39,7 +43,7 @@ class DevChild:
         threading.Thread(target=self._outlive, args=(operator,), name="opkit-link", daemon=True).start()
 
     def _outlive(self, operator: Operator) -> None:
-        """Stop this process when the parent closes the socket."""
+        """Block until the parent `opkit dev` process closes its socket, and then stop this process."""
         with contextlib.suppress(OSError):
             self._link.recv(1)
         stop_orphan(operator)
@@ -47,7 +51,7 @@ class DevChild:
 
 @functools.cache
 def current_dev_child() -> DevChild | None:
-    """Return the link to `opkit dev` if it started this process, otherwise `None`."""
+    """Return the connection to `opkit dev` if that command started this process, otherwise `None`."""
     descriptor = os.environ.pop(VARIABLE, None)
     if descriptor is None:
         return None

@@ -19,7 +19,7 @@ _RESERVED = (".k8s.io", ".kubernetes.io")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ResourceNames:
-    """Store the names of a custom resource."""
+    """Store the API group and kind of a new project's custom resource, and derive its singular and plural."""
 
     group: str
     kind: str

@@ -36,9 +36,7 @@ class Child:
     """Manage one of the `--processes` child processes, and the processes that replace it after restarts."""
 
     def __init__(self, member: WorkerInfo, on_progress: Callable[[Progress], None]) -> None:
-        """
-        Prepare a child that `member` describes. Each start replaces `member.link` with a new socket to the parent.
-        """
+        """Prepare to run a child process. `on_progress` is called with each startup stage that the process reports."""
         self.number = member.number
         self._member = member
         self._on_progress = on_progress
@@ -46,10 +44,10 @@ class Child:
         self._link: socket.socket | None = None
         """The socket to the process, while it accepts connections."""
         self._since = math.inf
-        """The time at which the process began to load the handlers."""
+        """The monotonic time at which the process began to load the handlers."""
         self._end: signal.Signals | None = None
         self.starts = 0
-        """The number of processes started so far."""
+        """The number of times that this child process has been started, including restarts."""
 
     @property
     def is_starting(self) -> bool:
@@ -58,14 +56,14 @@ class Child:
 
     @property
     def silence(self) -> str:
-        """Return why the process does not respond, as a phrase such as "is starting"."""
+        """Return why the child process does not respond, as a phrase such as "is starting"."""
         if self._process is None:
             return "is waiting to start"
         return "is starting" if self.is_starting else "is not responding"
 
     async def run(self, may_load: asyncio.Event) -> int:
         """
-        Run one process to completion, and return its shell-style exit status.
+        Start the child process, wait until it exits, and return its shell-style exit status.
 
         The process starts immediately, but loads the handlers only once `may_load` is set.
         """
@@ -88,7 +86,7 @@ class Child:
                 await asyncio.wait({progress})
 
     async def _follow(self, process: ChildProcess, may_load: asyncio.Event) -> None:
-        """Send the start message to the process, and forward its progress reports."""
+        """Once `may_load` is set, let the child process load its handlers, and pass on its startup progress."""
         await may_load.wait()
         self._since = time.monotonic()
         process.go_ahead()
@@ -98,7 +96,7 @@ class Child:
                 self._on_progress(Progress(stage))
 
     async def ask(self, path: str, method: str = "GET", token: str | None = None) -> ChildResponse | None:
-        """Send an HTTP request to the process. Return `None` if it is not running or does not respond."""
+        """Send an HTTP request to the child process. Return `None` if it is not running or does not respond."""
         if self._link is None:
             return None
         try:
@@ -108,7 +106,7 @@ class Child:
             return None
 
     def end(self, how: signal.Signals) -> None:
-        """Send SIGTERM or SIGKILL to the process, or to the one that is being started."""
+        """Send SIGTERM or SIGKILL to the child process, now or, if it is being spawned, as soon as it exists."""
         self._end = how
         if self._process is None:
             return
@@ -119,7 +117,9 @@ class Child:
 
 
 async def _send_request(connection: socket.socket, method: str, path: str, token: str | None) -> ChildResponse:
-    """Send one request over a new connection, and close it. Raises `ValueError` for an invalid response."""
+    """
+    Send one HTTP request over a connection, and close the connection. Raises `ValueError` for an invalid response.
+    """
     reader, writer = await asyncio.open_unix_connection(sock=connection)
     try:
         shown = f"Authorization: Bearer {token}\r\n" if token is not None else ""

@@ -28,7 +28,7 @@ from opkit._endpoints.trigger_server import BUSY, TriggerResult
 
 
 class MergedRoutes:
-    """Provide route groups that merge the responses of all child processes."""
+    """Provide HTTP routes that forward each request to all child processes and merge their responses."""
 
     def __init__(self, children: Sequence[Child]) -> None:
         self._children = children
@@ -50,7 +50,7 @@ class MergedRoutes:
         return RouteGroup("probes", routes)
 
     def metrics(self) -> RouteGroup:
-        """Return the route with the metrics of all processes, labeled by `process`."""
+        """Return the `/metrics` route, which serves the metrics of all child processes with a `process` label."""
 
         async def serve(request: aiohttp.web.Request) -> aiohttp.web.Response:
             responses = await _request_all(self._children, "/metrics")
@@ -66,7 +66,7 @@ class MergedRoutes:
         return RouteGroup("metrics", (aiohttp.web.get("/metrics", serve),))
 
     def triggers(self, token: str) -> RouteGroup:
-        """Return the trigger routes, which forward to the process that the object is assigned to."""
+        """Return the HTTP routes that trigger a reconcile in the child process that the object is assigned to."""
         return trigger_server.route_group_for(self._trigger, token)
 
     async def _trigger(self, resource: str, namespace: str | None, name: str) -> TriggerResult:
@@ -76,7 +76,9 @@ class MergedRoutes:
         return min(found, default=BUSY, key=lambda one: (one.status != 202, one.status != 503))
 
     def reviews(self) -> TokenCheck:
-        """Return a function that reviews tokens through the first process that responds."""
+        """
+        Return a function that authenticates a bearer token with a TokenReview, sent by the first child that responds.
+        """
         return token_review.Reviews(self._review)
 
     async def _review(self, token: str) -> Rejection | None:
@@ -93,7 +95,7 @@ class MergedRoutes:
 
 
 class MergedStatus:
-    """Merge the status of all processes, with the interface of `opkit._endpoints.status.state`."""
+    """Serve the status API for all child processes together, with the same methods as `OperatorStatus`."""
 
     running = staticmethod(contextlib.nullcontext)
 
@@ -108,7 +110,7 @@ class MergedStatus:
         return merging.overview(found, silent, os.getpid())
 
     async def objects(self, query: Query) -> dict[str, Any]:
-        """Return a page of objects, ordered by process first."""
+        """Return one page of the status API's object list, going through the child processes in order."""
         rows: list[dict[str, Any]] = []
         begin, _, after = query.after.partition(" ")
         for child in self._children:
@@ -130,7 +132,11 @@ class MergedStatus:
         return merging.failures(found.values())
 
     async def explain(self, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
-        """Return one object's state and decision log from the process that reconciles it. Raises `UnknownObject`."""
+        """
+        Return an object's state and recent events and reconciles, from the child process that it is assigned to.
+
+        Raises `UnknownObject`.
+        """
         responses = await _request_all(self._children, _path("/api/v1/objects", resource, namespace or "-", name))
         if known := [json.loads(one.body) for one in responses.values() if one.status == 200]:
             return merging.explained(known)
@@ -151,13 +157,17 @@ def _path(begin: str, *parts: str | None) -> str:
 
 
 async def _request_all(children: Sequence[Child], path: str, method: str = "GET") -> dict[int, ChildResponse]:
-    """Send a request to all processes, and return the responses by process number."""
+    """Send an HTTP request to all child processes, and return the responses by process number."""
     responses = await asyncio.gather(*(child.ask(path, method) for child in children))
     return {child.number: one for child, one in zip(children, responses, strict=True) if one is not None}
 
 
 async def _json_responses(children: Sequence[Child], path: str) -> tuple[dict[int, Any], dict[int, str]]:
-    """Return the JSON responses, including unhealthy (503) ones, and the reason for each missing response."""
+    """
+    GET a path from all child processes, and return their JSON bodies and the reason for each missing response.
+
+    Both are keyed by process number. A 503 response, as from a failing probe, counts as a response.
+    """
     responses = await _request_all(children, path)
     found = {number: json.loads(one.body) for number, one in responses.items() if one.status in (200, 503)}
     return found, {child.number: child.silence for child in children if child.number not in found}

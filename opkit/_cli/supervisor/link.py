@@ -1,8 +1,9 @@
 """
-Define the protocol on the socket between the supervisor and a child.
+Define the protocol on the socket between the supervisor and a child process.
 
-The parent sends a start message, then passes connections on which the child serves HTTP. This needs no writable
-directory, and no other process can connect. The child sends its startup progress.
+The parent sends a start message, and then the file descriptors of connections on which the child serves HTTP. Unlike a
+listening socket, this needs no writable directory, and no other process can connect. The child sends its startup
+progress.
 """
 
 from __future__ import annotations
@@ -12,18 +13,18 @@ import socket
 
 
 class Progress(enum.Enum):
-    """Name the startup stages that a child reports."""
+    """Name the startup stages that a child process reports to the supervisor."""
 
     ANSWERING = b"a"
-    """The handlers are loaded, and the child accepts connections."""
+    """The child process has loaded the handlers, and accepts HTTP connections from the parent."""
     CONNECTED = b"c"
     """The startup handlers have finished, and the API server has accepted the credentials."""
     AT_WORK = b"w"
-    """The caches are synced, and the child has joined the replicas that share the objects."""
+    """The child process has synced its caches, and has joined the sharded replicas."""
 
 
 def connect(link: socket.socket) -> socket.socket:
-    """Open a connection to the child. Raises `OSError` if it cannot be passed."""
+    """Create a socket pair, send one end to the child process over `link`, and return the other. Raises `OSError`."""
     ours, theirs = socket.socketpair()
     with theirs:
         try:

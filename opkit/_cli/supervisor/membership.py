@@ -1,8 +1,8 @@
 """
-Detect whether this process is a child of the supervisor.
+Detect whether this process is a child that `opkit run --processes` started.
 
 The parent sets an environment variable, which is removed immediately so that subprocesses of handlers do not inherit
-it. This module is separate so that a single process imports no supervisor code.
+it. This module is separate so that an operator without `--processes` imports no other supervisor code.
 """
 
 from __future__ import annotations

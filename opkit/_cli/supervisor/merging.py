@@ -23,7 +23,7 @@ _PHASES = (Phase.STARTING, Phase.LISTING, Phase.STOPPING, Phase.CUT_OFF, Phase.S
 
 
 def health(found: Responses, silent: Silent, unhealthy: Iterable[int]) -> dict[str, Any]:
-    """Merge `/healthz` responses. A process that did not respond fails its check only if it is in `unhealthy`."""
+    """Merge the `/healthz` responses of child processes. A missing response fails only for those in `unhealthy`."""
     checks = _named((number, one["checks"]) for number, one in found.items())
     unhealthy = frozenset(unhealthy)
     checks |= {f"process {number}": {"ok": number not in unhealthy, "detail": why} for number, why in silent.items()}
@@ -41,7 +41,7 @@ def _named(parts: Iterable[tuple[int, Mapping[str, Any]]]) -> dict[str, Any]:
 
 
 def _polls(found: Iterable[Mapping[str, Any]]) -> dict[str, str]:
-    """Merge the states of the poll handlers in all processes, keeping the first error of each handler."""
+    """Merge the child processes' results ("ok" or an error) for each poll handler, keeping the first error."""
     merged: dict[str, str] = {}
     for one in found:
         for name, state in one["polls"].items():
@@ -95,7 +95,7 @@ def _operator(found: Responses, silent: Silent, pid: int) -> dict[str, Any]:
 
 
 def _leadership(parts: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    """Sum the shard counts of all processes."""
+    """Merge the leader election status of all child processes by summing their shard counts."""
     sums = {key: sum(one[key] or 0 for one in parts) for key in ("slots", "taking")}
     return {**parts[0], "identity": None, "term": None, **sums}
 
@@ -112,7 +112,7 @@ def _any_text(values: Iterable[str | None]) -> str | None:
 
 
 def _sums(values: Iterable[Sequence[int]]) -> list[int]:
-    """Sum time series aligned at their ends. Those of younger processes are shorter."""
+    """Sum time series element by element, aligned at the newest value, since a restarted process has fewer values."""
     newest_first = itertools.zip_longest(*map(reversed, values), fillvalue=0)
     return [sum(together) for together in newest_first][::-1]
 
@@ -132,7 +132,7 @@ _STREAM: Mapping[str, _Rule] = {
 
 
 def _together(found: Responses, part: str, key: str, rules: Mapping[str, _Rule]) -> list[dict[str, Any]]:
-    """Merge the rows that have the same key, field by field."""
+    """Merge the lists `part` of all responses: rows with the same `key` become one, with a merge rule per field."""
     rows: dict[str, list[dict[str, Any]]] = {}
     for one in found.values():
         for row in one[part]:
@@ -143,7 +143,7 @@ def _together(found: Responses, part: str, key: str, rules: Mapping[str, _Rule])
 
 
 def failures(found: Iterable[dict[str, Any]]) -> dict[str, Any]:
-    """Merge `/api/v1/failures` responses, adding up the groups with the same controller and ID."""
+    """Merge `/api/v1/failures` responses, adding up the failing objects with the same controller and error ID."""
     groups: dict[tuple[str, str], dict[str, Any]] = {}
     for one in (group for response in found for group in response["failures"]):
         before = groups.setdefault((one["controller"], one["id"]), {**one, "count": 0, "objects": []})
@@ -153,6 +153,6 @@ def failures(found: Iterable[dict[str, Any]]) -> dict[str, Any]:
 
 
 def explained(found: Iterable[dict[str, Any]]) -> dict[str, Any]:
-    """Return the response of the process that the object is assigned to, or else the first response."""
+    """Return the `opkit explain` response of the child process that the object is assigned to, or else the first."""
     found = list(found)
     return next((one for one in found if one["elsewhere"] is None), found[0])

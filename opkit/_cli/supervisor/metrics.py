@@ -14,7 +14,7 @@ _LABELS = re.compile(r'([^\s=,]+)="((?:[^"\\]|\\.)*)"')
 
 
 def merged(pages: Mapping[int, str]) -> str:
-    """Merge the metrics of each process, keeping the series of a metric together as the format requires."""
+    """Merge the Prometheus text of each process, keeping the series of a metric together as the format requires."""
     heads: dict[str, list[str]] = {}
     samples: dict[str, list[str]] = {}
     for number, page in pages.items():
@@ -42,6 +42,6 @@ def _labelled(line: str, number: int) -> str:
 
 
 def counted(name: str, values: Mapping[int, int]) -> str:
-    """Format one of the parent's own metrics, with a value for each process."""
+    """Return a metric that the parent process counts itself, as Prometheus text with one series per process."""
     head = f"# HELP {name} {FAMILIES[name].help}\n# TYPE {name} {FAMILIES[name].kind}\n"
     return head + "".join(f'{name}{{{LABEL}="{number}"}} {value}\n' for number, value in values.items())

@@ -1,4 +1,8 @@
-"""Run the parent process: its listeners, the embedded server and the supervisor. Endpoints are imported lazily."""
+"""
+Run the parent process of `opkit run --processes`: its HTTP listeners, embedded API server and supervisor.
+
+The HTTP endpoints are imported only when needed.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def shown(supervisor: Supervisor) -> MergedRoutes:
-    """Return the route groups that merge all processes."""
+    """Return the provider of HTTP routes that merge the responses of all child processes."""
     from opkit._cli.supervisor.endpoints import MergedRoutes
 
     return MergedRoutes(supervisor.children)
@@ -26,7 +30,7 @@ async def run(
     server: contextlib.AbstractAsyncContextManager[object],
     endpoints: contextlib.AbstractAsyncContextManager[object],
 ) -> int:
-    """Run the child processes while the server and the listeners are open, and return the exit status."""
+    """Run the child processes while the embedded API server and HTTP listeners are open; return the exit status."""
 
     def load() -> RouteGroup:
         from opkit._endpoints.status.authentication import Authenticator

@@ -1,7 +1,7 @@
 """
-Report a child's progress to the supervisor, and serve HTTP on the connections that it passes.
+Report a child process's startup progress to the supervisor, and respond to the supervisor's HTTP requests.
 
-The endpoints are imported on the first connection. When the parent exits, the child sends itself SIGTERM.
+The HTTP endpoints are imported on the first connection. When the parent exits, the child sends itself SIGTERM.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _POLL_INTERVAL = 0.05
 
 @contextlib.asynccontextmanager
 async def serving_parent(link: socket.socket, operator: Operator) -> AsyncIterator[None]:
-    """Serve the parent's requests until the block ends."""
+    """Report startup progress to the parent process and serve its HTTP requests, until the block ends."""
     loop, recent = asyncio.get_running_loop(), Recent(operator._internals.counters)
     calls: asyncio.Queue[socket.socket] = asyncio.Queue()
     # Use a thread, because the event loop may be blocked when the parent exits.
@@ -54,7 +54,7 @@ async def serving_parent(link: socket.socket, operator: Operator) -> AsyncIterat
 def _listen(
     link: socket.socket, loop: asyncio.AbstractEventLoop, calls: asyncio.Queue[socket.socket], operator: Operator
 ) -> None:
-    """Pass connections to the loop until the parent exits, then stop this process."""
+    """Pass the parent's HTTP connections to the event loop until the parent exits, and then stop this process."""
     while (connection := accept(link)) is not None:
         try:
             loop.call_soon_threadsafe(calls.put_nowait, connection)

@@ -1,9 +1,9 @@
 """
-Start, restart and stop the child processes.
+Start, restart and stop the child processes of `opkit run --processes`.
 
-The first child loads and connects before the others, so an error in the handlers or the credentials is reported once
-and stops them all. A child that exits later is restarted. The first signal stops the children gracefully; the second
-kills them.
+The first child loads the handlers and connects before the others, so an error in the handlers or the credentials is
+reported once and stops all children. A child that exits later is restarted. The first signal stops the children
+gracefully; the second kills them.
 """
 
 from __future__ import annotations
@@ -39,16 +39,18 @@ class RestartBackoff:
         self._restarts = 0
 
     def after(self, lasted: float) -> float:
-        """Return the seconds to wait after a process that ran for `lasted` seconds."""
+        """Return the seconds to wait before restarting a process that exited after `lasted` seconds."""
         self._restarts = 1 if lasted > _LONG else self._restarts + 1
         return exponential(_FIRST_DELAY, self._restarts - 1, _MAX_DELAY)
 
 
 class Supervisor:
-    """Keep `count` processes running until stopped. Create it in the loop that runs it."""
+    """Keep `count` child processes running until stopped. Create the supervisor in the event loop that runs it."""
 
     def __init__(self, count: int, log_lock: int, port: int | None = None) -> None:
-        """Prepare the children. `log_lock` is the descriptor of the log lock file, and `port` is the trigger port."""
+        """
+        Prepare `count` child processes. `log_lock` is the log lock's file descriptor, and `port` the `--trigger` port.
+        """
         place = _place()
         members = [WorkerInfo(number, f"{place}/{number}", -1, log_lock, port) for number in range(1, count + 1)]
         self.children = [Child(member, self._on_progress) for member in members]
@@ -59,7 +61,7 @@ class Supervisor:
         self._status = 0
 
     def _on_progress(self, progress: Progress) -> None:
-        """Record a child's startup progress."""
+        """Let the other children load once one has connected, and record whether any child has finished starting."""
         if progress is not Progress.ANSWERING:
             self._may_load.set()
         self._has_worked |= progress is Progress.AT_WORK
@@ -113,7 +115,10 @@ class Supervisor:
 
     def _on_signal(self, number: signal.Signals) -> None:
         if not self._stopping.is_set():
-            logger.info("Stopping on %s: running handlers may finish; a second signal stops them.", number.name)
+            logger.info(
+                "Stopping on %s: waiting for running handlers to finish. Send a second signal to stop immediately.",
+                number.name,
+            )
             self.stop()
         else:
             logger.warning("Stopped immediately by a second signal.")
@@ -131,7 +136,7 @@ class Supervisor:
 
 
 def _place() -> str:
-    """Return an ID that no other running supervisor has. With a process number, it identifies one live child."""
+    """Return an ID that no other running supervisor has, as the prefix of its children's IDs in leader election."""
     # If the supervisor is PID 1, its children die with it before the container restarts, so the container's ID is safe
     # to reuse. Otherwise they may outlive it, and the next supervisor must wait for their Leases to expire.
     container = PodIdentity.here().container_id if os.getpid() == 1 else None
@@ -139,7 +144,7 @@ def _place() -> str:
 
 
 def _how(status: int) -> str:
-    """Describe an exit status for the log."""
+    """Describe an exit status for the log, as "on SIGKILL" or "with status 1"."""
     with contextlib.suppress(ValueError):
         return f"on {signal.Signals(status - 128).name}"
     return f"with status {status}"

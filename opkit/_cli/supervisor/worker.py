@@ -1,7 +1,8 @@
 """
-Implement the child's side of `--processes`.
+Set up a child process of `opkit run --processes`.
 
-All children have the same command line. The parent describes each one in an environment variable.
+All children have the same command line, so the parent passes each child's number and file descriptors in an environment
+variable.
 """
 
 from __future__ import annotations
@@ -25,18 +26,22 @@ from opkit._leaderelection.pod_identity import PodIdentity
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class WorkerInfo:
-    """Describe one child process."""
+    """Store what the supervisor passes to one child process of `opkit run --processes`."""
 
     number: int
     """The process number, starting at 1. A restarted process keeps it."""
     place: str
-    """An ID that at most one live process has, because a replacement starts only after its predecessor has exited."""
+    """
+    The ID that replaces the container ID in leader election, so that a restarted child can reacquire its Lease.
+
+    At most one live process has it, because a replacement starts only after its predecessor has exited.
+    """
     link: int
-    """The descriptor of the socket to the parent."""
+    """The file descriptor of the socket to the parent process."""
     log_lock: int
-    """The descriptor of the log lock file."""
+    """The descriptor of the file that all processes lock while they write a log record."""
     port: int | None = None
-    """The port on which the parent accepts triggers."""
+    """The `--trigger` port, on which the parent process accepts HTTP requests to reconcile an object."""
 
     def as_text(self) -> str:
         return json.dumps(dataclasses.asdict(self))
@@ -53,13 +58,17 @@ class WorkerInfo:
         return LogLock(self.log_lock)
 
     def settings(self) -> Settings:
-        """Return the initial settings."""
+        """Return the operator settings that a child process starts with, in which sharding is enabled."""
         settings = _Settings(number=self.number)
         settings.leader_election.mode = LeaderElectionMode.SCOPED
         return settings
 
     def open_link(self) -> socket.socket:
-        """Wait for the parent's start message, and return the socket to it. Exit if the parent is gone."""
+        """
+        Block until the parent allows this child to load its handlers, and return the socket to the parent.
+
+        Exit if the parent is gone.
+        """
         # Do the slowest import before waiting. If the others start late, the first child takes all shards and must hand
         # most of them over.
         importlib.import_module("opkit._client.remote")
@@ -69,7 +78,7 @@ class WorkerInfo:
 
 
 def joined(text: str) -> WorkerInfo:
-    """Set up this process as the child that the parent described."""
+    """Parse the JSON that the supervisor passed to this child process, and set up its descriptors and output."""
     member = WorkerInfo(**json.loads(text))
     for descriptor in (member.link, member.log_lock):
         keep_private(descriptor)
@@ -86,14 +95,14 @@ def _write_lines() -> None:
 
 @dataclasses.dataclass
 class _Settings(Settings):
-    """Reject changes by startup handlers to the settings that all processes must share."""
+    """Validate a child process's settings: startup handlers must leave sharding on, and a Lease must be named."""
 
     number: int = 0
 
     def check(self) -> None:
         election = self.leader_election
         if election.mode is not LeaderElectionMode.SCOPED:
-            raise ValueError(f"leader_election.mode must be scoped with --processes, not {election.mode}")
+            raise ValueError(f"settings.leader_election.mode must be scoped with --processes, not {election.mode}")
         if election.lease_name is None and self.name == type(self).name:
             raise ValueError("--processes needs a Lease name; pass --lease")
         if election.identity is not None:
@@ -122,7 +131,7 @@ class LogLock:
 
 @contextlib.contextmanager
 def log_lock() -> Iterator[tuple[int, LogLock]]:
-    """Create the log lock file, and yield its descriptor and its lock."""
+    """Create the file that processes lock while they write a log record, and yield its descriptor and the lock."""
     # Prefer memory, because the file system may be read-only.
     make = getattr(os, "memfd_create", None)
     with tempfile.TemporaryFile() if make is None else open(make("opkit-log"), "wb") as file:

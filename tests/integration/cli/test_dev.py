@@ -136,7 +136,7 @@ def test_edits_are_reloaded_and_objects_are_kept(develop):
     with contextlib.closing(Greeting(kubeconfig)) as greeting:
         greeting.says("Hello you")
         (project.folder / "words.py").write_text("HELLO = ")
-        assert "words.py:1: SyntaxError" in project.said("The previous version keeps running.")
+        assert "words.py:1: SyntaxError" in project.said("The previous version of the operator keeps running.")
         greeting.rename("them")
         greeting.says("Hello them")
         assert b"<title>" in urllib.request.urlopen(page, timeout=10).read()
@@ -176,7 +176,7 @@ def test_cluster_mode_recovers_from_a_load_error_and_leaves_no_orphan(develop):
     ("arguments", "expected_text"),
     [
         (["--until-idle"], "--until-idle is not supported by `opkit dev`"),
-        (["--kubeconfig", "x"], "add --cluster"),
+        (["--kubeconfig", "x"], "need --cluster"),
         (["--cluster", "--apply", "x"], "cannot be combined with --cluster"),
         (["--no-such-flag"], "No such option"),
     ],

@@ -46,7 +46,7 @@ def test_options_become_settings(write, opkit_command, arguments, expected):
             ["--standalone", "--leader-election", "single"],
             "--standalone and --leader-election single can't be combined",
         ),
-        (["--until-idle", "--lease", "op"], "--until-idle is for one replica"),
+        (["--until-idle", "--lease", "op"], "--until-idle only works with a single replica"),
         (["--leader-election", "maybe"], "'maybe' is not one of"),
     ],
 )

@@ -80,7 +80,7 @@ def test_leader_is_shown_as_text_and_json(apply, ask):
 
 def test_expired_and_released_leases_are_reported(apply, ask):
     apply(lease("silent", "web-1_0123456789", age=25 * HOUR), lease("free", age=25 * HOUR))
-    assert "It has expired (last renewed 1 d 1 h ago" in ask("silent").stdout
+    assert "The Lease has expired (last renewed 1 d 1 h ago" in ask("silent").stdout
     assert ask("free").stdout.startswith("The Lease default/free has no holder")
 
 
@@ -102,7 +102,9 @@ def test_lease_namespace_is_resolved_as_in_the_operator(apply, ask, monkeypatch,
 
 def test_ring_lists_shard_counts_and_joining_members(ring, ask):
     lines = ask("ring").stdout.splitlines()
-    assert lines[0] == "The Lease default/ring has 128 shards, assigned by uid (shard map epoch 1)."
+    assert lines[0] == (
+        "The Lease default/ring divides the objects into 128 shards by uid (version 1 of the shard assignment)."
+    )
     assert [line.split()[:2] for line in lines[2:]] == [["web-1", "64"], ["web-2", "64"], ["web-3", "0"]]
     assert lines[4].endswith("joining")
 

@@ -259,7 +259,7 @@ def test_rejected_credentials_stop_all_processes(tmp_path, cluster):
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        (["--until-idle"], "--until-idle is for one replica: it can't be combined with --processes"),
+        (["--until-idle"], "--until-idle only works with a single replica, so it can't be combined with --processes"),
         (["--leader-election", "single"], "--processes shards the objects, so it only works with --leader-election"),
         (["--standalone"], "--processes shards the objects"),
     ],

@@ -114,7 +114,7 @@ def kubeconfig_for(folder, server, token="wrong"):
     [
         pytest.param(["nofile.py"], "no such file or folder: nofile.py", id="no-such-file"),
         pytest.param(["handlers.py", "-A", "-n", "x"], "either --namespace or --all-namespaces", id="both-scopes"),
-        pytest.param(["handlers.py", "--apply", "x"], "--apply is for the embedded server", id="apply-without"),
+        pytest.param(["handlers.py", "--apply", "x"], "--apply only works with --embedded", id="apply-without"),
         pytest.param(["handlers.py", "--parallel", "0"], "0 is not in the range", id="no-parallel"),
         pytest.param(["handlers.py", "--trigger", ":0"], "--trigger needs --trigger-token FILE", id="no-token"),
         pytest.param(["handlers.py", "--liveness", ":0"], "--liveness needs a URL like http://", id="no-url"),

@@ -126,7 +126,7 @@ def test_readiness_lag_watch_and_poll_problems_are_shown():
         "webapps has had no event or bookmark for 3 min",
         "Cannot watch jobs.v1: refused",
         "gone.example.com is not watched",
-        "Poll bills is failing: no money",
+        "The poll handler bills is failing: no money",
     ):
         assert said in text
 
@@ -270,7 +270,9 @@ def test_token_is_read_from_a_file(opkit_command, folder, encoding):
     assert asked[0][1]["Authorization"] == "Bearer secret"
 
 
-@pytest.mark.parametrize(("status", "said"), [(401, "a token; pass it with --token-file"), (500, "a token")])
+@pytest.mark.parametrize(
+    ("status", "said"), [(401, "a token; pass the bearer token with --token-file"), (500, "a token")]
+)
 def test_error_response_is_shown_with_a_hint(opkit_command, status, said):
     with answering(status, {"message": "a token"}) as (url, _):
         result = opkit_command("status", "--url", url)

@@ -62,7 +62,7 @@ def test_persistent_failure_exits_with_status_1(run, options, body):
     """Three consecutive failed attempts are enough, whatever the delays."""
     result = run(HANDLER.format(options=options, body=body))
     assert result.returncode == 1
-    assert "Failed: default/a fails: " in result.stdout and "not yet" in result.stdout
+    assert "Failed: default/a is failing: " in result.stdout and "not yet" in result.stdout
 
 
 def test_success_after_two_failures_exits_with_status_0(run):
@@ -79,7 +79,10 @@ def test_requeue_after_a_success_is_not_awaited(run):
 def test_missing_crd_is_reported_as_a_failure(run):
     result = run(MISSING)
     assert result.returncode == 1
-    assert "Failed: widgets.v1.example.com is not served: apply its CustomResourceDefinition" in result.stdout
+    assert (
+        "Failed: the API server does not serve widgets.v1.example.com: apply its CustomResourceDefinition"
+        in result.stdout
+    )
 
 
 def test_newly_applied_crd_is_awaited(run):

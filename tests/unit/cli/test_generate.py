@@ -180,7 +180,7 @@ class TestScope:
 
 
 def test_resource_without_a_class_is_named_instead_of_generated(generate):
-    assert generate("crd").stdout.startswith("# No handler class defines these resources")
+    assert generate("crd").stdout.startswith("# No @opkit.resource class defines these resources")
     assert "webapps.example.com" in generate("crd").stdout
 
 
@@ -368,7 +368,7 @@ class TestOpkitSource:
         dockerfile = generate("dockerfile", "--out=-").stdout
         assert (self.WHEEL in dockerfile) is (folder / self.WHEEL).exists() is (not is_listed)
         result = generate("dockerfile", "--out=-", "--opkit-source", self.URL)
-        assert (f"{file} names a source of opkit already" in result.stderr) is is_listed
+        assert (f"{file} already says where to install opkit from" in result.stderr) is is_listed
 
     @pytest.mark.parametrize(
         ("text", "is_hidden"),
@@ -429,7 +429,7 @@ def test_resource_name_that_may_not_be_a_plural_causes_a_warning(generate, write
 def test_problems_are_reported_with_file_and_line(generate, write):
     write(handlers=HANDLERS.replace('"configmaps"', '"gadgets"'))
     result = generate("rbac")
-    assert result.exit_code == 1 and "handlers.py:4: name the group of gadgets" in result.stderr
+    assert result.exit_code == 1 and "handlers.py:4: the API group of gadgets is unknown" in result.stderr
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Keep a Deployment for each object."""
+"""Create and update a Deployment for each Shop."""
 
 from typing import Any
 
@@ -7,9 +7,9 @@ import opkit
 RESOURCE = ("example.com", "v1", "shops")
 
 
-# Called with the object's current state: when it is created, when its spec or its
-# Deployment changes, and after a restart. It may run at any time, so keep it
-# idempotent.
+# Called with an object's current state when it is created, when its spec or its
+# Deployment changes, and after the operator restarts. The handler may be called
+# again at any time, so keep it idempotent.
 @opkit.reconcile(*RESOURCE, owns=[("apps/v1", "deployments")])
 async def reconcile(
     shop: opkit.Body,
@@ -17,7 +17,7 @@ async def reconcile(
     cluster: opkit.Cluster,
 ) -> None:
     desired = deployment_of(shop)
-    # `force` takes back fields that someone else has changed, as `kubectl scale` does.
+    # `force` overwrites changes by other clients, such as `kubectl scale`.
     deployment = await cluster.apply(desired, owner=shop, force=True)
     patch.status["replicas"] = deployment.status.get("readyReplicas", 0)
 

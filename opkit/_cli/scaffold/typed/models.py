@@ -1,4 +1,4 @@
-"""The custom resource. opkit generates its CRD from these classes."""
+"""Define the custom resource. opkit generates its CRD from these classes."""
 
 from typing import Annotated
 
@@ -7,14 +7,14 @@ from pydantic import BaseModel, Field
 
 
 class ShopSpec(BaseModel):
-    """Desired state."""
+    """The desired state of the Shop."""
 
     image: str = "registry.k8s.io/pause:3.10"
     replicas: Annotated[int, Field(ge=0, le=100)] = 1
 
 
 class ShopStatus(BaseModel):
-    """Observed state."""
+    """The observed state of the Shop."""
 
     replicas: int = 0
 

@@ -104,8 +104,11 @@ def test_rule_can_be_limited_to_a_namespace_and_to_names(registry, installed):
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        (("webapps",), 'name the group of webapps, as in ("example.com", "v1", "webapps")'),
-        (("example.com", "v1", "WebApp"), "WebApp is a kind: rules need its plural, as in `kubectl api-resources`"),
+        (("webapps",), 'the API group of webapps is unknown; specify it, as in ("example.com", "v1", "webapps")'),
+        (
+            ("example.com", "v1", "WebApp"),
+            "WebApp is a kind, but RBAC rules need the plural resource name that `kubectl api-resources` shows",
+        ),
     ],
 )
 def test_missing_group_or_plural_is_reported_at_the_handler(registry, rules, words, message):
@@ -138,6 +141,8 @@ class TestObserved:
         used = {("apps", "deployments"): {"list"}, ("", "secrets"): {"get", "delete"}, ("", "events"): {"create"}}
         usage = Usage(used)
         assert list(not_allowed(usage, rules_for(registry.compile(), installed(), usage))) == [
-            'tests delete and get secrets, which no rule allows: add opkit.rbac("secrets", verbs=["delete", "get"])',
-            'tests list deployments, which no rule allows: add opkit.rbac("deployments", verbs=["list"], group="apps")',
+            "the tests use delete and get on secrets, which no RBAC rule allows: "
+            'add opkit.rbac("secrets", verbs=["delete", "get"])',
+            "the tests use list on deployments, which no RBAC rule allows: "
+            'add opkit.rbac("deployments", verbs=["list"], group="apps")',
         ]

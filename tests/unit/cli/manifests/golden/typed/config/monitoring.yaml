@@ -75,7 +75,7 @@ spec:
         severity: warning
       annotations:
         summary: '{{ $value }} {{ $labels.resource }} have been failing for half an hour.'
-        description: '`opkit status` lists them with their errors.'
+        description: '`opkit status` lists the objects with their errors.'
     - alert: OperatorDeletionStuck
       expr: max by (namespace, job, resource) (opkit_oldest_terminating_seconds{namespace="shop-operator-system",job="shop-operator"}) > 1800
       labels:
@@ -94,7 +94,7 @@ spec:
         severity: critical
       annotations:
         summary: '{{ $labels.controller }}: {{ $value }} objects are queued, and no reconcile is finishing.'
-        description: Stuck reconciles occupy all workers. `opkit status` lists them with their durations.
+        description: Stuck reconciles occupy all workers. `opkit status` lists the reconciles and their durations.
     - alert: OperatorRunStuck
       expr: |
         max by (namespace, job, controller) (workqueue_longest_running_processor_seconds{namespace="shop-operator-system",job="shop-operator"}) > 900

@@ -1,5 +1,5 @@
 # Made by opkit generate: change the handlers or its options, and run it again.
-# No handler class defines these resources, so apply their CRDs separately: webapps.example.com
+# No @opkit.resource class defines these resources, so apply their CRDs separately: webapps.example.com
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
