@@ -75,15 +75,15 @@ class KopfMetadata:
 
         The finalizer is in the last patch, because removing it may complete the object's deletion.
         """
-        status = _removing("/status/kopf", self.status) if self.status is not None else []
+        status = _remove_operations("/status/kopf", self.status) if self.status is not None else []
         # Remove from the end, so that the other indexes stay valid.
         last = [
             step
             for place in sorted(self.finalizers, reverse=True)
-            for step in _removing(f"/metadata/finalizers/{place}", self.finalizers[place])
+            for step in _remove_operations(f"/metadata/finalizers/{place}", self.finalizers[place])
         ]
         for key, text in self.annotations.items():
-            last += _removing(f"/metadata/annotations/{key.replace('~', '~0').replace('/', '~1')}", text)
+            last += _remove_operations(f"/metadata/annotations/{key.replace('~', '~0').replace('/', '~1')}", text)
         if has_status and status:
             yield "status", status
             status = []
@@ -91,7 +91,7 @@ class KopfMetadata:
             yield None, status + last
 
 
-def other_prefixes(raw: Raw, names: KopfNames) -> set[str]:
+def unknown_prefixes(raw: Raw, names: KopfNames) -> set[str]:
     """
     Return the annotation prefixes that have a `kopf-managed` annotation but are not in `names`.
 
@@ -105,7 +105,7 @@ def _annotations(raw: Raw) -> dict[str, str]:
     return metadata(raw).get("annotations") or {}
 
 
-def _removing(path: str, value: object) -> Patch:
+def _remove_operations(path: str, value: object) -> Patch:
     return [{"op": "test", "path": path, "value": value}, {"op": "remove", "path": path}]
 
 
@@ -162,8 +162,8 @@ def adopt_from_kopf(
         cluster = RemoteCluster(kubeconfig=kubeconfig, context=context)
         try:
             await cluster.open()
-            kind = await _resolved(cluster, resource)
-            found = [one async for one in _objects(cluster, kind, names, namespaces, everywhere)]
+            kind = await _resolve_resource(cluster, resource)
+            found = [one async for one in _selected_objects(cluster, kind, names, namespaces, everywhere)]
             return await _Adoption(cluster, kind, known).run(found, yes)
         finally:
             await cluster.close()
@@ -172,14 +172,14 @@ def adopt_from_kopf(
         return asyncio.run(adopt())
 
 
-async def _resolved(cluster: RemoteCluster, resource: str) -> Resource:
+async def _resolve_resource(cluster: RemoteCluster, resource: str) -> Resource:
     try:
         return await cluster.resolve(ResourceSelector.parse(resource))
     except TypeError as error:
         raise click.UsageError(str(error)) from None
 
 
-async def _objects(
+async def _selected_objects(
     cluster: RemoteCluster, kind: Resource, names: Sequence[str], namespaces: Collection[str], everywhere: bool
 ) -> AsyncIterator[Raw]:
     """Yield the objects that the command line selects. Raises `NotFoundFailure` if a name matches no object."""
@@ -195,10 +195,10 @@ async def _objects(
                 missing.discard(metadata(raw)["name"])
                 yield raw
     if missing:
-        raise NotFoundFailure(f"{kind.kind} {', '.join(sorted(missing))} not found in {_shown(places)}")
+        raise NotFoundFailure(f"{kind.kind} {', '.join(sorted(missing))} not found in {_describe_namespaces(places)}")
 
 
-def _shown(places: Collection[str | None]) -> str:
+def _describe_namespaces(places: Collection[str | None]) -> str:
     named = [place for place in places if place is not None]
     return f"the namespace{'s' if len(named) > 1 else ''} {', '.join(named)}" if named else "the cluster"
 
@@ -211,34 +211,34 @@ class _Adoption:
         self._kind = kind
         self._names = names
 
-    async def run(self, objects: Sequence[Raw], is_meant: bool) -> int:
+    async def run(self, objects: Sequence[Raw], is_confirmed: bool) -> int:
         """Print kopf's metadata on each object, remove it if `--yes` was given, and return the exit status."""
         count = failures = 0
         for raw in objects:
-            if not (traces := KopfMetadata.of(raw, self._names)):
+            if not (kopf_metadata := KopfMetadata.of(raw, self._names)):
                 continue
             count += 1
             ends = " The object is being deleted, and kopf's delete handlers will not run." if is_deleting(raw) else ""
             try:
-                if is_meant:
+                if is_confirmed:
                     await self._remove(raw)
             except ApiError as error:
                 failures += 1
                 echo_lines([f"{self._kind.plural} {reference(raw)}: {error}"], err=True)
             else:
-                echo_lines([f"{self._kind.plural} {reference(raw)}: {traces}.{ends}"])
-        self._summarize(len(objects), count, failures, is_meant)
-        for prefix in sorted({one for raw in objects for one in other_prefixes(raw, self._names)}):
+                echo_lines([f"{self._kind.plural} {reference(raw)}: {kopf_metadata}.{ends}"])
+        self._summarize(len(objects), count, failures, is_confirmed)
+        for prefix in sorted({one for raw in objects for one in unknown_prefixes(raw, self._names)}):
             echo(
                 f"Note: found kopf annotations with a custom prefix; to remove them too, add --prefix {prefix}",
                 err=True,
             )
         return 1 if failures else 0
 
-    def _summarize(self, total: int, count: int, failures: int, is_meant: bool) -> None:
+    def _summarize(self, total: int, count: int, failures: int, is_confirmed: bool) -> None:
         if not count:
             echo(f"No kopf metadata found on {total} {'object' if total == 1 else 'objects'}.", err=True)
-        elif is_meant:
+        elif is_confirmed:
             echo(f"Removed kopf metadata from {count - failures} of {total} objects.", err=True)
         else:
             echo(f"Dry run: add --yes to remove kopf metadata from {count} of {total} objects.", err=True)

@@ -65,21 +65,21 @@ def backlog(
     if backlog is None:
         raise click.UsageError("no shared queue was specified; pass --queue URL or set OPKIT_QUEUE")
 
-    def is_chosen(one: Waiting) -> bool:
+    def is_selected(one: Waiting) -> bool:
         entry = one.entry
-        is_of_kind = resource is None or _means(resource, entry.resource)
+        is_of_kind = resource is None or _matches_resource(resource, entry.resource)
         return is_of_kind and name in (None, entry.name) and (not namespace or entry.namespace in namespace)
 
-    async def ask() -> tuple[Mapping[tuple[str, str], Counts], Sequence[Waiting]]:
+    async def query() -> tuple[Mapping[tuple[str, str], Counts], Sequence[Waiting]]:
         await backlog.open()
         try:
             if forget is not None:
                 echo(
-                    f"Deleted {await _forget(backlog, forget, is_chosen)} queued reconcile requests of {forget}.",
+                    f"Deleted {await _forget(backlog, forget, is_selected)} queued reconcile requests of {forget}.",
                     err=True,
                 )
             counts = await backlog.counts()
-            kinds = sorted({kind for kind, _ in counts if resource is None or _means(resource, kind)})
+            kinds = sorted({kind for kind, _ in counts if resource is None or _matches_resource(resource, kind)})
             # Backends cannot search by name or namespace, so filtering needs all entries of the resource.
             some = limit + 1 if name is None and not namespace else sum(map(_total, counts.values())) + 1
             found = [one for kind in kinds for one in await backlog.waiting(kind, limit=some)]
@@ -88,25 +88,25 @@ def backlog(
             await backlog.close()
 
     with report_errors():
-        counts, found = asyncio.run(ask())
-    chosen = sorted(filter(is_chosen, found), key=lambda one: (one.holder is None, one.entry.request.due))
+        counts, found = asyncio.run(query())
+    chosen = sorted(filter(is_selected, found), key=lambda one: (one.holder is None, one.entry.request.due))
     if output == "json":
         echo(json.dumps(_as_json(counts, chosen[:limit]), indent=2))
     else:
-        echo("\n\n".join(_shown(counts, chosen, limit)))
+        echo("\n\n".join(_text_sections(counts, chosen, limit)))
 
 
-async def _forget(backlog: Backlog, controller: str, is_chosen: Callable[[Waiting], bool]) -> int:
+async def _forget(backlog: Backlog, controller: str, is_selected: Callable[[Waiting], bool]) -> int:
     """Delete a controller's selected reconcile requests that no worker is processing, and return their number."""
     counts = await backlog.counts()
     found = await backlog.waiting(limit=sum(map(_total, counts.values())) + 1)
     waiting = [one for one in found if one.holder is None and one.entry.controller == controller]
-    places = [one.entry.place for one in waiting if is_chosen(one)]
+    places = [one.entry.place for one in waiting if is_selected(one)]
     await backlog.cancel(places)
     return len(places)
 
 
-def _means(resource: str, kind: str) -> bool:
+def _matches_resource(resource: str, kind: str) -> bool:
     """Return whether the user's `resource` argument names `kind` (`plural.group`), with or without the group."""
     return resource in (kind, kind.partition(".")[0])
 
@@ -145,7 +145,7 @@ _LEGEND = "DUE: waiting for a worker. SCHEDULED: due later. CLAIMED: a worker is
 _ENTRIES = ("OBJECT", "CONTROLLER", "STATE", "ATTEMPT", "TRIGGERS")
 
 
-def _shown(counts: Mapping[tuple[str, str], Counts], found: Sequence[Waiting], limit: int) -> Iterator[str]:
+def _text_sections(counts: Mapping[tuple[str, str], Counts], found: Sequence[Waiting], limit: int) -> Iterator[str]:
     if not counts:
         yield "The queue is empty."
         return
@@ -153,10 +153,10 @@ def _shown(counts: Mapping[tuple[str, str], Counts], found: Sequence[Waiting], l
     yield f"{table([_CONTROLLERS, *rows])}\n{_LEGEND}"
     if found:
         more = "\nUse --limit to list more." if len(found) > limit else ""
-        yield table([_ENTRIES, *map(_entry, found[:limit])]) + more
+        yield table([_ENTRIES, *map(_entry_row, found[:limit])]) + more
 
 
-def _entry(one: Waiting) -> Sequence[str]:
+def _entry_row(one: Waiting) -> Sequence[str]:
     entry, request = one.entry, one.entry.request
     where = f"{entry.namespace}/{entry.name}" if entry.namespace else entry.name
     kind = entry.resource.partition(".")[0]

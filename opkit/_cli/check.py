@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from opkit._cli.failure import report_errors, shown
+from opkit._cli.failure import report_errors, with_relative_paths
 from opkit._cli.output import echo
 from opkit._registry.loader import LoadError, checked_plan, left_to_kopf, load
 from opkit.errors import Problem, RegistrationError
@@ -39,7 +39,7 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bo
         try:
             plan = checked_plan(load(paths, modules))
         except RegistrationError as error:
-            return _print_problems([shown(problem) for problem in error.problems], form)
+            return _print_problems([with_relative_paths(problem) for problem in error.problems], form)
         except LoadError as error:
             if form == "json" and not error.is_usage and not debug:
                 return _print_problems([error.problem], form)

@@ -56,7 +56,7 @@ class ChildProcess:
                 raise
         return cls(process, ours)
 
-    def go_ahead(self) -> None:
+    def send_start_message(self) -> None:
         """Send the start message, which the child process is waiting for before it continues its startup."""
         with contextlib.suppress(ConnectionError):  # the process has exited
             self.link.send(_GO)
@@ -83,12 +83,12 @@ class ChildProcess:
         self.link.close()
 
 
-def keep_private(descriptor: int) -> None:
+def make_non_inheritable(descriptor: int) -> None:
     """Keep subprocesses of handlers from inheriting a file descriptor, which they would hold open."""
     os.set_inheritable(descriptor, False)
 
 
-def wait_for_go_ahead(link: socket.socket, report: bytes = b"") -> None:
+def wait_for_start_message(link: socket.socket, report: bytes = b"") -> None:
     """Send `report` to the parent process, and block until it allows this child to start. Exit if it is gone."""
     with contextlib.suppress(ConnectionError):
         if report:

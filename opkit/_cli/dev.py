@@ -38,7 +38,7 @@ def free_address() -> Address:
     return Address(LOOPBACK, PAGE_PORT)  # the operator will report why it cannot bind
 
 
-def has_viewer() -> bool:
+def is_desktop_session() -> bool:
     """Return whether this is an interactive desktop session."""
     if not sys.stderr.isatty() or os.environ.get("SSH_CONNECTION"):
         return False
@@ -46,7 +46,7 @@ def has_viewer() -> bool:
 
 
 @contextlib.asynccontextmanager
-async def opened(address: Address, url: str) -> AsyncIterator[None]:
+async def open_in_browser(address: Address, url: str) -> AsyncIterator[None]:
     """Open the URL in a browser once the address accepts connections, unless the block ends first."""
     opening = asyncio.create_task(_open(address, url), name="page")
     try:
@@ -75,20 +75,20 @@ async def _is_listening(address: Address) -> bool:
 # The files of a new project that are applied when --apply is not given.
 _MANIFESTS = ("config/crds", "sample.yaml")
 
-_Page = contextlib.AbstractAsyncContextManager[None]
+_BrowserOpener = contextlib.AbstractAsyncContextManager[None]
 """A context manager that may open the web UI in a browser."""
 
 # Options that `opkit run` does not have.
-_OURS = ("--cluster", "--browser", "--no-browser")
+_DEV_OPTIONS = ("--cluster", "--browser", "--no-browser")
 
-_WITHOUT = {"until_idle": "--until-idle", "timeout": "--timeout", "processes": "--processes"}
+_UNSUPPORTED_OPTIONS = {"until_idle": "--until-idle", "timeout": "--timeout", "processes": "--processes"}
 
 
 class _Dev(click.Command):
     """Accept the options of `opkit run`, and keep the raw arguments for the child processes."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        ctx.meta[__name__] = [one for one in args if one not in _OURS]
+        ctx.meta[__name__] = [one for one in args if one not in _DEV_OPTIONS]
         return super().parse_args(ctx, args)
 
 
@@ -105,7 +105,7 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
     """
     if sys.platform == "win32":
         raise click.UsageError("`opkit dev` does not work on Windows")
-    if given := [option for name, option in _WITHOUT.items() if options[name]]:
+    if given := [option for name, option in _UNSUPPORTED_OPTIONS.items() if options[name]]:
         raise click.UsageError(f"{given[0]} is not supported by `opkit dev`; use `opkit run`")
     if not cluster and (options["kubeconfig"] or options["context"]):
         raise click.UsageError(
@@ -114,69 +114,74 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
     if cluster and (options["embedded"] or options["applied"] or options["data"] or options["write_kubeconfig"]):
         raise click.UsageError("--embedded, --apply, --data and --write-kubeconfig cannot be combined with --cluster")
     command = [sys.executable, "-P", "-m", "opkit", "run", *context.meta[__name__]]
-    page: _Page = contextlib.nullcontext()
+    page: _BrowserOpener = contextlib.nullcontext()
     if options["page"] is None:
         address = free_address()
         command += ["--page", str(address)]
         url = f"{'https' if options['page_tls'] else 'http'}://{address}/"
         _log(f"Web UI: {url}")
-        if browser and has_viewer():
-            page = opened(address, url)
-    places = [*map(Path, options["paths"]), *(Path(name.partition(".")[0]) for name in options["modules"])] or [Path()]
+        if browser and is_desktop_session():
+            page = open_in_browser(address, url)
+    packages = (Path(name.partition(".")[0]) for name in options["modules"])
+    handler_paths = [*map(Path, options["paths"]), *packages] or [Path()]
     with report_errors(debug=options["debug"]), chosen_cluster(options["kubeconfig"], options["context"]):
         if cluster:
-            return asyncio.run(_run(Reloader(command, places, others=tuple, install=_nothing, log=_log), page))
+            return asyncio.run(
+                _run(Reloader(command, handler_paths, manifest_files=tuple, install=_skip_crds, log=_log), page)
+            )
         manifests = options["applied"] or [path for path in _MANIFESTS if Path(path).exists()]
         data, kubeconfig = options["data"], options["write_kubeconfig"]
-        return asyncio.run(_embedded([*command, "--embedded"], places, manifests, data, kubeconfig, page))
+        return asyncio.run(_run_embedded([*command, "--embedded"], handler_paths, manifests, data, kubeconfig, page))
 
 
 def _log(text: str) -> None:
     echo(text, err=True)
 
 
-async def _nothing(_: object) -> None:
+async def _skip_crds(_: object) -> None:
     """Apply no CRDs. Used with `--cluster`, because a half-written handler file must not change a real cluster."""
 
 
-async def _embedded(
+async def _run_embedded(
     command: Sequence[str],
-    places: Sequence[Path],
+    handler_paths: Sequence[Path],
     manifests: Sequence[str],
     data: str | None,
     kubeconfig: Path | None,
-    page: _Page,
+    page: _BrowserOpener,
 ) -> int:
     from opkit._apiserver.http.embedded import embedded_server
     from opkit._cli.embedded import written_kubeconfig
-    from opkit._cli.reload.contents import Contents
+    from opkit._cli.reload.contents import ManifestApplier
 
     async with embedded_server(data=data) as embedded:
-        contents = Contents(embedded.server.store, manifests)
-        install: Install = contents.renew
+        contents = ManifestApplier(embedded.server.store, manifests)
+        install: Install = contents.apply_changes
         with embedded_environment(embedded.kubeconfig), written_kubeconfig(embedded.kubeconfig, kubeconfig) as file:
             _log(f"The embedded API server is running. To use it: export KUBECONFIG={file}")
-            return await _run(Reloader(command, places, others=contents.files, install=install, log=_log), page)
+            return await _run(
+                Reloader(command, handler_paths, manifest_files=contents.files, install=install, log=_log), page
+            )
 
 
-async def _run(versions: Reloader, page: _Page) -> int:
+async def _run(reloader: Reloader, page: _BrowserOpener) -> int:
     """Run the operator with reloading until a signal arrives. A second signal kills the child processes."""
-    running = asyncio.create_task(versions.run(), name="versions")
+    running = asyncio.create_task(reloader.run(), name="versions")
     async with page:
-        with _signals(running, versions), contextlib.suppress(asyncio.CancelledError):
+        with _signals(running, reloader), contextlib.suppress(asyncio.CancelledError):
             return await running
     return 0
 
 
 @contextlib.contextmanager
-def _signals(running: asyncio.Task[int], versions: Reloader) -> Iterator[None]:
+def _signals(running: asyncio.Task[int], reloader: Reloader) -> Iterator[None]:
     loop = asyncio.get_running_loop()
 
     def on_signal() -> None:
         if not running.cancelling():
             running.cancel()
         else:
-            versions.kill()
+            reloader.kill()
 
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, on_signal)

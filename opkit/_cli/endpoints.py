@@ -44,7 +44,7 @@ class RouteProvider(Protocol):
     def triggers(self, token: str) -> RouteGroup:
         """Return the HTTP routes that trigger a reconcile, protected by a bearer token."""
 
-    def reviews(self) -> TokenCheck:
+    def token_reviewer(self) -> TokenCheck:
         """Return a function that authenticates a bearer token with a Kubernetes TokenReview."""
 
     def state(self, authenticator: Authenticator) -> RouteGroup:
@@ -72,7 +72,7 @@ class OperatorRoutes:
 
         return trigger_server.route_group(self._operator, token)
 
-    def reviews(self) -> TokenCheck:
+    def token_reviewer(self) -> TokenCheck:
         from opkit._endpoints.status.token_review import Reviewer, Reviews
 
         return Reviews(Reviewer(self._operator))
@@ -85,7 +85,7 @@ class OperatorRoutes:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class _Requested:
+class _EnabledEndpoint:
     """Describe an HTTP endpoint that a command-line option enables, before the operator exists."""
 
     option: str
@@ -98,13 +98,13 @@ class _Requested:
 class EndpointOptions:
     """Store all HTTP endpoints that the command line enables."""
 
-    requested: tuple[_Requested, ...]
+    requested: tuple[_EnabledEndpoint, ...]
 
     def port(self, option: str) -> int | None:
         """Return the port given with a command-line option such as `--trigger`, or `None` if it was not used."""
         return next((one.address.port for one in self.requested if one.option == option), None)
 
-    def listeners(self, shown: RouteProvider) -> list[Listener]:
+    def listeners(self, provider: RouteProvider) -> list[Listener]:
         """
         Return the HTTP listeners that serve the enabled endpoints. Raises `UsageError` if their addresses conflict.
         """
@@ -115,7 +115,7 @@ class EndpointOptions:
 
         with _as_usage_error():
             return arrange(
-                HttpEndpoint(one.option, one.address, one.group(shown), one.certificates) for one in self.requested
+                HttpEndpoint(one.option, one.address, one.group(provider), one.certificates) for one in self.requested
             )
 
 
@@ -178,7 +178,7 @@ def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:
                 *_health(liveness),
                 *_metrics(metrics, metrics_tls),
                 *_triggers(trigger, trigger_token),
-                *_state(page, page_tls, page_token, page_names),
+                *_web_ui(page, page_tls, page_token, page_names),
             )
         return function(endpoints=EndpointOptions(requested), **options)
 
@@ -194,33 +194,37 @@ def _as_usage_error() -> Iterator[None]:
         raise click.UsageError(str(error)) from error
 
 
-def _health(url: str | None) -> Iterator[_Requested]:
+def _health(url: str | None) -> Iterator[_EnabledEndpoint]:
     if url is not None:
         address, path = parse_url(url, "--liveness", "/healthz")
-        yield _Requested("--liveness", address, lambda shown: shown.health(path))
+        yield _EnabledEndpoint("--liveness", address, lambda provider: provider.health(path))
 
 
-def _metrics(address: str | None, certificates: str | None) -> Iterator[_Requested]:
+def _metrics(address: str | None, certificates: str | None) -> Iterator[_EnabledEndpoint]:
     if certificates is not None and address is None:
         raise ValueError("--metrics-tls only works with --metrics ADDRESS")
     if address is not None:
         if importlib.util.find_spec("prometheus_client") is None:
             raise ValueError("--metrics needs prometheus-client: pip install prometheus-client")
         folder = Path(certificates) if certificates is not None else None
-        yield _Requested("--metrics", parse_address(address, "--metrics"), lambda shown: shown.metrics(), folder)
+        yield _EnabledEndpoint(
+            "--metrics", parse_address(address, "--metrics"), lambda provider: provider.metrics(), folder
+        )
 
 
-def _triggers(address: str | None, token_file: str | None) -> Iterator[_Requested]:
+def _triggers(address: str | None, token_file: str | None) -> Iterator[_EnabledEndpoint]:
     if address is not None:
         if token_file is None:
             raise ValueError("--trigger needs --trigger-token FILE: a file with the token that callers have to send")
         token = _read_token(token_file)
-        yield _Requested("--trigger", parse_address(address, "--trigger"), lambda shown: shown.triggers(token))
+        yield _EnabledEndpoint(
+            "--trigger", parse_address(address, "--trigger"), lambda provider: provider.triggers(token)
+        )
 
 
-def _state(
+def _web_ui(
     address: str | None, certificates: str | None, token_from: str | None, names: tuple[str, ...]
-) -> Iterator[_Requested]:
+) -> Iterator[_EnabledEndpoint]:
     if address is None:
         if token_from is not None or certificates is not None or names:
             raise ValueError("--page-token, --page-tls and --page-name only work with --page ADDRESS")
@@ -235,13 +239,13 @@ def _state(
     token = _read_token(token_from) if token_from is not None and not is_reviewed else None
     folder = Path(certificates) if certificates is not None else None
 
-    def group(shown: RouteProvider) -> RouteGroup:
+    def group(provider: RouteProvider) -> RouteGroup:
         from opkit._endpoints.status.authentication import Authenticator
 
-        check_token = shown.reviews() if is_reviewed else None
-        return shown.state(Authenticator(names, token, check_token=check_token, has_tls=folder is not None))
+        check_token = provider.token_reviewer() if is_reviewed else None
+        return provider.state(Authenticator(names, token, check_token=check_token, has_tls=folder is not None))
 
-    yield _Requested("--page", place, group, folder)
+    yield _EnabledEndpoint("--page", place, group, folder)
 
 
 def _read_token(file: str) -> str:
@@ -255,7 +259,7 @@ def _read_token(file: str) -> str:
 
 
 @contextlib.asynccontextmanager
-async def opened(listeners: list[Listener]) -> AsyncIterator[None]:
+async def open_listeners(listeners: list[Listener]) -> AsyncIterator[None]:
     """Keep the HTTP listeners open until the block ends. Raises `Failure` and `UsageError`."""
     async with contextlib.AsyncExitStack() as stack:
         if listeners:

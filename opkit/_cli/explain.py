@@ -31,7 +31,7 @@ from opkit._endpoints.status.formatting import because, duration, moment, one_li
     "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
 )
 @status_client_options
-def explain(running: StatusClient, resource: str, name: str, namespace: str | None, follow: bool, output: str) -> None:
+def explain(client: StatusClient, resource: str, name: str, namespace: str | None, follow: bool, output: str) -> None:
     """
     Show why an object was or was not reconciled: its recent events and reconciles, oldest first.
 
@@ -42,24 +42,24 @@ def explain(running: StatusClient, resource: str, name: str, namespace: str | No
     """
     if not (resource and name):
         raise click.UsageError("RESOURCE and NAME must not be empty, as in `opkit explain webapps shop`")
-    found = running.get("objects", resource, namespace or "-", name)
-    echo_lines(json.dumps(found, indent=2).splitlines() if output == "json" else _shown(found))
+    found = client.get("objects", resource, namespace or "-", name)
+    echo_lines(json.dumps(found, indent=2).splitlines() if output == "json" else _text_lines(found))
     if follow:
         with contextlib.suppress(KeyboardInterrupt):  # Ctrl-C is the normal way to stop following
-            for batch in _new_decisions(running, found):
+            for batch in _new_decisions(client, found):
                 echo_lines(map(json.dumps, batch) if output == "json" else _decision_lines(batch))
 
 
-def _new_decisions(running: StatusClient, found: dict[str, Any]) -> Iterator[list[dict[str, Any]]]:
+def _new_decisions(client: StatusClient, found: dict[str, Any]) -> Iterator[list[dict[str, Any]]]:
     """Yield the object's new events, reconciles and writes in batches, as the operator reports them."""
     place = "/".join((found["resource"], found["namespace"] or "-", found["name"]))
     last = max((one["at"] for one in found["decisions"]), default=0.0)
-    for event in running.follow("stream", object=place):
+    for event in client.follow("stream", object=place):
         if batch := [one for one in event["decisions"] if one["at"] > last]:
             yield batch
 
 
-def _shown(found: dict[str, Any]) -> Iterator[str]:
+def _text_lines(found: dict[str, Any]) -> Iterator[str]:
     where = f"{found['namespace']}/{found['name']}" if found["namespace"] else found["name"]
     about = [f"generation {found['generation']}"] if found["generation"] is not None else []
     about += [f"owned by {', '.join(found['owners'])}"] if found["owners"] else []
@@ -72,7 +72,7 @@ def _shown(found: dict[str, Any]) -> Iterator[str]:
     if not found["decisions"]:
         yield "No events have been recorded for this object."
     if found["elsewhere"] is None:
-        yield from (_now(one, found["shared_queue"]) for one in found["controllers"])
+        yield from (_controller_state(one, found["shared_queue"]) for one in found["controllers"])
     elif found["elsewhere"]:
         yield (
             f"Now: the object is assigned to replica {one_line(found['elsewhere'])}; query that replica for details."
@@ -84,15 +84,15 @@ def _shown(found: dict[str, Any]) -> Iterator[str]:
 def _decision_lines(decisions: list[dict[str, Any]]) -> Iterator[str]:
     """Format an object's recorded events, reconciles and writes as lines, with local times."""
     for line in describe_decisions(decisions):
-        until = f" {_moment(line.until)}" if line.until is not None else ""
-        yield f"{_moment(line.at):<10}{line.text}{until}"
+        until = f" {_local_time(line.until)}" if line.until is not None else ""
+        yield f"{_local_time(line.at):<10}{line.text}{until}"
 
 
-def _moment(text: str) -> str:
+def _local_time(text: str) -> str:
     return moment(datetime.datetime.fromisoformat(text))
 
 
-def _now(one: dict[str, Any], is_shared: bool) -> str:
+def _controller_state(one: dict[str, Any], is_shared: bool) -> str:
     """
     Describe what one controller is doing with the object: reconciling it, waiting, or nothing.
 

@@ -42,7 +42,7 @@ def report_errors(*, debug: bool = False) -> Iterator[None]:
         raise failure(_message(error)) from error
 
 
-def shown(problem: Problem) -> Problem:
+def with_relative_paths(problem: Problem) -> Problem:
     """Return a handler validation problem with its file paths, also those in its message, made relative."""
     here = os.path.join(os.getcwd(), "")
     message = problem.message.replace(f"({here}", "(")
@@ -53,6 +53,9 @@ def _message(error: OpkitError) -> str:
     if not isinstance(error, RegistrationError):
         return str(error)
     if len(error.problems) == 1:
-        return str(shown(error.problems[0]))
-    lines = [f"{len(error.problems)} problems in the handlers:", *(str(shown(one)) for one in error.problems)]
+        return str(with_relative_paths(error.problems[0]))
+    lines = [
+        f"{len(error.problems)} problems in the handlers:",
+        *(str(with_relative_paths(one)) for one in error.problems),
+    ]
     return "\n  ".join(lines)

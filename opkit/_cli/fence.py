@@ -58,10 +58,10 @@ def fence(lease: str, lease_namespace: str | None, account: str, mode: str) -> N
                 f"{option} {value!r} is not a valid name: use up to 120 lower-case letters, digits, '-' and '.'"
             )
     found = Fence(lease, namespace, account, is_sharded=mode == "scoped")
-    click.echo(written(found), nl=False)
+    click.echo(policy_yaml(found), nl=False)
 
 
-def written(fence: Fence) -> str:
+def policy_yaml(fence: Fence) -> str:
     """Return the ValidatingAdmissionPolicy and its binding as YAML, after a comment that lists their limitations."""
     where = f"{fence.namespace}/{fence.lease}"
     limits = _LIMITS.format(

@@ -16,7 +16,7 @@ from opkit._cli.manifests.image import BuildContext, Image
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.manifests import Manifests, Part
 from opkit._cli.manifests.opkit_source import OpkitSource
-from opkit._cli.manifests.rules import assumptions, not_allowed, rules_for
+from opkit._cli.manifests.rules import missing_rule_messages, rules_for, scope_warnings
 from opkit._cli.manifests.serialization import as_json, as_yaml
 from opkit._cli.manifests.usage import Usage
 from opkit._registry.plan.plan import Plan
@@ -27,7 +27,7 @@ _FOLDER = "config"
 _WHOLE = (Part.CRD, Part.ALL)
 
 
-def _part_first(function: Callable[..., Any]) -> Callable[..., Any]:
+def _with_part_argument(function: Callable[..., Any]) -> Callable[..., Any]:
     """Decorate the command to take an optional first argument, such as `crd` or `rbac`, out of `paths` as `part`."""
 
     @functools.wraps(function)
@@ -43,7 +43,7 @@ def _part_first(function: Callable[..., Any]) -> Callable[..., Any]:
 
 @click.command()
 @click.argument("paths", nargs=-1, metavar=f"[{'|'.join(Part)}] [PATHS]...")
-@_part_first
+@_with_part_argument
 @installation_options
 @click.option("--image", help="The operator's container image.  [default: the operator's name]")
 @click.option("--metrics-tls", metavar="DIR", help="Serve metrics over HTTPS, with a certificate mounted at this path.")
@@ -100,10 +100,10 @@ def generate(
     kinds = known_kinds(plan, source)
     rules = rules_for(plan, installation, usage, kinds)
     if part in (Part.RBAC, Part.ALL):
-        _print_lines(assumptions(kinds, installation))
-    is_missing = usage is not None and _print_lines(not_allowed(usage, rules))
+        _print_lines(scope_warnings(kinds, installation))
+    is_missing = usage is not None and _print_lines(missing_rule_messages(usage, rules))
     manifests = Manifests(plan, installation, rules, kinds)
-    _print_lines(_singulars(manifests))
+    _print_lines(_plural_warnings(manifests))
     if not check and out in (None, "-"):
         _print(manifests, part, form, monitored=monitored)
         return 0
@@ -112,7 +112,11 @@ def generate(
     if Path(out or _FOLDER).is_file() or Path(out or _FOLDER).suffix in (".yaml", ".yml"):
         raise click.UsageError(f"--out must be a directory; for a single file, use `opkit generate ... > {out}`")
     target, files, has_definitions = Path(out or _FOLDER), manifests.files(part, monitored=monitored), part in _WHOLE
-    is_broken = has_definitions and not allow_breaking and _print_lines(folder.broken(target, manifests.definitions))
+    is_broken = (
+        has_definitions
+        and not allow_breaking
+        and _print_lines(folder.breaking_crd_changes(target, manifests.definitions))
+    )
     if check:
         is_different = _print_lines(folder.differences(target, files, whole=has_definitions), err=False)
         return int(is_different or is_broken or is_missing)
@@ -127,7 +131,7 @@ def generate(
     return 0
 
 
-def _singulars(manifests: Manifests) -> Iterator[str]:
+def _plural_warnings(manifests: Manifests) -> Iterator[str]:
     """Yield a warning for each unknown resource whose name does not look like a plural."""
     for kind in manifests.undefined:
         if not kind.is_known and not kind.plural.endswith("s"):

@@ -81,21 +81,21 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
         if lease is not None and mode is None:
             mode = LeaderElectionMode.SINGLE.value
         with report_errors(debug=debug):
-            places = paths or (() if modules else (str(default_handlers_file()),))
-            plan = checked_plan(load(places, modules))
-            source = BuildContext.of(places, modules)
-            name = _checked("--name", name or _name_of(plan))
+            handler_paths = paths or (() if modules else (str(default_handlers_file()),))
+            plan = checked_plan(load(handler_paths, modules))
+            source = BuildContext.of(handler_paths, modules)
+            name = _validate_name("--name", name or _default_name(plan))
             if lease is not None and lease_name(lease) != lease:
                 raise click.UsageError(f"--lease {lease!r} is not a valid name: use lowercase letters, digits, - and .")
             installation = Installation(
                 name=name,
-                namespace=_checked("--namespace", namespace or f"{name}-system"),
+                namespace=_validate_name("--namespace", namespace or f"{name}-system"),
                 image=image or f"{name}:latest",
                 handlers=source.handlers,
                 served=served,
                 election=LeaderElectionMode(mode or LeaderElectionMode.NONE),
                 lease=lease,
-                lease_namespace=lease_namespace and _checked("--lease-namespace", lease_namespace),
+                lease_namespace=lease_namespace and _validate_name("--lease-namespace", lease_namespace),
                 metrics_tls=metrics_tls,
                 is_namespace_named=bool(namespace),
                 create_namespace=not no_create_namespace,
@@ -130,12 +130,12 @@ def known_kinds(plan: Plan, source: BuildContext) -> Kinds:
     return Kinds(plan.definitions, kinds_in_files(folders, functools.partial(click.echo, err=True)))
 
 
-def _name_of(plan: Plan) -> str:
+def _default_name(plan: Plan) -> str:
     """Return the default operator name: the singular of the first reconciled resource, plus `-operator`."""
     return f"{singular_of(plan.resources[0].resource.name.lower())}-operator"
 
 
-def _checked(option: str, name: str) -> str:
+def _validate_name(option: str, name: str) -> str:
     if not _NAME.fullmatch(name):
         raise click.UsageError(
             f"{option} {name!r} is not a valid name: use up to 63 lower-case letters, digits and '-'"

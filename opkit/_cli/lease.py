@@ -30,13 +30,13 @@ from opkit.errors import NotFound
 _HEAD = ("REPLICA", "SHARDS", "RENEWED", "")
 
 
-def shown(found: dict[str, Any]) -> Iterator[str]:
+def overview_lines(found: dict[str, Any]) -> Iterator[str]:
     """Yield the output lines of `opkit lease`: the leader, or the replicas with their shards."""
     where = f"{found['namespace']}/{found['lease']}"
-    yield from _leader(where, found) if found["mode"] == "single" else _ring(where, found)
+    yield from _leader_lines(where, found) if found["mode"] == "single" else _shard_lines(where, found)
 
 
-def _leader(where: str, found: dict[str, Any]) -> Iterator[str]:
+def _leader_lines(where: str, found: dict[str, Any]) -> Iterator[str]:
     if found["holder"] is None:
         yield f"The Lease {where} has no holder: no replica is the leader."
     else:
@@ -51,7 +51,7 @@ def _leader(where: str, found: dict[str, Any]) -> Iterator[str]:
         yield f"Renewed {duration(found['age'])} ago; leader transitions: {found['transitions']}."
 
 
-def _ring(where: str, found: dict[str, Any]) -> Iterator[str]:
+def _shard_lines(where: str, found: dict[str, Any]) -> Iterator[str]:
     if found["problem"] is not None:
         yield (
             f"The shard assignment in the Lease {where} is invalid: {found['problem']}. The replicas will "
@@ -65,14 +65,14 @@ def _ring(where: str, found: dict[str, Any]) -> Iterator[str]:
             f"(version {found['epoch']} of the shard assignment)."
         )
     if found["members"]:
-        yield table([_HEAD, *map(_member, found["members"])])
+        yield table([_HEAD, *map(_replica_row, found["members"])])
     for one in found["handovers"]:
         yield (
             f"Shards {one['slots']} will move from {one['from']} to {one['to']} when their active reconciles finish."
         )
 
 
-def _member(one: dict[str, Any]) -> tuple[str, ...]:
+def _replica_row(one: dict[str, Any]) -> tuple[str, ...]:
     states = {
         "has no Lease": one["renewed"] is None,
         "its Lease has expired, so its shards will be reassigned": one["silent"],
@@ -84,7 +84,7 @@ def _member(one: dict[str, Any]) -> tuple[str, ...]:
     return one_line(one["pod"]), str(one["count"]), age, "; ".join(state for state, is_so in states.items() if is_so)
 
 
-def shown_owner(found: dict[str, Any]) -> Iterator[str]:
+def owner_lines(found: dict[str, Any]) -> Iterator[str]:
     """Yield the output lines of `opkit lease --owner`, which name the replica that reconciles an object."""
     what = f"{found['resource']} {found['object']}"
     if found["owner"] is None:
@@ -131,27 +131,27 @@ def lease(
     Example: opkit lease --lease shop --lease-namespace shop-system
     """
 
-    async def ask() -> dict[str, Any]:
+    async def query() -> dict[str, Any]:
         cluster = RemoteCluster(kubeconfig=kubeconfig, context=context)
         try:
             await cluster.open()
             default = cluster.credentials().current().default_namespace
-            leases = await _leases(cluster, name, home or os.environ.get("POD_NAMESPACE") or default)
+            leases = await _read_leases(cluster, name, home or os.environ.get("POD_NAMESPACE") or default)
             if wanted is None:
                 return overview(*leases, time_of_day())
-            return await _owned(cluster, *leases, *wanted, namespace or default or "default")
+            return await _find_owner(cluster, *leases, *wanted, namespace or default or "default")
         finally:
             await cluster.close()
 
     with report_errors(), chosen_cluster(kubeconfig, context):
-        found = asyncio.run(ask())
+        found = asyncio.run(query())
     if output == "json":
         echo(json.dumps(found, indent=2))
     else:
-        echo("\n".join(shown_owner(found) if wanted else shown(found)))
+        echo("\n".join(owner_lines(found) if wanted else overview_lines(found)))
 
 
-async def _leases(cluster: RemoteCluster, name: str, namespace: str | None) -> tuple[Raw, Sequence[Raw]]:
+async def _read_leases(cluster: RemoteCluster, name: str, namespace: str | None) -> tuple[Raw, Sequence[Raw]]:
     """Return the named Lease and, with sharding, the Lease of each replica."""
     if not namespace:
         raise Failure("the kubeconfig has no default namespace; pass --lease-namespace")
@@ -163,11 +163,11 @@ async def _leases(cluster: RemoteCluster, name: str, namespace: str | None) -> t
         raise NotFoundFailure(
             f"Lease {namespace}/{name} not found: check the name, or wait for a replica to become the leader"
         ) from None
-    ring = await cluster.list(LEASES, namespace, label_selector=lease_metadata.selector(name))
-    return found, [body for body in ring if body["metadata"]["name"] != name]
+    replica_leases = await cluster.list(LEASES, namespace, label_selector=lease_metadata.selector(name))
+    return found, [body for body in replica_leases if body["metadata"]["name"] != name]
 
 
-async def _owned(
+async def _find_owner(
     cluster: RemoteCluster, lease: Raw, members: Sequence[Raw], resource: str, name: str, namespace: str
 ) -> dict[str, Any]:
     """Look up the replica that an object is assigned to."""

@@ -29,7 +29,7 @@ _STANDARD = os.path.join(sysconfig.get_path("stdlib"), "")
 class UserTracebackFormatter(logging.Formatter):
     """Format records with control characters escaped, and with only the user's part of a traceback."""
 
-    is_whole = False
+    shows_all_frames = False
     """Whether tracebacks show all frames, including opkit's own."""
 
     def format(self, record: logging.LogRecord) -> str:
@@ -40,8 +40,8 @@ class UserTracebackFormatter(logging.Formatter):
 
     def formatException(self, ei: Any) -> str:
         shown = traceback.TracebackException(*ei)
-        if not self.is_whole:
-            shorten(shown)
+        if not self.shows_all_frames:
+            shorten_traceback(shown)
         # Only the separators between chained exceptions start with a line break.
         return "".join(part if part.startswith("\n") else _indented(part) for part in shown.format()).rstrip("\n")
 
@@ -51,7 +51,7 @@ def _indented(text: str) -> str:
     return re.sub(r"\n(?=\S)", "\n  ", text)
 
 
-def shorten(shown: traceback.TracebackException) -> None:
+def shorten_traceback(shown: traceback.TracebackException) -> None:
     """
     Remove opkit's frames and leading standard library frames from a traceback.
 
@@ -64,7 +64,7 @@ def shorten(shown: traceback.TracebackException) -> None:
         shown.stack[:] = frames
     for other in (shown.__cause__, shown.__context__, *(getattr(shown, "exceptions", None) or ())):
         if other is not None:
-            shorten(other)
+            shorten_traceback(other)
 
 
 def _is_standard(file: str) -> bool:
@@ -141,7 +141,7 @@ def configure(
     handler = _Handler(sys.stderr)
     handler.addFilter(RunFilter())
     formatter = _formatter(log_format, prefix, reference_key or "object", process)
-    formatter.is_whole = debug
+    formatter.shows_all_frames = debug
     handler.setFormatter(formatter)
     root.addHandler(handler)
     root.setLevel(logging.DEBUG if debug or verbose else logging.WARNING if quiet else logging.INFO)
@@ -162,10 +162,10 @@ def protect_loggers() -> None:
     for name in _OPKIT_LOGGERS:
         logger = logging.getLogger(name)
         if type(logger) is logging.Logger:
-            logger.__class__ = _KeptLogger
+            logger.__class__ = _ProtectedLogger
 
 
-class _KeptLogger(logging.Logger):
+class _ProtectedLogger(logging.Logger):
     """Ignore attempts by `logging.config` to disable this logger."""
 
     def __setattr__(self, name: str, value: Any) -> None:

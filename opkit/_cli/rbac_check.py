@@ -12,7 +12,7 @@ from opkit._cli.connection_options import chosen_cluster
 from opkit._cli.install_options import installation_options, known_kinds
 from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.rules import RoleScope, Rule, assumptions, rules_for
+from opkit._cli.manifests.rules import RoleScope, Rule, rules_for, scope_warnings
 from opkit._cli.output import echo
 from opkit._client.access_review import is_allowed
 from opkit._client.remote import RemoteCluster
@@ -39,10 +39,10 @@ def rbac_check(
     """
     kinds = known_kinds(plan, source)
     rules = rules_for(plan, installation, kinds=kinds)
-    for warning in assumptions(kinds, installation):
+    for warning in scope_warnings(kinds, installation):
         echo(warning, err=True)
     with chosen_cluster(kubeconfig, context):
-        missing = asyncio.run(_missing(rules, kubeconfig, context))
+        missing = asyncio.run(_missing_permissions(rules, kubeconfig, context))
     for line in missing:
         echo(line)
     if not missing:
@@ -50,27 +50,29 @@ def rbac_check(
     return 1 if missing else 0
 
 
-async def _missing(rules: Mapping[RoleScope, Iterable[Rule]], kubeconfig: str | None, context: str | None) -> list[str]:
+async def _missing_permissions(
+    rules: Mapping[RoleScope, Iterable[Rule]], kubeconfig: str | None, context: str | None
+) -> list[str]:
     """Return an output line for each permission in `rules` that the current credentials lack."""
     cluster, slots = RemoteCluster(kubeconfig=kubeconfig, context=context), asyncio.Semaphore(_AT_ONCE)
 
-    async def ask(place: RoleScope, rule: Rule, verb: str, name: str | None) -> str | None:
+    async def review(scope: RoleScope, rule: Rule, verb: str, name: str | None) -> str | None:
         async with slots:
-            if await is_allowed(cluster, verb, rule.group, rule.resource, namespace=place, name=name):
+            if await is_allowed(cluster, verb, rule.group, rule.resource, namespace=scope, name=name):
                 return None
         resource = f"{rule.resource}.{rule.group}" if rule.group else rule.resource
-        where = "in all namespaces" if place is None else f"in the namespace {place}"
+        where = "in all namespaces" if scope is None else f"in the namespace {scope}"
         return f"missing: {verb} {resource}{f' {name}' if name else ''} {where}"
 
     questions = [
-        (place, rule, verb, name)
-        for place, found in rules.items()
+        (scope, rule, verb, name)
+        for scope, found in rules.items()
         for rule in found
         for verb, name in itertools.product(rule.verbs, rule.names or (None,))
     ]
     await cluster.open()
     try:
-        answers = await asyncio.gather(*itertools.starmap(ask, questions))
+        answers = await asyncio.gather(*itertools.starmap(review, questions))
     finally:
         await cluster.close()
     return [answer for answer in answers if answer is not None]

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from opkit._cli.connection_options import chosen_cluster, embedded_environment
-from opkit._cli.endpoints import EndpointOptions, OperatorRoutes, endpoint_options, opened
+from opkit._cli.endpoints import EndpointOptions, OperatorRoutes, endpoint_options, open_listeners
 from opkit._cli.failure import report_errors
 from opkit._cli.logs import LogFormat, configure, use_log_lock
 from opkit._cli.namespaces import namespace_list
@@ -121,11 +121,11 @@ _ELECTION = "for several replicas, use --leader-election single --lease NAME"
 
 
 def _rejecting(instead: str) -> Callable[[click.Context, click.Parameter, Any], None]:
-    def refuse(context: click.Context, parameter: click.Parameter, value: Any) -> None:
+    def reject(context: click.Context, parameter: click.Parameter, value: Any) -> None:
         if value and not context.resilient_parsing:
             raise click.UsageError(f"{parameter.opts[-1]} is a kopf option that opkit does not support: {instead}")
 
-    return refuse
+    return reject
 
 
 logger = logging.getLogger("opkit.run")
@@ -166,7 +166,7 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
         log_refkey: str | None,
         **options: Any,
     ) -> Any:
-        member = current_worker()
+        worker = current_worker()
         parent = 0 if (options["processes"] or 1) > 1 else None
         configure(
             verbose=verbose,
@@ -175,10 +175,10 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
             log_format=LogFormat(log_format),
             prefix=log_prefix,
             reference_key=log_refkey,
-            process=member.number if member is not None else parent,
+            process=worker.number if worker is not None else parent,
         )
-        if member is not None:
-            use_log_lock(member.lock)
+        if worker is not None:
+            use_log_lock(worker.lock)
         with report_errors(debug=debug):
             return function(**options)
 
@@ -290,21 +290,21 @@ def run(
         raise click.UsageError("--kubeconfig and --context can't be combined with --embedded")
     if processes is not None and sys.platform == "win32":
         raise click.UsageError("--processes does not work on Windows")
-    member, version = current_worker(), current_dev_child()
+    worker, dev_child = current_worker(), current_dev_child()
     # A child process uses its parent's server.
-    reservation = _reserve_embedded() if embedded and member is None and version is None else None
+    reservation = _reserve_embedded() if embedded and worker is None and dev_child is None else None
     objects = _load_manifests(applied) if reservation else []
     if embedded:
         # An explicit kubeconfig takes precedence over login handlers and a pod's service account.
         kubeconfig = os.environ["KUBECONFIG"]
-    if member is None and processes is not None and processes > 1:
+    if worker is None and processes is not None and processes > 1:
         if reservation is None:
-            return _share(processes, endpoints, contextlib.nullcontext())
+            return _run_processes(processes, endpoints, contextlib.nullcontext())
         plan = load(paths, modules).compile()  # for its CRDs: the handlers run in the child processes
-        return _share(processes, endpoints, _embedded(reservation, objects, data, plan, write_kubeconfig))
-    link = member.open_link() if member is not None else None
+        return _run_processes(processes, endpoints, _embedded(reservation, objects, data, plan, write_kubeconfig))
+    link = worker.open_link() if worker is not None else None
     # Errors above are usage errors (exit status 2); errors below are in the user's files.
-    settings = Settings() if member is None else member.settings()
+    settings = Settings() if worker is None else worker.settings()
     if strategy is not None:
         settings.reconcile.strategy = ReconcileStrategy(strategy)
     if parallel is not None:
@@ -325,7 +325,7 @@ def run(
         kubeconfig=kubeconfig,
         context=context,
         give_up=exit_for_handover,
-        whereabouts=member.pod_identity if member is not None else PodIdentity.here(port=endpoints.port("--trigger")),
+        whereabouts=worker.pod_identity if worker is not None else PodIdentity.here(port=endpoints.port("--trigger")),
     )
     if embedded and os.environ.get("KUBECONFIG") != kubeconfig:
         logger.warning(
@@ -340,19 +340,28 @@ def run(
         from opkit._cli.until_idle import IdleWatch
 
         idle = IdleWatch(operator, summary, timeout)
-    if version is not None:
-        version.await_turn(operator)
+    if dev_child is not None:
+        dev_child.wait_for_start(operator)
     with contextlib.ExitStack() as stack:
         stack.enter_context(chosen_cluster(kubeconfig, context))
         # Install this before user code can fork.
         stack.enter_context(default_signals_in_forks())
         runner = stack.enter_context(asyncio.Runner(loop_factory=_loop_factory()))
         server = _embedded(reservation, objects, data, operator.plan, write_kubeconfig, idle) if reservation else None
-        shown = serving_status(operator) if link is None else _answering(link, operator)
-        signals = Signals(operator, is_child=member is not None)
+        status_server = serving_status(operator) if link is None else _serving_parent(link, operator)
+        signals = Signals(operator, is_child=worker is not None)
         status = 1
         try:
-            status = runner.run(_run(operator, idle, signals, server=server, endpoints=opened(listeners), shown=shown))
+            status = runner.run(
+                _run(
+                    operator,
+                    idle,
+                    signals,
+                    server=server,
+                    endpoints=open_listeners(listeners),
+                    status_server=status_server,
+                )
+            )
         finally:
             signals.enforce_deadline(status)
         # Cancel tasks here, because closing the runner would wait for them without a timeout.
@@ -364,13 +373,13 @@ def run(
     return status
 
 
-def _answering(link: socket.socket, operator: Operator) -> contextlib.AbstractAsyncContextManager[None]:
+def _serving_parent(link: socket.socket, operator: Operator) -> contextlib.AbstractAsyncContextManager[None]:
     from opkit._cli.supervisor.responses import serving_parent
 
     return serving_parent(link, operator)
 
 
-def _share(count: int, endpoints: EndpointOptions, server: contextlib.AbstractAsyncContextManager[None]) -> int:
+def _run_processes(count: int, endpoints: EndpointOptions, server: contextlib.AbstractAsyncContextManager[None]) -> int:
     """Run `count` child processes with this command line, serve their merged endpoints, and return the exit status."""
     from opkit._cli.supervisor import parent
     from opkit._cli.supervisor.supervisor import Supervisor
@@ -378,8 +387,8 @@ def _share(count: int, endpoints: EndpointOptions, server: contextlib.AbstractAs
 
     async def main(lock_file: int) -> int:
         supervisor = Supervisor(count, lock_file, endpoints.port("--trigger"))
-        listeners = endpoints.listeners(parent.shown(supervisor)) if endpoints.requested else []
-        return await parent.run(supervisor, server=server, endpoints=opened(listeners))
+        listeners = endpoints.listeners(parent.merged_routes(supervisor)) if endpoints.requested else []
+        return await parent.run(supervisor, server=server, endpoints=open_listeners(listeners))
 
     with asyncio.Runner(loop_factory=_loop_factory()) as runner, log_lock() as (file, lock):
         use_log_lock(lock)
@@ -403,7 +412,7 @@ async def _run(
     *,
     server: contextlib.AbstractAsyncContextManager[None] | None,
     endpoints: contextlib.AbstractAsyncContextManager[object],
-    shown: contextlib.AbstractAsyncContextManager[object],
+    status_server: contextlib.AbstractAsyncContextManager[object],
 ) -> int:
     loop = asyncio.get_running_loop()
     async with contextlib.AsyncExitStack() as stack:
@@ -416,7 +425,7 @@ async def _run(
             await stack.enter_async_context(server)
         # Serve from before startup until after shutdown, so that probes and the final scrape succeed.
         await stack.enter_async_context(endpoints)
-        await stack.enter_async_context(shown)
+        await stack.enter_async_context(status_server)
         waiting = asyncio.create_task(idle.run(), name="until idle") if idle else None
         try:
             await operator.run()

@@ -89,13 +89,13 @@ _registered = False
 _running = 0
 
 
-class _Blocked(threading.local):
+class _SavedSignalMask(threading.local):
     """Store each thread's signal mask from before a fork, or `None` if signals were not blocked for the fork."""
 
     before: set[int | signal.Signals] | None = None
 
 
-_blocked = _Blocked()
+_blocked = _SavedSignalMask()
 
 
 @contextlib.contextmanager

@@ -25,7 +25,7 @@ _LATE = 0.5
     "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
 )
 @status_client_options
-def status(running: StatusClient, output: str) -> None:
+def status(client: StatusClient, output: str) -> None:
     """
     Show a running operator's controllers, active reconciles and failing objects.
 
@@ -33,13 +33,13 @@ def status(running: StatusClient, output: str) -> None:
 
     Example: kubectl exec -n shop-operator-system deploy/shop-operator -- opkit status
     """
-    found = running.get("overview")
+    found = client.get("overview")
     for state in ("running", "failing"):
-        found[state] = running.get("objects", state=state)["objects"]
-    echo(json.dumps(found, indent=2) if output == "json" else "\n\n".join(shown(found)))
+        found[state] = client.get("objects", state=state)["objects"]
+    echo(json.dumps(found, indent=2) if output == "json" else "\n\n".join(status_sections(found)))
 
 
-def shown(found: dict[str, Any]) -> Iterator[str]:
+def status_sections(found: dict[str, Any]) -> Iterator[str]:
     """Yield the text sections that `opkit status` prints, most important first."""
     yield "\n".join(_headline(found["operator"]))
     yield table([_HEAD, *map(_controller, found["controllers"])])
@@ -49,7 +49,7 @@ def shown(found: dict[str, Any]) -> Iterator[str]:
         yield _listed("Running, longest first:", [_RUNNING, *rows])
     if found["failing"]:
         yield _listed("Failing:", [_FAILING, *map(_failure, found["failing"])])
-    if troubles := [*_unserved(found), *_streams(found["streams"]), *_polls(found["polls"])]:
+    if troubles := [*_unwatched_resources(found), *_watch_problems(found["streams"]), *_poll_problems(found["polls"])]:
         yield "\n".join(troubles)
 
 
@@ -77,7 +77,7 @@ def _controller(one: dict[str, Any]) -> Sequence[str]:
     return (
         one["controller"],
         str(one["objects"]),
-        f"{one['running']}/{one['limit']}",
+        f"{one['client']}/{one['limit']}",
         str(one["due"]),
         str(one["scheduled"]),
         str(one["failing"]),
@@ -133,14 +133,14 @@ def _name(one: dict[str, Any]) -> str:
     return f"{one['namespace']}/{one['name']}" if one["namespace"] else str(one["name"])
 
 
-def _unserved(found: dict[str, Any]) -> Iterator[str]:
+def _unwatched_resources(found: dict[str, Any]) -> Iterator[str]:
     if not (found["operator"]["ready"] or found["streams"]):
         return  # before startup and after shutdown, the watched resources are unknown
     for name in dict.fromkeys(one["resource"] for one in found["controllers"] if not one["served"]):
         yield f"{name} is not watched: its CRD or the watched namespace does not exist."
 
 
-def _streams(streams: Sequence[dict[str, Any]]) -> Iterator[str]:
+def _watch_problems(streams: Sequence[dict[str, Any]]) -> Iterator[str]:
     for one in streams:
         if one["problem"]:
             yield f"Cannot watch {one['stream']}: {one_line(one['problem'])}"
@@ -156,7 +156,7 @@ def _streams(streams: Sequence[dict[str, Any]]) -> Iterator[str]:
             )
 
 
-def _polls(polls: dict[str, str]) -> Iterator[str]:
+def _poll_problems(polls: dict[str, str]) -> Iterator[str]:
     for name, error in polls.items():
         if error != "ok":
             yield f"The poll handler {name} is failing: {one_line(error)}"

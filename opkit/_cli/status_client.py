@@ -44,7 +44,7 @@ class StatusClient:
 
     def get(self, *path: str, **query: object) -> Any:
         """Return the JSON response to a GET request. Raises `Failure` and `NotFoundFailure`."""
-        with self._asked(path, query) as response:
+        with self._request(path, query) as response:
             try:
                 return json.load(response)
             except (OSError, ValueError, http.client.HTTPException) as error:
@@ -52,7 +52,7 @@ class StatusClient:
 
     def follow(self, *path: str, **query: object) -> Iterator[Any]:
         """Yield server-sent events until the response ends."""
-        with self._asked(path, query) as response:
+        with self._request(path, query) as response:
             try:
                 for line in response:
                     if line.startswith(b"data: "):
@@ -62,7 +62,7 @@ class StatusClient:
             except (OSError, http.client.HTTPException):
                 return  # the operator has exited
 
-    def _asked(self, path: tuple[str, ...], query: dict[str, object]) -> http.client.HTTPResponse:
+    def _request(self, path: tuple[str, ...], query: dict[str, object]) -> http.client.HTTPResponse:
         words = "/".join(urllib.parse.quote(one, safe="") for one in path)
         url = f"{self._prefix}/api/v1/{words}?{urllib.parse.urlencode(query)}".rstrip("?")
         try:
@@ -94,7 +94,7 @@ def _message(body: bytes) -> str:
 
 
 def status_client_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Add `--url`, `--token-file` and `--pid`. The command receives a `StatusClient` for that operator as `running`."""
+    """Add `--url`, `--token-file` and `--pid`. The command receives a `StatusClient` for that operator as `client`."""
 
     @click.option(
         "--url",
@@ -108,7 +108,7 @@ def status_client_options(function: Callable[..., Any]) -> Callable[..., Any]:
     def wrapper(url: str | None, token_file: str | None, pid: int | None, **options: Any) -> Any:
         if url is not None and pid is not None:
             raise click.UsageError("either --url or --pid can be used, not both")
-        return function(running=at_url(url, token_file) if url is not None else _here(pid), **options)
+        return function(client=at_url(url, token_file) if url is not None else _local_client(pid), **options)
 
     return wrapper
 
@@ -134,7 +134,7 @@ def at_url(url: str, token_file: str | None) -> StatusClient:
     return StatusClient(f"the operator at {shown}", connect, parts.path.rstrip("/"), token)
 
 
-def _here(pid: int | None) -> StatusClient:
+def _local_client(pid: int | None) -> StatusClient:
     """Return a status API client for an operator that the current OS user runs on this machine."""
     found = sockets.live_sockets() if hasattr(socket, "AF_UNIX") else []
     if pid is not None:
@@ -143,15 +143,16 @@ def _here(pid: int | None) -> StatusClient:
         raise Failure(_NONE if pid is None else f"process {pid} is not an opkit operator run by the current user")
     if len(found) > 1:
         raise UsageFailure(
-            f"several operators are running on this machine; choose one with --pid: {', '.join(map(_named, found))}"
+            f"several operators are running on this machine; choose one with --pid: "
+            f"{', '.join(map(_describe_operator, found))}"
         )
-    return _behind(found[0])
+    return _socket_client(found[0])
 
 
-def _named(path: Path) -> str:
+def _describe_operator(path: Path) -> str:
     """Describe a local operator by its process ID and handler files."""
     try:
-        files = " ".join(_behind(path).get("overview")["operator"]["files"])
+        files = " ".join(_socket_client(path).get("overview")["operator"]["files"])
     except Failure:
         files = "not responding"
     return f"{sockets.pid_of(path)} ({files})"
@@ -169,5 +170,5 @@ class _UnixConnection(http.client.HTTPConnection):
         self.sock.settimeout(_TIMEOUT)
 
 
-def _behind(path: Path) -> StatusClient:
+def _socket_client(path: Path) -> StatusClient:
     return StatusClient(f"process {sockets.pid_of(path)}", functools.partial(_UnixConnection, path), "", "")

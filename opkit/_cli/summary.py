@@ -28,7 +28,7 @@ class Summary(Observer):
         """Return whether any handler's last call failed, or opkit hit an internal error."""
         return bool(self.bugs) or any(calls[-1].outcome is Outcome.FAILURE for calls in self._calls.values())
 
-    def keep_failing(self, attempts: int) -> set[str]:
+    def repeatedly_failing(self, attempts: int) -> set[str]:
         """Return the UIDs of the objects for which a handler's last `attempts` calls all failed."""
         return {
             calls[-1].uid

@@ -60,7 +60,8 @@ class IdleWatch:
             waiting = self._waiting_for(now)
             if self._timeout is not None and now - began >= self._timeout:
                 self.problems.append(
-                    f"not idle within {self._timeout:g} s: {_few(waiting) or 'reconciles or events kept occurring'}"
+                    f"not idle within {self._timeout:g} s: "
+                    f"{_join_truncated(waiting) or 'reconciles or events kept occurring'}"
                 )
                 break
             if waiting:
@@ -68,7 +69,7 @@ class IdleWatch:
                 quiet_since = None
             elif quiet_since is None:
                 quiet_since = now
-        self._conclude()
+        self._collect_problems()
         self._operator.stop()
 
     def report(self) -> int:
@@ -86,62 +87,66 @@ class IdleWatch:
         """Describe what keeps the operator from being idle: API discovery, unsynced caches or pending reconciles."""
         unserved = self._operator.unserved()
         if unserved is None:
-            return self._still(now, "the operator has not connected yet", self._operator.is_connected, _DISCOVERY)
+            return self._wait_within_timeout(
+                now, "the operator has not connected yet", self._operator.is_connected, _DISCOVERY
+            )
         if unserved:
             # Keep waiting for the other resources even if one CRD is missing.
             return (
-                self._still(now, f"the API server does not serve {', '.join(unserved)}", True, _CRD_TIMEOUT)
+                self._wait_within_timeout(
+                    now, f"the API server does not serve {', '.join(unserved)}", True, _CRD_TIMEOUT
+                )
                 or self._due()
             )
-        if waiting := [f"the cache of {one} is not synced" for one in self._unlisted(hopeless=False)]:
+        if waiting := [f"the cache of {one} is not synced" for one in self._unsynced_watches(has_failed=False)]:
             return waiting
         self._incomplete_since = None
         return self._due()
 
-    def _still(self, now: float, what: str, counts: bool, timeout: float) -> list[str]:
+    def _wait_within_timeout(self, now: float, what: str, counts: bool, timeout: float) -> list[str]:
         if self._incomplete_since is None or not counts:
             self._incomplete_since = now
         return [what] if now - self._incomplete_since < timeout else []
 
-    def _unlisted(self, *, hopeless: bool) -> list[str]:
+    def _unsynced_watches(self, *, has_failed: bool) -> list[str]:
         """
-        Return the watches whose initial list is incomplete: those that failed too often if `hopeless`, else the rest.
+        Return the watches whose initial list is incomplete: those that failed too often if `has_failed`, else the rest.
         """
         streams = [stream for stream in self._operator.statistics().streams if not stream.listed]
-        return [str(stream.scope) for stream in streams if (stream.failures >= _MAX_LIST_FAILURES) is hopeless]
+        return [str(stream.scope) for stream in streams if (stream.failures >= _MAX_LIST_FAILURES) is has_failed]
 
     def _due(self) -> list[str]:
         pending = self._operator.pending()
         # An object that keeps failing would keep the command running forever.
-        self._failing = self._keep_failing(pending)
-        return [_shown(one) for one in pending if one.key not in self._failing and _counts(one)]
+        self._failing = self._repeatedly_failing(pending)
+        return [_describe_pending(one) for one in pending if one.key not in self._failing and _is_awaited(one)]
 
-    def _keep_failing(self, pending: Collection[Pending]) -> set[str]:
+    def _repeatedly_failing(self, pending: Collection[Pending]) -> set[str]:
         """Return the UIDs of the objects whose reconciles failed too often to wait for, also during a retry."""
         running = {one.key for one in pending if one.running}
         by_attempt = {one.key for one in pending if one.attempt > _ATTEMPTS}
-        return by_attempt | self._summary.keep_failing(_ATTEMPTS) | (self._failing & running)
+        return by_attempt | self._summary.repeatedly_failing(_ATTEMPTS) | (self._failing & running)
 
-    def _conclude(self) -> None:
+    def _collect_problems(self) -> None:
         for resource in self._operator.unserved() or ():
             self.problems.append(f"the API server does not serve {resource}: apply its CustomResourceDefinition")
         if self._operator.unserved() is None and not self.problems:
             self.problems.append("API discovery failed: see the log")
-        for scope in self._unlisted(hopeless=True):
+        for scope in self._unsynced_watches(has_failed=True):
             self.problems.append(f"cannot list {scope}: see the log for the server's response")
         for name, why in self._operator.statistics().failing.items():
             self.problems.append(f"{name} is failing: {why}" if why else f"{name} is failing")
 
 
-def _counts(one: Pending) -> bool:
+def _is_awaited(one: Pending) -> bool:
     """Return whether to wait for a reconcile: it is running, or due soon for a reason other than resync or requeue."""
     return one.running or (not one.triggers <= _NOT_DUE and one.due_in <= _WAIT_FOR_RETRIES)
 
 
-def _shown(one: Pending) -> str:
+def _describe_pending(one: Pending) -> str:
     return f"{one.lane} of {one.name} {'is running' if one.running else f'is due in {one.due_in:.1f} s'}"
 
 
-def _few(names: list[str]) -> str:
+def _join_truncated(names: list[str]) -> str:
     more = f" and {len(names) - _NAMED} more" if len(names) > _NAMED else ""
     return ", ".join(names[:_NAMED]) + more

@@ -40,7 +40,7 @@ def breaking_changes(old: Raw, new: Raw) -> Iterator[str]:
             continue
         for resource in sorted((version.get("subresources") or {}).keys() - (served[name].get("subresources") or {})):
             yield f"{name} no longer has the {resource} subresource"
-        for change in _narrowed(_schema(version), _schema(served[name]), ""):
+        for change in _schema_restrictions(_schema(version), _schema(served[name]), ""):
             yield f"{name}: {change}"
 
 
@@ -48,28 +48,28 @@ def _schema(version: Raw) -> Schema:
     return (version.get("schema") or {}).get("openAPIV3Schema") or {}
 
 
-def _narrowed(old: Schema, new: Schema, path: str) -> Iterator[str]:
+def _schema_restrictions(old: Schema, new: Schema, path: str) -> Iterator[str]:
     """Yield the ways in which the new schema of a field, or of a nested field, is stricter."""
     where = path or "the object"
     if old.get("type") != new.get("type") and not new.get("x-kubernetes-int-or-string"):
         yield f"{where} changed from {_type(old)} to {_type(new)}"
         return
-    yield from _values(old, new, where)
+    yield from _value_restrictions(old, new, where)
     fields, kept = old.get("properties") or {}, new.get("properties") or {}
     for name in sorted(set(new.get("required") or ()) - set(old.get("required") or ())):
         if "default" not in kept.get(name, {}):
-            yield f"{_below(path, name)} is now required"
+            yield f"{_child_path(path, name)} is now required"
     for name, schema in fields.items():
         if name in kept:
-            yield from _narrowed(schema, kept[name], _below(path, name))
+            yield from _schema_restrictions(schema, kept[name], _child_path(path, name))
         elif not new.get("x-kubernetes-preserve-unknown-fields"):
-            yield f"{_below(path, name)} was removed"
+            yield f"{_child_path(path, name)} was removed"
     for word, mark in (("items", "[]"), ("additionalProperties", ".*")):
         if isinstance(old.get(word), Mapping) and isinstance(new.get(word), Mapping):
-            yield from _narrowed(old[word], new[word], path + mark)
+            yield from _schema_restrictions(old[word], new[word], path + mark)
 
 
-def _values(old: Schema, new: Schema, where: str) -> Iterator[str]:
+def _value_restrictions(old: Schema, new: Schema, where: str) -> Iterator[str]:
     if "enum" in new:
         lost = [value for value in old["enum"] if value not in new["enum"]] if "enum" in old else None
         if lost is None:
@@ -90,7 +90,7 @@ def _type(schema: Schema) -> str:
     return str(schema.get("type") or "any type")
 
 
-def _below(path: str, name: str) -> str:
+def _child_path(path: str, name: str) -> str:
     return f"{path}.{name}" if path else name
 
 

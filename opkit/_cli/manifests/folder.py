@@ -30,7 +30,7 @@ def write(folder: Path, files: Mapping[str, str], *, whole: bool = False, replac
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             (folder / name).write_text(text, encoding="utf-8", newline="\n")
             yield f"wrote {folder / name}"
-    for path in _left_over(folder, files) if whole else ():
+    for path in _stale_crd_files(folder, files) if whole else ():
         path.unlink()
         yield f"deleted {path}"
 
@@ -39,7 +39,7 @@ def differences(folder: Path, files: Mapping[str, str], *, whole: bool) -> Itera
     """Yield a unified diff for each file that is out of date."""
     wanted = {folder / name: text for name, text in files.items()}
     if whole:
-        wanted |= dict.fromkeys(_left_over(folder, files), "")
+        wanted |= dict.fromkeys(_stale_crd_files(folder, files), "")
     for path, text in wanted.items():
         there = _read(path)
         if there != text:
@@ -52,10 +52,10 @@ def differences(folder: Path, files: Mapping[str, str], *, whole: bool) -> Itera
             yield "".join(lines).removesuffix("\n")
 
 
-def broken(folder: Path, definitions: Iterable[Raw]) -> Iterator[str]:
+def breaking_crd_changes(folder: Path, definitions: Iterable[Raw]) -> Iterator[str]:
     """Yield the breaking changes that `definitions` would make to the CRDs previously generated in `folder`."""
     definitions = list(definitions)
-    for path in _left_over(folder, {file_of(one): "" for one in definitions}):
+    for path in _stale_crd_files(folder, {file_of(one): "" for one in definitions}):
         yield f"{path.stem}: no longer defined by any class with @opkit.resource"
     for definition in definitions:
         name = definition["metadata"]["name"]
@@ -84,7 +84,7 @@ def _read(path: Path) -> str | None:
         raise OpkitError(f"cannot read {path}: {error.strerror}") from error
 
 
-def _left_over(folder: Path, files: Mapping[str, str]) -> list[Path]:
+def _stale_crd_files(folder: Path, files: Mapping[str, str]) -> list[Path]:
     """Return the previously generated CRD files in `folder` that are no longer among `files`."""
     there = sorted((folder / DEFINITIONS).glob("*.yaml"))
     return [

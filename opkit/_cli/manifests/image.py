@@ -86,11 +86,11 @@ class BuildContext:
         """
         Return the build context for the given handler paths and modules. Modules must be in the current directory.
         """
-        places = [_meant(Path(path).absolute()) for path in paths]
+        places = [_resolve_handlers_path(Path(path).absolute()) for path in paths]
         modules = tuple(modules)
-        roots = [*map(_root, places), *([Path.cwd()] if modules else [])]
+        roots = [*map(_import_root, places), *([Path.cwd()] if modules else [])]
         folder = Path(os.path.commonpath(roots))
-        found = [(Path(_HOME) / place.relative_to(folder)).as_posix() for place in places]
+        found = [(Path(_HOME) / path.relative_to(folder)).as_posix() for path in places]
         return cls(folder, (*found, *(f"--module={module}" for module in modules)))
 
 
@@ -187,12 +187,12 @@ def _extras(plan: Plan) -> list[str]:
     return sorted({"metrics", *clients, *(("models",) if plan.definitions else ())})
 
 
-def _meant(place: Path) -> Path:
+def _resolve_handlers_path(path: Path) -> Path:
     """Return a directory's handlers.py, or else the path itself, so that `.` and `handlers.py` give the same output."""
-    handlers = place / "handlers.py"
-    return handlers if handlers.is_file() else place
+    handlers = path / "handlers.py"
+    return handlers if handlers.is_file() else path
 
 
-def _root(place: Path) -> Path:
+def _import_root(path: Path) -> Path:
     """Return the import root for a path: the parent of a file or package, or else the directory itself."""
-    return place if place.is_dir() and not (place / "__init__.py").is_file() else place.parent
+    return path if path.is_dir() and not (path / "__init__.py").is_file() else path.parent

@@ -67,7 +67,7 @@ class Installation:
         return self.election is not LeaderElectionMode.NONE
 
     @property
-    def lease_home(self) -> str:
+    def effective_lease_namespace(self) -> str:
         """Return the namespace of the leader election Leases."""
         return self.lease_namespace or self.namespace
 
@@ -77,6 +77,6 @@ class Installation:
         return any(mark in name for name in self.served for mark in "*?!,[")
 
     @property
-    def places(self) -> tuple[str | None, ...]:
+    def role_scopes(self) -> tuple[str | None, ...]:
         """Return the namespaces in which the operator needs RBAC permissions; `None` means cluster-wide."""
         return (None,) if not self.served or self.has_patterns else tuple(sorted(set(self.served)))

@@ -64,7 +64,7 @@ class RbacKind:
     def __str__(self) -> str:
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
-    def is_meant_by(self, selector: ResourceSelector) -> bool:
+    def matches(self, selector: ResourceSelector) -> bool:
         names = {self.plural, *self.other_names}
         return selector.group in (None, self.group) and selector.name in names
 
@@ -81,7 +81,7 @@ class Kinds:
         """
         Return the resource that a handler's selector names. Raises `ValueError` if its group or plural is unknown.
         """
-        found = next((kind for kind in self._known if kind.is_meant_by(selector)), None)
+        found = next((kind for kind in self._known if kind.matches(selector)), None)
         if found is not None:
             return found
         if selector.group is None:

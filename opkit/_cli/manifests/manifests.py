@@ -55,7 +55,7 @@ class Manifests:
         self, plan: Plan, installation: Installation, rules: dict[RoleScope, list[Rule]], kinds: Kinds
     ) -> None:
         self.definitions: Sequence[Raw] = plan.definitions
-        self.undefined = _undefined(plan, kinds)
+        self.undefined = _resources_without_crd(plan, kinds)
         """The custom resources whose CRDs the user must provide."""
         self._installation = installation
         self._rules = rules
@@ -126,7 +126,7 @@ def file_of(definition: Raw) -> str:
     return f"{DEFINITIONS}/{definition['metadata']['name']}.yaml"
 
 
-def _undefined(plan: Plan, kinds: Kinds) -> list[RbacKind]:
+def _resources_without_crd(plan: Plan, kinds: Kinds) -> list[RbacKind]:
     """Return the reconciled custom resources that have no `@opkit.resource` class, and so no generated CRD."""
     found = (kinds.find(resource.resource) for resource in plan.resources)
     return sorted({kind for kind in found if kind.is_external}, key=str)

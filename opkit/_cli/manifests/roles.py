@@ -19,10 +19,10 @@ def account(installation: Installation) -> Raw:
 def roles(installation: Installation, rules: Mapping[RoleScope, Sequence[Rule]]) -> Iterator[Raw]:
     """Yield a Role and RoleBinding for each namespace, and a ClusterRole and its binding for cluster-wide rules."""
     subject = {"kind": "ServiceAccount", "name": installation.name, "namespace": installation.namespace}
-    for place, found in rules.items():
-        kind = "ClusterRole" if place is None else "Role"
-        metadata = {**installation.metadata(place), "name": installation.role_name}
-        yield {"apiVersion": f"{_GROUP}/v1", "kind": kind, "metadata": metadata, "rules": _written(found)}
+    for scope, found in rules.items():
+        kind = "ClusterRole" if scope is None else "Role"
+        metadata = {**installation.metadata(scope), "name": installation.role_name}
+        yield {"apiVersion": f"{_GROUP}/v1", "kind": kind, "metadata": metadata, "rules": _policy_rules(found)}
         yield {
             "apiVersion": f"{_GROUP}/v1",
             "kind": f"{kind}Binding",
@@ -32,7 +32,7 @@ def roles(installation: Installation, rules: Mapping[RoleScope, Sequence[Rule]])
         }
 
 
-def _written(rules: Iterable[Rule]) -> list[Raw]:
+def _policy_rules(rules: Iterable[Rule]) -> list[Raw]:
     """Return a role's rules, merging resources with the same group and verbs as controller-gen does."""
     shared: dict[tuple[str, tuple[str, ...], tuple[str, ...]], list[str]] = {}
     for rule in rules:

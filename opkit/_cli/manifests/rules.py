@@ -21,7 +21,7 @@ from opkit._registry.plan.parts import Handler, ResourcePlan
 from opkit._registry.plan.plan import Plan
 from opkit.errors import Problem, RegistrationError
 
-_FOLLOW = ("get", "list", "watch")
+_READ = ("get", "list", "watch")
 
 # Verbs for owned objects. Server-side apply needs `create` for objects that do not exist yet.
 _OWNED = ("create", "delete", "patch")
@@ -52,27 +52,27 @@ class Rules:
     def add(
         self, group: str, resource: str, verbs: Iterable[str], *, names: tuple[str, ...] = (), at: Iterable[RoleScope]
     ) -> None:
-        for place in at:
-            self._verbs.setdefault(place, {}).setdefault((group, resource, names), set()).update(verbs)
+        for scope in at:
+            self._verbs.setdefault(scope, {}).setdefault((group, resource, names), set()).update(verbs)
 
-    def on(self, kind: RbacKind, verbs: Iterable[str], subresource: str = "") -> None:
+    def allow(self, kind: RbacKind, verbs: Iterable[str], subresource: str = "") -> None:
         """Add an RBAC rule that allows verbs on a resource in every namespace where the operator watches it."""
         resource = f"{kind.plural}/{subresource}" if subresource else kind.plural
-        self.add(kind.group, resource, verbs, at=self.places_of(kind))
+        self.add(kind.group, resource, verbs, at=self.namespaces_of(kind))
 
-    def places_of(self, kind: RbacKind) -> tuple[RoleScope, ...]:
-        return self._installation.places if kind.namespaced else (None,)
+    def namespaces_of(self, kind: RbacKind) -> tuple[RoleScope, ...]:
+        return self._installation.role_scopes if kind.namespaced else (None,)
 
-    def places_of_events(self, kind: RbacKind) -> tuple[RoleScope, ...]:
+    def event_namespaces(self, kind: RbacKind) -> tuple[RoleScope, ...]:
         """Return the namespaces in which Events about a resource are created: `default` if it is cluster-scoped."""
-        places = self._installation.places
-        return places if kind.namespaced or None in places else ("default",)
+        role_scopes = self._installation.role_scopes
+        return role_scopes if kind.namespaced or None in role_scopes else ("default",)
 
-    def found(self) -> dict[RoleScope, list[Rule]]:
+    def by_namespace(self) -> dict[RoleScope, list[Rule]]:
         """Return the sorted RBAC rules by namespace, starting with the cluster-wide rules under `None`."""
         return {
-            place: sorted(Rule(*key, tuple(sorted(verbs))) for key, verbs in self._verbs[place].items())
-            for place in sorted(self._verbs, key=lambda place: (place is not None, place))
+            scope: sorted(Rule(*key, tuple(sorted(verbs))) for key, verbs in self._verbs[scope].items())
+            for scope in sorted(self._verbs, key=lambda scope: (scope is not None, scope))
         }
 
 
@@ -86,7 +86,7 @@ def rules_for(
     """
     rules = Rules(installation)
     kinds = kinds or Kinds(plan.definitions)
-    resources = _Plan(rules, kinds, usage)
+    resources = _ResourceRules(rules, kinds, usage)
     for resource in plan.resources:
         resources.add(resource)
     if resources.problems:
@@ -94,23 +94,23 @@ def rules_for(
     _add_installation(rules, installation)
     for one in plan.permissions:
         plural = one.resource.partition("/")[0]
-        places = rules.places_of(kinds.named(one.group, plural)) if one.namespace is None else (one.namespace,)
-        rules.add(one.group, one.resource, one.verbs, names=one.names, at=places)
-    return rules.found()
+        role_scopes = rules.namespaces_of(kinds.named(one.group, plural)) if one.namespace is None else (one.namespace,)
+        rules.add(one.group, one.resource, one.verbs, names=one.names, at=role_scopes)
+    return rules.by_namespace()
 
 
-def assumptions(kinds: Kinds, installation: Installation) -> Iterator[str]:
+def scope_warnings(kinds: Kinds, installation: Installation) -> Iterator[str]:
     """
     Yield a warning for each unknown resource that got a Role, not a ClusterRole, on the guess that it is namespaced.
     """
-    for kind in kinds.assumed if None not in installation.places else ():
+    for kind in kinds.assumed if None not in installation.role_scopes else ():
         yield (
             f"{kind} is assumed to be namespaced; if it is cluster-scoped, save its CRD beside the handlers: "
             f"kubectl get crd {kind} -o yaml > {kind}.yaml"
         )
 
 
-def not_allowed(usage: Usage, rules: Mapping[RoleScope, Iterable[Rule]]) -> Iterator[str]:
+def missing_rule_messages(usage: Usage, rules: Mapping[RoleScope, Iterable[Rule]]) -> Iterator[str]:
     """Yield a message for each API request of the tests that no RBAC rule allows, with the `opkit.rbac` call to add."""
     rest = {key: set(verbs) for key, verbs in usage.used.items()}
     for rule in itertools.chain.from_iterable(rules.values()):
@@ -125,7 +125,7 @@ def not_allowed(usage: Usage, rules: Mapping[RoleScope, Iterable[Rule]]) -> Iter
             )
 
 
-class _Plan:
+class _ResourceRules:
     """Add the RBAC rules for the resources that handlers name, and collect the names that cannot be resolved."""
 
     def __init__(self, rules: Rules, kinds: Kinds, usage: Usage | None) -> None:
@@ -140,18 +140,18 @@ class _Plan:
             self._add_primary(kind, has_finalizers=bool(resource.finalizers))
         for controller in resource.controllers:
             for kind in self._named(controller.owns, controller.reconcile):
-                self._rules.on(kind, {*_FOLLOW, *self._used(kind, _OWNED)})
+                self._rules.allow(kind, {*_READ, *self._used(kind, _OWNED)})
         for secondary in resource.secondaries:
             for kind in self._named([secondary.resource], secondary.mapper):
-                self._rules.on(kind, _FOLLOW)
+                self._rules.allow(kind, _READ)
 
     def _add_primary(self, kind: RbacKind, *, has_finalizers: bool) -> None:
-        self._rules.on(kind, {*_FOLLOW, *(("patch",) if has_finalizers else self._used(kind, ("patch",)))})
+        self._rules.allow(kind, {*_READ, *(("patch",) if has_finalizers else self._used(kind, ("patch",)))})
         if kind.has_status and (written := self._used(kind, ("patch",), "status")):
-            self._rules.on(kind, {"get", *written}, "status")
+            self._rules.allow(kind, {"get", *written}, "status")
         # Some clusters, such as OpenShift, require this to set `blockOwnerDeletion` on an owner reference.
-        self._rules.on(kind, ("update",), "finalizers")
-        self._rules.add("", "events", _EVENTS, at=self._rules.places_of_events(kind))
+        self._rules.allow(kind, ("update",), "finalizers")
+        self._rules.add("", "events", _EVENTS, at=self._rules.event_namespaces(kind))
 
     def _used(self, kind: RbacKind, guess: Collection[str], subresource: str = "") -> Collection[str]:
         """Return the verbs that tests used on a resource, or the default verbs `guess` without `--observed`."""
@@ -167,12 +167,12 @@ class _Plan:
 
 def _add_installation(rules: Rules, installation: Installation) -> None:
     """Add the RBAC rules that opkit needs regardless of the handlers: for CRDs, Namespaces and Leases."""
-    if None in installation.places:
+    if None in installation.role_scopes:
         # `get` distinguishes a deleted CRD from one that is temporarily not served.
-        rules.add("apiextensions.k8s.io", "customresourcedefinitions", _FOLLOW, at=(None,))
+        rules.add("apiextensions.k8s.io", "customresourcedefinitions", _READ, at=(None,))
     if installation.has_patterns:
         rules.add("", "namespaces", ("list", "watch"), at=(None,))
     if installation.is_elected:
         is_shared = installation.election is LeaderElectionMode.SCOPED
         verbs = NEEDED_FOR_SHARDING if is_shared else (*NEEDED, *RECOMMENDED)
-        rules.add(LEASES.group, LEASES.plural, verbs, at=(installation.lease_home,))
+        rules.add(LEASES.group, LEASES.plural, verbs, at=(installation.effective_lease_namespace,))

@@ -17,7 +17,7 @@ import yaml
 from opkit._core.api.body import Raw
 
 # Strings that start like a number, and the booleans and nulls of YAML 1.1.
-_DOUBTFUL = re.compile(r"[-+.0-9].*|(y|n|yes|no|on|off|true|false|null|~|)", re.IGNORECASE | re.DOTALL)
+_AMBIGUOUS = re.compile(r"[-+.0-9].*|(y|n|yes|no|on|off|true|false|null|~|)", re.IGNORECASE | re.DOTALL)
 
 _LONG = 1_000_000  # never fold lines: the break points differ between PyYAML versions
 
@@ -31,7 +31,7 @@ class _Dumper(yaml.SafeDumper):
 
 def _text(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
     # PyYAML falls back to quotes where block style is impossible.
-    style = '"' if _DOUBTFUL.fullmatch(text) else "|" if "\n" in text else None
+    style = '"' if _AMBIGUOUS.fullmatch(text) else "|" if "\n" in text else None
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style)
 
 

@@ -16,7 +16,7 @@ HEALTH_PORT, METRICS_PORT = 8081, 8080
 # Not declared as a container port: the web UI listens on loopback, for `kubectl port-forward`.
 PAGE_PORT = 8091
 
-_OF_THE_PLATFORM = re.compile(r"default|kube-(system|public|node-lease)|openshift(-operators)?")
+_SYSTEM_NAMESPACE = re.compile(r"default|kube-(system|public|node-lease)|openshift(-operators)?")
 
 # Seconds added to the handlers' grace period, for cleanup and interpreter shutdown.
 _EXIT_TIME = 15
@@ -29,7 +29,7 @@ def namespace(installation: Installation) -> Raw | None:
     A Pod Security level is enforced only in a namespace dedicated to the operator, because other pods may not meet it.
     """
     name = installation.namespace
-    if not installation.create_namespace or name in installation.served or _OF_THE_PLATFORM.fullmatch(name):
+    if not installation.create_namespace or name in installation.served or _SYSTEM_NAMESPACE.fullmatch(name):
         return None
     metadata: Raw = {"name": name}
     is_watched = any(matches(name, pattern) for pattern in installation.served)
@@ -47,7 +47,10 @@ def lease(installation: Installation) -> Raw | None:
     """
     if installation.election is not LeaderElectionMode.SINGLE:
         return None
-    metadata = {**installation.metadata(installation.lease_home), "name": installation.lease or installation.name}
+    metadata = {
+        **installation.metadata(installation.effective_lease_namespace),
+        "name": installation.lease or installation.name,
+    }
     return {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata}
 
 

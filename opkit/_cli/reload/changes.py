@@ -19,18 +19,18 @@ class FileWatcher:
     def __init__(self, find: Callable[[], Iterable[Path]], since: float = math.inf) -> None:
         """Record the files' current state. Files modified after `since` (Unix time in nanoseconds) count as changed."""
         self._find = find
-        self._seen = {path: stamp if stamp[0] < since else None for path, stamp in self._look().items()}
+        self._seen = {path: stamp if stamp[0] < since else None for path, stamp in self._snapshot().items()}
 
     async def change(self) -> list[Path]:
         """Wait until files are created, modified or deleted, and return them."""
         while True:
-            now = self._look()
+            now = self._snapshot()
             if changed := [path for path in now.keys() | self._seen if now.get(path) != self._seen.get(path)]:
                 self._seen = dict(now)
                 return sorted(changed)
             await asyncio.sleep(_POLL_INTERVAL)
 
-    def _look(self) -> dict[Path, Stamp]:
+    def _snapshot(self) -> dict[Path, Stamp]:
         return {path: stamp for path in self._find() if (stamp := _stamp(path))}
 
 

@@ -14,7 +14,7 @@ from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, reference
 
 
-class Contents:
+class ManifestApplier:
     """Apply manifest files and generated CRDs to the embedded API server whenever they change."""
 
     def __init__(self, store: ClusterStore, manifests: Sequence[str | Path]) -> None:
@@ -28,7 +28,7 @@ class Contents:
         for path in self._manifests:
             yield from files_in(Path(path))
 
-    async def renew(self, definitions: Sequence[Raw]) -> None:
+    async def apply_changes(self, definitions: Sequence[Raw]) -> None:
         """Apply the new or changed manifests and CRDs. Raises `ManifestError` and `ApiError`."""
         for body in with_generated_crds(definitions, load(self._manifests)):
             key = body["kind"], reference(body)

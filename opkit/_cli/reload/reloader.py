@@ -34,7 +34,7 @@ Install = Callable[[Sequence[dict[str, Any]]], Awaitable[None]]
 """A function that applies the CRDs generated from the reloaded code. It raises `OpkitError` if they are rejected."""
 
 
-class Version:
+class OperatorProcess:
     """Manage the child process that runs one version of the operator's code under `opkit dev`."""
 
     def __init__(self, process: ChildProcess) -> None:
@@ -44,7 +44,7 @@ class Version:
         self._is_stopping = False
 
     @classmethod
-    async def start(cls, command: Sequence[str]) -> Version:
+    async def start(cls, command: Sequence[str]) -> OperatorProcess:
         """Start an operator process that loads the handlers, and then waits until the parent allows it to run."""
         return cls(await ChildProcess.start(command, lambda link: {VARIABLE: str(link)}))
 
@@ -59,7 +59,7 @@ class Version:
                     return found
         return None
 
-    async def end(self) -> int:
+    async def wait(self) -> int:
         """Wait for the process to exit, and return its shell-style exit status."""
         status = await self.process.wait()
         self.process.close()
@@ -72,10 +72,10 @@ class Version:
             self.process.terminate()
         try:
             async with asyncio.timeout(grace):
-                return await self.end()
+                return await self.wait()
         except TimeoutError:
             self.process.kill()
-        return await self.end()
+        return await self.wait()
 
 
 class Reloader:
@@ -84,67 +84,69 @@ class Reloader:
     def __init__(
         self,
         command: Sequence[str],
-        places: Iterable[Path],
+        handler_paths: Iterable[Path],
         *,
-        others: Callable[[], Iterable[Path]],
+        manifest_files: Callable[[], Iterable[Path]],
         install: Install,
         log: Log,
     ) -> None:
         """Prepare to run `command`, and to watch the handler paths and the manifest files for changes."""
         self._command = command
-        self._folders = {place if place.is_dir() else place.parent for place in places}
+        self._folders = {place if place.is_dir() else place.parent for place in handler_paths}
         self._files: set[Path] = set()
-        self._others = others
+        self._manifest_files = manifest_files
         self._install = install
         self._log = log
         self._definitions: Sequence[dict[str, Any]] | None = None
         """The CRDs generated from the latest code; `None` while that code fails to load."""
-        self._now: Version | None = None
-        self._next: Version | None = None
+        self._current: OperatorProcess | None = None
+        self._next: OperatorProcess | None = None
 
     async def run(self) -> int:
         """Run and restart the operator until cancelled or until it exits with a usage error; return the exit status."""
         try:
-            while (watched := await self._renew()) is not None:
-                await self._until(watched)
+            while (watched := await self._reload()) is not None:
+                await self._wait_for_restart(watched)
             return _USAGE_ERROR
         finally:
             if self._next is not None:
                 await self._next.stop(0)
-            if self._now is not None:
-                await self._now.stop(None)
+            if self._current is not None:
+                await self._current.stop(None)
 
     def kill(self) -> None:
         """Kill the running operator process, and its replacement if one is starting."""
-        for version in (self._now, self._next):
+        for version in (self._current, self._next):
             if version is not None:
                 version.process.kill()
 
-    async def _renew(self) -> FileWatcher | None:
+    async def _reload(self) -> FileWatcher | None:
         """
         Start a new operator process, switch to it if its code loads, and return a watcher for its files.
 
         Return `None` if the command line is invalid.
         """
         self._definitions = None
-        self._next = version = await Version.start(self._command)
+        self._next = version = await OperatorProcess.start(self._command)
         # A version can hang while importing, so the next file change must be able to cancel it.
-        report, changed = await _either(version.report(), FileWatcher(self._all_around, version.since).change())
+        report, changed = await _first_completed(
+            version.report(), FileWatcher(self._candidate_files, version.since).change()
+        )
         if report is not None and await self._can_install(report["definitions"]):
             await self._replace(version, map(Path, report["files"]))
             self._definitions = report["definitions"]
-            return FileWatcher(lambda: {*self._files, *self._others()}, version.since)
-        status = await (version.end() if report is None and changed is None else version.stop(0))
+            return FileWatcher(lambda: {*self._files, *self._manifest_files()}, version.since)
+        status = await (version.wait() if report is None and changed is None else version.stop(0))
         self._next = None
         if status == _USAGE_ERROR and not self._files:
             return None
         if changed is None:
             self._log(
                 "The previous version of the operator keeps running."
-                if self._now is not None
+                if self._current is not None
                 else "Waiting for a file change."
             )
-        return FileWatcher(self._all_around, version.since)
+        return FileWatcher(self._candidate_files, version.since)
 
     async def _can_install(self, definitions: Sequence[dict[str, Any]]) -> bool:
         try:
@@ -154,46 +156,46 @@ class Reloader:
             return False
         return True
 
-    async def _replace(self, version: Version, files: Iterable[Path]) -> None:
+    async def _replace(self, version: OperatorProcess, files: Iterable[Path]) -> None:
         """Stop the running operator process, and then allow its replacement to start working."""
-        if self._now is not None:
-            await self._now.stop()
-        self._now, self._next = version, None
+        if self._current is not None:
+            await self._current.stop()
+        self._current, self._next = version, None
         self._files = set(files)
         self._folders |= {file.parent for file in self._files}
-        version.process.go_ahead()
+        version.process.send_start_message()
 
-    def _all_around(self) -> Iterator[Path]:
+    def _candidate_files(self) -> Iterator[Path]:
         """Yield every file whose change could fix an error in loading the handlers, even if it was not imported yet."""
-        yield from self._others()
+        yield from self._manifest_files()
         for folder in self._folders:
             yield from folder.glob("*.py")
 
-    async def _until(self, watched: FileWatcher) -> None:
+    async def _wait_for_restart(self, watched: FileWatcher) -> None:
         """
         Wait for a file change that needs a restart of the operator. Changed manifests are applied without a restart.
         """
         while True:
-            changed = await self._change(watched)
+            changed = await self._wait_for_change(watched)
             self._log(f"Changed: {', '.join(sorted({short_path(str(path)) for path in changed}))}")
-            if self._definitions is None or not set(self._others()).issuperset(changed):
+            if self._definitions is None or not set(self._manifest_files()).issuperset(changed):
                 return
             await self._can_install(self._definitions)
 
-    async def _change(self, watched: FileWatcher) -> list[Path]:
+    async def _wait_for_change(self, watched: FileWatcher) -> list[Path]:
         """
         Wait for a file change, and return the changed files. If the operator exits first, log that and keep waiting.
         """
-        if self._now is not None:
-            status, changed = await _either(self._now.end(), watched.change())
+        if self._current is not None:
+            status, changed = await _first_completed(self._current.wait(), watched.change())
             if changed is not None:
                 return changed
-            self._now = self._definitions = None
+            self._current = self._definitions = None
             self._log(f"The operator exited with status {status}. Change a file to restart it.")
         return await watched.change()
 
 
-async def _either(one: Coroutine[Any, Any, A], other: Coroutine[Any, Any, B]) -> tuple[A | None, B | None]:
+async def _first_completed(one: Coroutine[Any, Any, A], other: Coroutine[Any, Any, B]) -> tuple[A | None, B | None]:
     """Wait until one of two coroutines finishes, and cancel the other. Return both results, `None` if cancelled."""
     tasks = asyncio.ensure_future(one), asyncio.ensure_future(other)
     try:

@@ -14,7 +14,7 @@ import os
 import socket
 import threading
 
-from opkit._cli.child_process import keep_private, stop_orphan, wait_for_go_ahead
+from opkit._cli.child_process import make_non_inheritable, stop_orphan, wait_for_start_message
 from opkit._registry.loader import loaded_files
 from opkit._registry.loader.isolation import import_library
 from opkit._runtime.operator import Operator
@@ -29,7 +29,7 @@ class DevChild:
     def __init__(self, link: socket.socket) -> None:
         self._link = link
 
-    def await_turn(self, operator: Operator) -> None:
+    def wait_for_start(self, operator: Operator) -> None:
         """
         Report the source files and CRDs to `opkit dev`, and block until it has stopped the previous operator process.
 
@@ -38,11 +38,11 @@ class DevChild:
         # Do the slowest import while the previous version is still running.
         import_library("opkit._client.remote")
         message = {"files": loaded_files(), "definitions": operator.plan.definitions}
-        wait_for_go_ahead(self._link, json.dumps(message).encode() + b"\n")
+        wait_for_start_message(self._link, json.dumps(message).encode() + b"\n")
         # Use a thread, because the event loop may be blocked when the parent exits.
-        threading.Thread(target=self._outlive, args=(operator,), name="opkit-link", daemon=True).start()
+        threading.Thread(target=self._stop_with_parent, args=(operator,), name="opkit-link", daemon=True).start()
 
-    def _outlive(self, operator: Operator) -> None:
+    def _stop_with_parent(self, operator: Operator) -> None:
         """Block until the parent `opkit dev` process closes its socket, and then stop this process."""
         with contextlib.suppress(OSError):
             self._link.recv(1)
@@ -55,5 +55,5 @@ def current_dev_child() -> DevChild | None:
     descriptor = os.environ.pop(VARIABLE, None)
     if descriptor is None:
         return None
-    keep_private(int(descriptor))
+    make_non_inheritable(int(descriptor))
     return DevChild(socket.socket(fileno=int(descriptor)))

@@ -22,10 +22,10 @@ def project_files(names: ResourceNames, *, typed: bool, opkit: OpkitSource | Non
     dependency = f'"{opkit.requirement(extras)}",' if opkit.url else _VENDORED
 
     def filled(text: str) -> str:
-        text = names.put_into(text).replace("# <opkit dependency>", dependency)
+        text = names.substitute(text).replace("# <opkit dependency>", dependency)
         return text.replace("<opkit requirement>", opkit.requirement([*extras, "cel"]))
 
-    return {names.put_into(name): filled(text) for name, text in files.items()}
+    return {names.substitute(name): filled(text) for name, text in files.items()}
 
 
 def _read(folder: str) -> dict[str, str]:

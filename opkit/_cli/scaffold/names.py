@@ -51,7 +51,7 @@ class ResourceNames:
     def plural(self) -> str:
         return plural_of(self.singular)
 
-    def put_into(self, text: str) -> str:
+    def substitute(self, text: str) -> str:
         """Replace the `Shop` names in a template with these names."""
         words = {"example.com": self.group, "shops": self.plural, "Shop": self.kind, "shop": self.singular}
         return re.sub("|".join(map(re.escape, words)), lambda found: words[found[0]], text)

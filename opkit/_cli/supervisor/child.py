@@ -35,10 +35,10 @@ class ChildResponse(NamedTuple):
 class Child:
     """Manage one of the `--processes` child processes, and the processes that replace it after restarts."""
 
-    def __init__(self, member: WorkerInfo, on_progress: Callable[[Progress], None]) -> None:
+    def __init__(self, worker: WorkerInfo, on_progress: Callable[[Progress], None]) -> None:
         """Prepare to run a child process. `on_progress` is called with each startup stage that the process reports."""
-        self.number = member.number
-        self._member = member
+        self.number = worker.number
+        self._worker = worker
         self._on_progress = on_progress
         self._process: ChildProcess | None = None
         self._link: socket.socket | None = None
@@ -55,7 +55,7 @@ class Child:
         return self._process is None or (self._link is None and time.monotonic() - self._since < _LOADING)
 
     @property
-    def silence(self) -> str:
+    def unresponsive_reason(self) -> str:
         """Return why the child process does not respond, as a phrase such as "is starting"."""
         if self._process is None:
             return "is waiting to start"
@@ -70,8 +70,8 @@ class Child:
         self.starts += 1
         self._process = process = await ChildProcess.start(
             [sys.executable, *sys.orig_argv[1:]],
-            lambda link: {VARIABLE: dataclasses.replace(self._member, link=link).as_text()},
-            pass_fds=[self._member.log_lock],
+            lambda link: {VARIABLE: dataclasses.replace(self._worker, link=link).as_text()},
+            pass_fds=[self._worker.log_lock],
         )
         self._since = math.inf
         if self._end is not None:  # `end` was called while the process was starting
@@ -89,13 +89,13 @@ class Child:
         """Once `may_load` is set, let the child process load its handlers, and pass on its startup progress."""
         await may_load.wait()
         self._since = time.monotonic()
-        process.go_ahead()
+        process.send_start_message()
         with contextlib.suppress(ConnectionError):  # the process has exited
             while stage := await asyncio.get_running_loop().sock_recv(process.link, 1):
                 self._link = process.link
                 self._on_progress(Progress(stage))
 
-    async def ask(self, path: str, method: str = "GET", token: str | None = None) -> ChildResponse | None:
+    async def request(self, path: str, method: str = "GET", token: str | None = None) -> ChildResponse | None:
         """Send an HTTP request to the child process. Return `None` if it is not running or does not respond."""
         if self._link is None:
             return None
@@ -105,12 +105,12 @@ class Child:
         except (OSError, ValueError):
             return None
 
-    def end(self, how: signal.Signals) -> None:
+    def end(self, signal_number: signal.Signals) -> None:
         """Send SIGTERM or SIGKILL to the child process, now or, if it is being spawned, as soon as it exists."""
-        self._end = how
+        self._end = signal_number
         if self._process is None:
             return
-        if how is signal.SIGKILL:
+        if signal_number is signal.SIGKILL:
             self._process.kill()
         else:
             self._process.terminate()

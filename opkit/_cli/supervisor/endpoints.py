@@ -55,12 +55,12 @@ class MergedRoutes:
         async def serve(request: aiohttp.web.Request) -> aiohttp.web.Response:
             responses = await _request_all(self._children, "/metrics")
             pages = {number: one.body.decode() for number, one in responses.items() if one.status == 200}
-            text = series.merged(pages) + series.counted(
+            text = series.merged(pages) + series.parent_metric(
                 "opkit_process_starts_total", {child.number: child.starts for child in self._children}
             )
             if reads.total:
-                text += series.counted("certwatcher_read_certificate_total", {0: reads.total})
-                text += series.counted("certwatcher_read_certificate_errors_total", {0: reads.errors})
+                text += series.parent_metric("certwatcher_read_certificate_total", {0: reads.total})
+                text += series.parent_metric("certwatcher_read_certificate_errors_total", {0: reads.errors})
             return aiohttp.web.Response(text=text, headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"})
 
         return RouteGroup("metrics", (aiohttp.web.get("/metrics", serve),))
@@ -75,7 +75,7 @@ class MergedRoutes:
         # Prefer a process that knows the object over the others' 404 responses.
         return min(found, default=BUSY, key=lambda one: (one.status != 202, one.status != 503))
 
-    def reviews(self) -> TokenCheck:
+    def token_reviewer(self) -> TokenCheck:
         """
         Return a function that authenticates a bearer token with a TokenReview, sent by the first child that responds.
         """
@@ -83,7 +83,7 @@ class MergedRoutes:
 
     async def _review(self, token: str) -> Rejection | None:
         for child in self._children:
-            response = await child.ask(token_review.PATH, token=token)
+            response = await child.request(token_review.PATH, token=token)
             if response is not None and response.status == 200:
                 found = json.loads(response.body)
                 return (found[0], found[1]) if found is not None else None
@@ -158,7 +158,7 @@ def _path(begin: str, *parts: str | None) -> str:
 
 async def _request_all(children: Sequence[Child], path: str, method: str = "GET") -> dict[int, ChildResponse]:
     """Send an HTTP request to all child processes, and return the responses by process number."""
-    responses = await asyncio.gather(*(child.ask(path, method) for child in children))
+    responses = await asyncio.gather(*(child.request(path, method) for child in children))
     return {child.number: one for child, one in zip(children, responses, strict=True) if one is not None}
 
 
@@ -170,4 +170,4 @@ async def _json_responses(children: Sequence[Child], path: str) -> tuple[dict[in
     """
     responses = await _request_all(children, path)
     found = {number: json.loads(one.body) for number, one in responses.items() if one.status in (200, 503)}
-    return found, {child.number: child.silence for child in children if child.number not in found}
+    return found, {child.number: child.unresponsive_reason for child in children if child.number not in found}

@@ -15,11 +15,11 @@ import socket
 class Progress(enum.Enum):
     """Name the startup stages that a child process reports to the supervisor."""
 
-    ANSWERING = b"a"
+    LOADED = b"a"
     """The child process has loaded the handlers, and accepts HTTP connections from the parent."""
     CONNECTED = b"c"
     """The startup handlers have finished, and the API server has accepted the credentials."""
-    AT_WORK = b"w"
+    READY = b"w"
     """The child process has synced its caches, and has joined the sharded replicas."""
 
 

@@ -23,6 +23,6 @@ def current_worker() -> WorkerInfo | None:
     text = os.environ.pop(VARIABLE, None)
     if text is None:
         return None
-    from opkit._cli.supervisor.worker import joined
+    from opkit._cli.supervisor.worker import init_worker
 
-    return joined(text)
+    return init_worker(text)

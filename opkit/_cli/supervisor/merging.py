@@ -15,14 +15,14 @@ from opkit._endpoints.status.failures import MAX_GROUPS, NAMED
 
 Responses = Mapping[int, dict[str, Any]]
 
-Silent = Mapping[int, str]
+MissingResponses = Mapping[int, str]
 """The reason why each child process did not respond, by process number, as a phrase such as "is starting"."""
 
 # The merged phase is the first of these that any process is in.
 _PHASES = (Phase.STARTING, Phase.LISTING, Phase.STOPPING, Phase.CUT_OFF, Phase.STANDBY, Phase.READY)
 
 
-def health(found: Responses, silent: Silent, unhealthy: Iterable[int]) -> dict[str, Any]:
+def health(found: Responses, silent: MissingResponses, unhealthy: Iterable[int]) -> dict[str, Any]:
     """Merge the `/healthz` responses of child processes. A missing response fails only for those in `unhealthy`."""
     checks = _named((number, one["checks"]) for number, one in found.items())
     unhealthy = frozenset(unhealthy)
@@ -50,7 +50,7 @@ def _polls(found: Iterable[Mapping[str, Any]]) -> dict[str, str]:
     return merged
 
 
-def readiness(found: Responses, silent: Silent) -> dict[str, Any]:
+def readiness(found: Responses, silent: MissingResponses) -> dict[str, Any]:
     """Merge `/readyz` responses. The operator is ready if all processes are."""
     states = {
         **found,
@@ -65,18 +65,18 @@ def readiness(found: Responses, silent: Silent) -> dict[str, Any]:
     }
 
 
-def overview(found: Responses, silent: Silent, pid: int) -> dict[str, Any]:
+def overview(found: Responses, silent: MissingResponses, pid: int) -> dict[str, Any]:
     """Merge one or more `/api/v1/overview` responses, and add a row for each process."""
     operators = {number: one["operator"] for number, one in found.items()}
     return {
         "operator": _operator(operators, silent, pid),
-        "controllers": _together(found, "controllers", "controller", _CONTROLLER),
-        "streams": _together(found, "streams", "stream", _STREAM),
+        "controllers": _merge_rows(found, "controllers", "controller", _CONTROLLER),
+        "streams": _merge_rows(found, "streams", "stream", _STREAM),
         "polls": _polls(found.values()),
     }
 
 
-def _operator(found: Responses, silent: Silent, pid: int) -> dict[str, Any]:
+def _operator(found: Responses, silent: MissingResponses, pid: int) -> dict[str, Any]:
     first = next(iter(found.values()))
     shown = ("pid", "ready", "phase", "reason", "leadership", "lag")
     rows: dict[int, Any] = {number: {"silence": why} for number, why in silent.items()}
@@ -103,7 +103,7 @@ def _leadership(parts: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
 _Rule = Callable[[Iterable[Any]], Any]
 
 
-def _most(values: Iterable[Any]) -> Any:
+def _max_or_none(values: Iterable[Any]) -> Any:
     return max((value for value in values if value is not None), default=None)
 
 
@@ -111,7 +111,7 @@ def _any_text(values: Iterable[str | None]) -> str | None:
     return next(filter(None, values), None)
 
 
-def _sums(values: Iterable[Sequence[int]]) -> list[int]:
+def _sum_series(values: Iterable[Sequence[int]]) -> list[int]:
     """Sum time series element by element, aligned at the newest value, since a restarted process has fewer values."""
     newest_first = itertools.zip_longest(*map(reversed, values), fillvalue=0)
     return [sum(together) for together in newest_first][::-1]
@@ -120,7 +120,8 @@ def _sums(values: Iterable[Sequence[int]]) -> list[int]:
 # Every process knows all objects, but reconciles only some. Percentiles cannot be merged, so the highest is shown.
 _CONTROLLER: Mapping[str, _Rule] = {
     "served": any, "objects": max, "running": sum, "limit": sum, "due": sum, "scheduled": sum, "failing": sum,
-    "runs_per_minute": sum, "failures_per_minute": sum, "p50": _most, "p99": _most, "history": _sums,
+    "runs_per_minute": sum, "failures_per_minute": sum, "p50": _max_or_none, "p99": _max_or_none,
+    "history": _sum_series,
 }  # fmt: skip
 _STREAM: Mapping[str, _Rule] = {
     "listed": all,
@@ -131,7 +132,7 @@ _STREAM: Mapping[str, _Rule] = {
 }
 
 
-def _together(found: Responses, part: str, key: str, rules: Mapping[str, _Rule]) -> list[dict[str, Any]]:
+def _merge_rows(found: Responses, part: str, key: str, rules: Mapping[str, _Rule]) -> list[dict[str, Any]]:
     """Merge the lists `part` of all responses: rows with the same `key` become one, with a merge rule per field."""
     rows: dict[str, list[dict[str, Any]]] = {}
     for one in found.values():

@@ -41,7 +41,7 @@ def _labelled(line: str, number: int) -> str:
     return f'{found["name"]}{{{LABEL}="{number}"{"," if labels else ""}{labels}}}{found["value"]}'
 
 
-def counted(name: str, values: Mapping[int, int]) -> str:
+def parent_metric(name: str, values: Mapping[int, int]) -> str:
     """Return a metric that the parent process counts itself, as Prometheus text with one series per process."""
     head = f"# HELP {name} {FAMILIES[name].help}\n# TYPE {name} {FAMILIES[name].kind}\n"
     return head + "".join(f'{name}{{{LABEL}="{number}"}} {value}\n' for number, value in values.items())

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from opkit._endpoints.server.routes import RouteGroup
 
 
-def shown(supervisor: Supervisor) -> MergedRoutes:
+def merged_routes(supervisor: Supervisor) -> MergedRoutes:
     """Return the provider of HTTP routes that merge the responses of all child processes."""
     from opkit._cli.supervisor.endpoints import MergedRoutes
 
@@ -35,7 +35,7 @@ async def run(
     def load() -> RouteGroup:
         from opkit._endpoints.status.authentication import Authenticator
 
-        return shown(supervisor).state(Authenticator())
+        return merged_routes(supervisor).state(Authenticator())
 
     async with server, endpoints, serving_routes(load):
         return await supervisor.run()

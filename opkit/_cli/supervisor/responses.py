@@ -68,13 +68,13 @@ def _listen(
 async def _report(link: socket.socket, operator: Operator) -> None:
     """Report each startup stage to the parent."""
     clock = LoopClock()
-    _send(link, Progress.ANSWERING)
+    _send(link, Progress.LOADED)
     while operator.unserved() is None:  # until the first response, which may reject the credentials
         await clock.sleep(_POLL_INTERVAL)
     _send(link, Progress.CONNECTED)
     while not (operator.is_ready and operator.leads):
         await clock.sleep(_POLL_INTERVAL)
-    _send(link, Progress.AT_WORK)
+    _send(link, Progress.READY)
 
 
 def _send(link: socket.socket, progress: Progress) -> None:

@@ -51,9 +51,9 @@ class Supervisor:
         """
         Prepare `count` child processes. `log_lock` is the log lock's file descriptor, and `port` the `--trigger` port.
         """
-        place = _place()
-        members = [WorkerInfo(number, f"{place}/{number}", -1, log_lock, port) for number in range(1, count + 1)]
-        self.children = [Child(member, self._on_progress) for member in members]
+        instance_id = _supervisor_id()
+        members = [WorkerInfo(number, f"{instance_id}/{number}", -1, log_lock, port) for number in range(1, count + 1)]
+        self.children = [Child(worker, self._on_progress) for worker in members]
         self._may_load, self._at_once = asyncio.Event(), asyncio.Event()
         self._at_once.set()  # the first child does not wait
         self._has_worked = False
@@ -62,9 +62,9 @@ class Supervisor:
 
     def _on_progress(self, progress: Progress) -> None:
         """Let the other children load once one has connected, and record whether any child has finished starting."""
-        if progress is not Progress.ANSWERING:
+        if progress is not Progress.LOADED:
             self._may_load.set()
-        self._has_worked |= progress is Progress.AT_WORK
+        self._has_worked |= progress is Progress.READY
 
     async def run(self) -> int:
         """Run until all children have exited, and return the exit status."""
@@ -97,7 +97,7 @@ class Supervisor:
                 self.stop()
                 return
             delay = backoff.after(time.monotonic() - began)
-            logger.error("Process %d exited %s; restarting it in %g s.", child.number, _how(status), delay)
+            logger.error("Process %d exited %s; restarting it in %g s.", child.number, _describe_exit(status), delay)
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._stopping.wait(), delay)
 
@@ -130,12 +130,12 @@ class Supervisor:
         self._stopping.set()
         self._end(signal.SIGTERM)
 
-    def _end(self, how: signal.Signals) -> None:
+    def _end(self, signal_number: signal.Signals) -> None:
         for child in self.children:
-            child.end(how)
+            child.end(signal_number)
 
 
-def _place() -> str:
+def _supervisor_id() -> str:
     """Return an ID that no other running supervisor has, as the prefix of its children's IDs in leader election."""
     # If the supervisor is PID 1, its children die with it before the container restarts, so the container's ID is safe
     # to reuse. Otherwise they may outlive it, and the next supervisor must wait for their Leases to expire.
@@ -143,7 +143,7 @@ def _place() -> str:
     return container or secrets.token_hex(8)
 
 
-def _how(status: int) -> str:
+def _describe_exit(status: int) -> str:
     """Describe an exit status for the log, as "on SIGKILL" or "with status 1"."""
     with contextlib.suppress(ValueError):
         return f"on {signal.Signals(status - 128).name}"

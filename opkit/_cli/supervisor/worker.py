@@ -19,7 +19,7 @@ import tempfile
 from collections.abc import Iterator
 from types import TracebackType
 
-from opkit._cli.child_process import keep_private, wait_for_go_ahead
+from opkit._cli.child_process import make_non_inheritable, wait_for_start_message
 from opkit._core.config.settings import LeaderElectionMode, Settings
 from opkit._leaderelection.pod_identity import PodIdentity
 
@@ -30,7 +30,7 @@ class WorkerInfo:
 
     number: int
     """The process number, starting at 1. A restarted process keeps it."""
-    place: str
+    instance_id: str
     """
     The ID that replaces the container ID in leader election, so that a restarted child can reacquire its Lease.
 
@@ -50,7 +50,7 @@ class WorkerInfo:
     def pod_identity(self) -> PodIdentity:
         """Return this process's identity for leader election."""
         here = PodIdentity.here(port=self.port)
-        return dataclasses.replace(here, pod=f"{here.pod}-{self.number}", container_id=self.place)
+        return dataclasses.replace(here, pod=f"{here.pod}-{self.number}", container_id=self.instance_id)
 
     @property
     def lock(self) -> LogLock:
@@ -73,20 +73,20 @@ class WorkerInfo:
         # most of them over.
         importlib.import_module("opkit._client.remote")
         link = socket.socket(fileno=self.link)
-        wait_for_go_ahead(link)
+        wait_for_start_message(link)
         return link
 
 
-def joined(text: str) -> WorkerInfo:
+def init_worker(text: str) -> WorkerInfo:
     """Parse the JSON that the supervisor passed to this child process, and set up its descriptors and output."""
-    member = WorkerInfo(**json.loads(text))
-    for descriptor in (member.link, member.log_lock):
-        keep_private(descriptor)
-    _write_lines()
-    return member
+    worker = WorkerInfo(**json.loads(text))
+    for descriptor in (worker.link, worker.log_lock):
+        make_non_inheritable(descriptor)
+    _enable_line_buffering()
+    return worker
 
 
-def _write_lines() -> None:
+def _enable_line_buffering() -> None:
     """Make stdout and stderr line-buffered, because all processes share them."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):

@@ -37,7 +37,7 @@ def test_browser_opens_only_in_a_local_interactive_session(monkeypatch, environm
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(sys, "platform", "linux")
     monkeypatch.setattr(sys.stderr, "isatty", lambda: is_terminal)
-    assert dev.has_viewer() is has_viewer
+    assert dev.is_desktop_session() is has_viewer
 
 
 def test_browser_opens_once_the_port_is_listening(monkeypatch):
@@ -58,7 +58,7 @@ def test_browser_opens_once_the_port_is_listening(monkeypatch):
             monkeypatch.setattr(dev, "_POLL_INTERVAL", 0.0)
             monkeypatch.setattr(dev, "_is_listening", look)
             monkeypatch.setattr("webbrowser.open", lambda url: loop.call_soon_threadsafe(opened.set_result, url))
-            async with dev.opened(address, "http://there/"), asyncio.timeout(10):
+            async with dev.open_in_browser(address, "http://there/"), asyncio.timeout(10):
                 assert await opened == "http://there/"
         assert looks == [False, False, True]
 
@@ -88,9 +88,9 @@ def test_options_control_whether_a_browser_opens(opkit_command, monkeypatch, opt
         commands.append(command)
         return 0
 
-    monkeypatch.setattr("opkit._cli.dev.has_viewer", lambda: True)
-    monkeypatch.setattr("opkit._cli.dev.opened", opened)
-    monkeypatch.setattr("opkit._cli.dev._embedded", embedded)
+    monkeypatch.setattr("opkit._cli.dev.is_desktop_session", lambda: True)
+    monkeypatch.setattr("opkit._cli.dev.open_in_browser", opened)
+    monkeypatch.setattr("opkit._cli.dev._run_embedded", embedded)
     assert opkit_command("dev", *options).exit_code == 0
     assert [url.partition("://127.0.0.1:")[0] for url in urls] == ([scheme] if scheme else [])
     assert "--page" in commands[0] and not {"--browser", "--no-browser"} & set(commands[0])

@@ -9,7 +9,7 @@ import threading
 
 import pytest
 
-from opkit._cli.status import shown
+from opkit._cli.status import status_sections
 from opkit._endpoints.status.decisions import describe_decisions
 from opkit._endpoints.status.formatting import duration, one_line
 
@@ -86,7 +86,7 @@ def answering(status, body):
 
 
 def test_failing_object_is_listed_once_with_attempts_and_next_run():
-    text = "\n\n".join(shown(FOUND))
+    text = "\n\n".join(status_sections(FOUND))
     assert "shop (shop.py, process 7, opkit 1) is ready. Up 1 h 6 min." in text
     assert [line.split() for line in text.splitlines() if "ValueError" in line] == [
         ["webapps", "default/a", "4", "in", "1", "min", "ValueError:", "no"]
@@ -99,7 +99,7 @@ def test_longest_running_reconcile_is_listed_first():
         {**ROW, "name": name, "state": "running", "since": f"2026-01-01T00:00:{at}+00:00"}
         for name, at in (("b", 30), ("a", 10))
     ]
-    text = "\n".join(shown({**FOUND, "running": rows}))
+    text = "\n".join(status_sections({**FOUND, "running": rows}))
     assert text.index("50 s  webapps     default/a") < text.index("30 s  webapps     default/b")
 
 
@@ -118,7 +118,7 @@ def test_readiness_lag_watch_and_poll_problems_are_shown():
         "controllers": [missing],
         "polls": {"bills": "no money"},
     }
-    text = "\n".join(shown(found))
+    text = "\n".join(status_sections(found))
     for said in (
         "is NOT READY, listing: not listed yet: pods.v1.",
         "lags by 3 s",
@@ -133,7 +133,7 @@ def test_readiness_lag_watch_and_poll_problems_are_shown():
 
 @pytest.mark.parametrize(("rate", "said"), [(0, "0"), (0.25, "0.25"), (12.3456, "12.3"), (42200.7, "42201")])
 def test_rates_are_rounded_without_exponents(rate, said):
-    text = "\n".join(shown({**FOUND, "controllers": [{**CONTROLLER, "runs_per_minute": rate}]}))
+    text = "\n".join(status_sections({**FOUND, "controllers": [{**CONTROLLER, "runs_per_minute": rate}]}))
     (line,) = (line for line in text.splitlines() if line.startswith("webapps ") and "default/" not in line)
     assert said in line.split()
 
@@ -141,8 +141,8 @@ def test_rates_are_rounded_without_exponents(rate, said):
 def test_unwatched_resource_is_not_reported_during_startup():
     operator = {**OPERATOR, "ready": False, "phase": "starting", "reason": "it is starting"}
     found = {**FOUND, "operator": operator, "controllers": [{**CONTROLLER, "served": False}]}
-    assert "is not watched" not in "\n".join(shown(found))
-    assert "is not watched" in "\n".join(shown({**found, "operator": OPERATOR}))
+    assert "is not watched" not in "\n".join(status_sections(found))
+    assert "is not watched" in "\n".join(status_sections({**found, "operator": OPERATOR}))
 
 
 def decision(what, second, **details):

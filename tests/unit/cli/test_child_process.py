@@ -7,12 +7,14 @@ import sys
 
 import pytest
 
-from opkit._cli.child_process import ChildProcess, wait_for_go_ahead
+from opkit._cli.child_process import ChildProcess, wait_for_start_message
 
 CHILD = "import os, sys; sys.exit(7 if os.read(int(os.environ['LINK']), 1) else 8)"
 
 
-@pytest.mark.parametrize(("action", "status"), [("go_ahead", 7), ("close", 8), ("terminate", 143), ("kill", 137)])
+@pytest.mark.parametrize(
+    ("action", "status"), [("send_start_message", 7), ("close", 8), ("terminate", 143), ("kill", 137)]
+)
 def test_the_exit_status_is_reported_as_in_a_shell(action, status):
     async def main():
         child = await ChildProcess.start([sys.executable, "-S", "-c", CHILD], lambda link: {"LINK": str(link)})
@@ -28,4 +30,4 @@ def test_a_waiting_child_exits_when_its_parent_is_gone(report):
     parent, child = socket.socketpair()
     parent.close()
     with child, pytest.raises(SystemExit, match="1"):
-        wait_for_go_ahead(child, report)
+        wait_for_start_message(child, report)

@@ -20,9 +20,9 @@ def fail(spec):
 def shown():
     """Return a function that runs a failing handler and returns the formatted log record."""
 
-    def shown(handler, *, is_whole=False, **options):
+    def shown(handler, *, shows_all_frames=False, **options):
         formatter, lines = UserTracebackFormatter("%(message)s"), []
-        formatter.is_whole = is_whole
+        formatter.shows_all_frames = shows_all_frames
         listener = logging.Handler()
         listener.emit = lambda record: lines.append(formatter.format(record))
         registry, logger = opkit.Registry(), logging.getLogger("opkit.objects")
@@ -56,7 +56,7 @@ def test_traceback_shows_only_user_frames(shown, handler):
 
 
 def test_debugging_shows_all_frames(shown):
-    assert "reconciler.py" in shown(awaited, is_whole=True)
+    assert "reconciler.py" in shown(awaited, shows_all_frames=True)
 
 
 def test_traceback_without_user_frames_is_shown_in_full():
@@ -68,8 +68,8 @@ def test_traceback_without_user_frames_is_shown_in_full():
     assert "retry.py" in text
 
 
-@pytest.mark.parametrize(("debug", "is_whole"), [(False, False), (True, True)])
-def test_debug_option_enables_full_tracebacks_in_every_format(debug, is_whole):
+@pytest.mark.parametrize(("debug", "shows_all_frames"), [(False, False), (True, True)])
+def test_debug_option_enables_full_tracebacks_in_every_format(debug, shows_all_frames):
     for log_format in LogFormat:
         configure(debug=debug, log_format=log_format)
-        assert logging.getLogger().handlers[-1].formatter.is_whole is is_whole
+        assert logging.getLogger().handlers[-1].formatter.shows_all_frames is shows_all_frames

@@ -3,7 +3,7 @@
 import pytest
 
 import opkit
-from opkit._cli.manifests.rules import not_allowed, rules_for
+from opkit._cli.manifests.rules import missing_rule_messages, rules_for
 from opkit._cli.manifests.usage import Usage
 from opkit._core.config.settings import LeaderElectionMode
 
@@ -140,7 +140,7 @@ class TestObserved:
     def test_usage_without_a_rule_is_reported_with_the_fix(self, registry, installed):
         used = {("apps", "deployments"): {"list"}, ("", "secrets"): {"get", "delete"}, ("", "events"): {"create"}}
         usage = Usage(used)
-        assert list(not_allowed(usage, rules_for(registry.compile(), installed(), usage))) == [
+        assert list(missing_rule_messages(usage, rules_for(registry.compile(), installed(), usage))) == [
             "the tests use delete and get on secrets, which no RBAC rule allows: "
             'add opkit.rbac("secrets", verbs=["delete", "get"])',
             "the tests use list on deployments, which no RBAC rule allows: "

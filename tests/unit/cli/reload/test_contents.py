@@ -7,7 +7,7 @@ import random
 import pytest
 
 from opkit._apiserver.store import ClusterStore
-from opkit._cli.reload.contents import Contents
+from opkit._cli.reload.contents import ManifestApplier
 from opkit.testing._crds import permissive
 
 
@@ -24,11 +24,11 @@ def data(store):
 def test_manifest_is_applied_again_only_when_its_file_changes(store, tmp_path):
     """An edit in the cluster is kept until then, even if the file returns to an earlier value."""
     file = tmp_path / "one.yaml"
-    contents = Contents(store, [tmp_path])
+    contents = ManifestApplier(store, [tmp_path])
     seen = []
     for value in ("a", "a", "b", "a"):
         file.write_text(f"{{apiVersion: v1, kind: ConfigMap, metadata: {{name: one}}, data: {{key: {value}}}}}")
-        asyncio.run(contents.renew([]))
+        asyncio.run(contents.apply_changes([]))
         seen.append(data(store)["key"])
         store.patch(store.endpoint("", "v1", "configmaps"), "one", "default", {"data": {"key": "mine"}})
     assert seen == ["a", "mine", "b", "a"]
@@ -41,5 +41,5 @@ def test_crd_of_a_class_overrides_the_crd_file(store, tmp_path):
         '{"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", '
         '"metadata": {"name": "cakes.example.com"}, "spec": {}}'
     )
-    asyncio.run(Contents(store, [tmp_path]).renew([permissive("cakes", "Cake", "example.com")]))
+    asyncio.run(ManifestApplier(store, [tmp_path]).apply_changes([permissive("cakes", "Cake", "example.com")]))
     assert store.endpoint("example.com", "v1", "cakes")

@@ -45,5 +45,5 @@ def test_user_labels_are_preserved(line, expected):
 
 
 def test_supervisor_counts_starts_per_process():
-    (family,) = text_string_to_metric_families(metrics.counted("opkit_process_starts_total", {1: 1, 2: 3}))
+    (family,) = text_string_to_metric_families(metrics.parent_metric("opkit_process_starts_total", {1: 1, 2: 3}))
     assert [(one.labels, one.value) for one in family.samples] == [({"process": "1"}, 1), ({"process": "2"}, 3)]
