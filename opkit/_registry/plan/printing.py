@@ -64,7 +64,7 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
             case "metrics_name":
                 yield _row("metrics", f'controller="{value}"')
             case "default_filters":
-                yield _row("defaults", _default_filters(controller))
+                yield _row("updates", _default_filters(controller))
             case "filters":
                 yield from _filter_lines(value)
             case "retry":
@@ -79,9 +79,11 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
 
 def _default_filters(controller: ControllerPlan) -> str:
     if controller.default_filters:
-        return str(controller.strategy or f"strategy {_FROM_SETTINGS}")
+        return "filtered by " + (
+            f"the strategy {controller.strategy}" if controller.strategy else "settings.reconcile.strategy"
+        )
     alone = controller.filters.update is None and controller.filters.generic is None
-    return f"off: {'every update is accepted' if alone else 'only the filters below'}"
+    return f"default filters are off: {'every update is accepted' if alone else 'only the filters below apply'}"
 
 
 def _option(value: Any) -> str:
@@ -133,9 +135,9 @@ def _summary(plan: Parts) -> str:
         _count(len(plan.resources), "resource"),
         _count(controllers, "controller"),
         _count(finalizers, "finalizer"),
-        f"{_count(each, 'watch', 'watches')} per namespace or cluster",
+        f"{_count(each, 'watch', 'watches')} (cluster-wide or in each namespace)",
     ]
-    return ", ".join(counts) + (f" ({shared} under {WatchStrategy.SHARED.name})" if shared != each else "")
+    return ", ".join(counts) + (f"; {shared} if watches are shared" if shared != each else "")
 
 
 def watches(

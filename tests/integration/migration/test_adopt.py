@@ -91,7 +91,7 @@ def test_terminating_object_is_released_after_a_warning(side, adopt):
     side.create("WebApp", "shop", finalizers=[FINALIZER])
     side.delete("shop")
     _, (line,), _ = adopt("-n", side.namespace)
-    assert line.endswith("It is being deleted, and kopf's delete handlers will not run.")
+    assert line.endswith("The object is being deleted, and kopf's delete handlers will not run.")
     assert adopt("-n", side.namespace, "--yes")[0] == 0
     assert side.seen()["spec"] == {}
 

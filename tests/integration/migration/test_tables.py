@@ -54,8 +54,11 @@ def test_every_kopf_run_option_is_documented_and_recognized():
 @pytest.mark.parametrize(
     ("arguments", "expected_text"),
     [
-        (["--dev", "handlers.py"], "--dev is an option of kopf: use `opkit dev`"),
-        (["-p", "100", "handlers.py"], "--priority is an option of kopf: for several replicas, use --leader-election"),
+        (["--dev", "handlers.py"], "--dev is a kopf option that opkit does not support: use `opkit dev`"),
+        (
+            ["-p", "100", "handlers.py"],
+            "--priority is a kopf option that opkit does not support: for several replicas, use --leader-election",
+        ),
     ],
 )
 def test_unsupported_kopf_options_suggest_a_replacement(arguments, expected_text):

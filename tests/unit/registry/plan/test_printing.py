@@ -65,7 +65,7 @@ def test_plan_prints_as_text(plan):
             reconcile  web (handlers.py:10), webapp is the object
             metrics    controller="webapps/web"
             delete     gone (handlers.py:18), best effort, after deletion
-            defaults   strategy from settings
+            updates    filtered by settings.reconcile.strategy
             filter     update: image_changed & ~paused
             owns       configmaps
             retry      after 1 s, then times 2 up to 300 s, 3 attempts at most
@@ -75,7 +75,7 @@ def test_plan_prints_as_text(plan):
             reconcile  dns (handlers.py:14), webapp is the object
             metrics    controller="webapps/dns"
             labels     a=b
-            defaults   off: every update is accepted
+            updates    default filters are off: every update is accepted
             retry      from settings
             resync     every 60 s
             timeout    from settings
@@ -88,7 +88,7 @@ def test_plan_prints_as_text(plan):
         startup: start (handlers.py:30)
         probe alive: alive (handlers.py:33)
 
-        1 resource, 2 controllers, 1 finalizer, 4 watches per namespace or cluster (3 under SHARED)
+        1 resource, 2 controllers, 1 finalizer, 4 watches (cluster-wide or in each namespace); 3 if watches are shared
     """
     assert str(plan) == textwrap.dedent(expected).strip()
 
