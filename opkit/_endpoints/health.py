@@ -1,9 +1,9 @@
 """
 Report liveness at /healthz and readiness at /readyz.
 
-Liveness fails only for what a restart can cure: a blocked event loop, or a task of the runtime that has died. An
-unreachable API server or queue and failing objects are shown, but don't count. Readiness requires synced caches, also
-on a standby, so that a ready replica can take over at once.
+Liveness fails only for problems that a restart can fix: a blocked event loop, or an internal task that has crashed. An
+unreachable API server or queue and failing objects appear in the response, but don't fail the probe. Readiness requires
+synced caches, also on a standby replica, so that a ready replica can take over at once.
 """
 
 from __future__ import annotations
@@ -66,10 +66,13 @@ class Phase(enum.StrEnum):
     STARTING = "starting"
     """Startup or login handlers are running, or no replica is the leader yet."""
     LISTING = "listing"
-    """API discovery or the initial lists are incomplete."""
+    """API discovery is still running, or the caches are not synced yet."""
     READY = "ready"
     CUT_OFF = "cut off"
-    """The shared queue or the Leases can't be used, or every watch is denied."""
+    """
+    The operator can't work: the Redis or PostgreSQL queue is unavailable, leader election is blocked, or the API server
+    denies every watch.
+    """
     STANDBY = "standby"
     """The caches are synced, and this replica is not the leader."""
     STOPPING = "stopping"
@@ -88,11 +91,11 @@ class Readiness:
 
 
 def readiness(operator: Operator) -> Readiness:
-    """Return the operator's current readiness."""
+    """Return the operator's lifecycle phase and the reason for it, as reported at `/readyz`."""
     if operator.is_stopping:
         return Readiness(Phase.STOPPING, "shutting down")
     if not operator.is_connected:
-        return Readiness(Phase.STARTING, "waiting for startup handlers and authentication")
+        return Readiness(Phase.STARTING, "waiting for the startup handlers to finish and for cluster credentials")
     if operator.unserved() is None:
         return Readiness(Phase.LISTING, "waiting for API discovery")
     if missing := [str(stream.scope) for stream in operator.streams() if not stream.listed]:
@@ -110,21 +113,21 @@ def readiness(operator: Operator) -> Readiness:
         does = "processing the shared queue" if operator.settings.queue.role is Role.WORK else ("caches synced")
         return Readiness(Phase.READY, does)
     if leadership.state is ElectionState.SUSPECT:
-        return Readiness(Phase.STANDBY, "caches synced; reconciles are paused until the Lease is renewed")
+        return Readiness(Phase.STANDBY, "caches synced; reconciles are paused until this replica renews its Lease")
     if leadership.mode is LeaderElectionMode.SINGLE and not leadership.holder:
         # Only the first write shows whether the Lease can be taken. A rollout must not continue before that.
-        return Readiness(Phase.STARTING, "caches synced; no replica holds the Lease yet")
+        return Readiness(Phase.STARTING, "caches synced; no replica holds the leader election Lease yet")
     if leadership.holder:
         return Readiness(Phase.STANDBY, f"caches synced; the leader is {leadership.holder}")
     return Readiness(Phase.STANDBY, "caches synced; waiting to become the leader")
 
 
 def _as_json(value: Any) -> Any:
-    """Return a probe's result as JSON data, or an error message if it cannot be converted."""
+    """Return a probe handler's return value as JSON data, or an error message if it cannot be converted."""
     try:
         return json.loads(json.dumps(value, default=_default), parse_constant=str)
     except Exception as error:  # `default` runs the user's code
-        return f"the result can't be converted to JSON: {type(error).__name__}: {error}"
+        return f"the probe handler's result can't be converted to JSON: {type(error).__name__}: {error}"
 
 
 def _default(value: Any) -> Any:

@@ -39,7 +39,7 @@ _FORWARD_TIMEOUT = aiohttp.ClientTimeout(total=5)
 
 
 class TriggerResult(NamedTuple):
-    """Store the outcome of a trigger request."""
+    """Store the response to an HTTP request that triggers a reconcile."""
 
     status: int
     """The HTTP status."""
@@ -48,7 +48,7 @@ class TriggerResult(NamedTuple):
     """The address of the replica that the object is assigned to, if it is another one."""
 
 
-BUSY = TriggerResult(503, "the operator is not accepting triggers at the moment")
+BUSY = TriggerResult(503, "the operator is not accepting reconcile triggers at the moment")
 
 _UNKNOWN = TriggerResult(404, "the object is not in the operator's cache")
 
@@ -62,7 +62,9 @@ async def trigger(operator: Operator, resource: str, namespace: str | None, name
         return BUSY
     if operator.settings.queue.role is Role.WORK:
         return TriggerResult(
-            404, "this process runs with --role work and has no cache; send triggers to a process that watches"
+            404,
+            "this process is only a queue worker (--role work) and has no cache; send the request to a "
+            "process that watches the cluster",
         )
     try:
         ResourceSelector.parse(resource)
@@ -82,20 +84,25 @@ async def trigger(operator: Operator, resource: str, namespace: str | None, name
 
 
 async def _kept(operator: Operator) -> TriggerResult:
-    """Acknowledge a trigger. With a shared queue, wait until it is stored, so that a crash cannot lose it."""
+    """
+    Return HTTP 202 for a triggered reconcile.
+
+    With a Redis or PostgreSQL queue, first wait until the reconcile request is stored there, so that a crash cannot
+    lose it. Return 503 if that fails.
+    """
     if (queue_client := operator._internals.queue_client) is not None:
         try:
             async with asyncio.timeout(_STORING):
                 await queue_client.outbox.stored()
         except (BacklogError, TimeoutError):
-            return TriggerResult(503, "the shared queue is not responding")
+            return TriggerResult(503, "cannot store the reconcile request: the shared queue is not responding")
     return TriggerResult(202, "accepted")
 
 
 class _Server:
     def __init__(self, submit: Submit, token: str) -> None:
         if not token:
-            raise ValueError("the token for triggers is empty")
+            raise ValueError("the bearer token for the reconcile trigger endpoint is empty")
         self._submit = submit
         self._token = token.encode()
         self._bucket = TokenBucket(_BURST, 1 / _RATE)
@@ -126,7 +133,9 @@ def _is_allowed(request: aiohttp.web.Request, token: bytes) -> bool:
 
 
 async def _forwarded(request: aiohttp.web.Request, address: str) -> aiohttp.web.Response:
-    """Forward a trigger to the object's replica. A header keeps that replica from forwarding it again."""
+    """
+    Forward an HTTP request to the replica that reconciles the object, with a header that prevents a second forward.
+    """
     headers = {"Authorization": request.headers["Authorization"], _FORWARDED: "1"}
     try:
         async with (
@@ -146,7 +155,7 @@ def _response(result: TriggerResult, wait: int = 1) -> aiohttp.web.Response:
 
 
 def route_group(operator: Operator, token: str) -> RouteGroup:
-    """Return an operator's trigger routes, protected by a bearer token."""
+    """Return the `POST /reconcile/...` routes of an operator, protected by a bearer token."""
 
     async def submit(resource: str, namespace: str | None, name: str) -> TriggerResult:
         return await trigger(operator, resource, namespace, name)
@@ -155,12 +164,16 @@ def route_group(operator: Operator, token: str) -> RouteGroup:
 
 
 def route_group_for(submit: Submit, token: str) -> RouteGroup:
-    """Return trigger routes that call `submit`, protected by a bearer token."""
+    """Return `POST /reconcile/...` routes that call `submit`, protected by a bearer token."""
     return _routes(_Server(submit, token).answer)
 
 
 def internal_route_group(operator: Operator) -> RouteGroup:
-    """Return unauthenticated trigger routes for the parent process, which has already checked the token."""
+    """
+    Return unauthenticated `POST /reconcile/...` routes for a child process of `opkit run --processes`.
+
+    Only the parent process calls them, after it has checked the client's token.
+    """
 
     async def answer(request: aiohttp.web.Request) -> aiohttp.web.Response:
         return aiohttp.web.json_response((await trigger(operator, *_place(request)))._asdict())

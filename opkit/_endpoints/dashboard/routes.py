@@ -23,7 +23,7 @@ _SCRIPTS = ("dom", "format", "operator", "parts", "overview", "objects", "object
 
 
 def document(nonce: str) -> str:
-    """Return the HTML document. The nonce authorizes its inline style and script."""
+    """Return the web UI's HTML page. `nonce` is the Content Security Policy nonce for its inline style and script."""
     return _template().replace("{nonce}", nonce)
 
 

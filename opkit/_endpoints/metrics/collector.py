@@ -1,4 +1,4 @@
-"""Expose opkit's metrics to `prometheus_client`, with bucket bounds formatted as in Go."""
+"""Expose opkit's metrics to `prometheus_client`, with histogram bucket bounds spelled as the Go client spells them."""
 
 from __future__ import annotations
 
@@ -42,7 +42,9 @@ class Collector(_Collector):
         yield from metrics_of(self._operator.in_loop(read, self._operator))
 
     def describe(self) -> Iterable[Metric]:
-        """Return the metrics without samples. A registry calls this when the collector is registered."""
+        """
+        Return the metrics without samples. The Prometheus registry calls this on registration, to check their names.
+        """
         return metrics_of({family: [] for family in ALL})
 
 

@@ -1,8 +1,8 @@
 """
 Define every metric that opkit exports. docs/reference/metrics.md is generated from this list.
 
-The first group has the names, labels and buckets of controller-runtime and client-go, so existing dashboards and alerts
-work.
+The first metrics have the same names, labels and buckets as those of controller-runtime and client-go, so existing
+dashboards and alerts work.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ REQUEST_BUCKETS = ("0.005", "0.025", "0.1", "0.25", "0.5", "1", "2", "4", "8", "
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Family:
-    """Describe one metric family."""
+    """Describe one Prometheus metric family: its name, type, help text and label names."""
 
     name: str
     kind: Kind
@@ -41,30 +41,32 @@ _QUEUE = ("name", "controller")
 
 ALL = (
     # Compatible with controller-runtime and client-go.
-    Family("controller_runtime_reconcile_total", "counter", "Reconciles by result.", ("controller", "result")),
-    Family("controller_runtime_reconcile_errors_total", "counter", "Failed reconciles.", ("controller",)),
+    Family(
+        "controller_runtime_reconcile_total", "counter", "Number of reconciles, by result.", ("controller", "result")
+    ),
+    Family("controller_runtime_reconcile_errors_total", "counter", "Number of failed reconciles.", ("controller",)),
     Family(
         "controller_runtime_terminal_reconcile_errors_total",
         "counter",
-        "Failed reconciles that are not retried.",
+        "Number of failed reconciles that will not be retried.",
         ("controller",),
     ),
     Family(
         "controller_runtime_reconcile_panics_total",
         "counter",
-        "Reconciles that failed because of an error in opkit, not in the handler.",
+        "Number of reconciles that failed because of an error in opkit, not in the handler.",
         ("controller",),
     ),
     Family(
         "controller_runtime_reconcile_timeouts_total",
         "counter",
-        "Reconciles that exceeded their timeout.",
+        "Number of reconciles that exceeded their timeout.",
         ("controller",),
     ),
     Family(
         "controller_runtime_reconcile_time_seconds",
         "histogram",
-        "Duration of reconciles, including finalizers and patches.",
+        "Duration of reconciles, including the time to update the object's finalizers and to send its patch.",
         ("controller",),
         RUN_BUCKETS,
     ),
@@ -74,125 +76,178 @@ ALL = (
         "Maximum number of concurrent reconciles. All controllers of a resource share this limit.",
         ("controller",),
     ),
-    Family("controller_runtime_active_workers", "gauge", "Active reconciles.", ("controller",)),
-    Family("workqueue_depth", "gauge", "Requests that are due and have not started.", (*_QUEUE, "priority")),
+    Family(
+        "controller_runtime_active_workers",
+        "gauge",
+        "Number of reconciles that are currently running.",
+        ("controller",),
+    ),
+    Family(
+        "workqueue_depth",
+        "gauge",
+        "Number of reconcile requests in the work queue that are due but have not started.",
+        (*_QUEUE, "priority"),
+    ),
     Family(
         "workqueue_adds_total",
         "counter",
-        "Requests added to the queue, excluding those merged into a waiting request.",
+        "Number of reconcile requests added to the work queue, excluding those for an object that was already queued.",
         _QUEUE,
     ),
-    Family("workqueue_retries_total", "counter", "Requests added with a delay: retries and requeues.", _QUEUE),
+    Family(
+        "workqueue_retries_total",
+        "counter",
+        "Number of reconcile requests added to the work queue with a delay, for a retry or a requeue.",
+        _QUEUE,
+    ),
     Family(
         "workqueue_queue_duration_seconds",
         "histogram",
-        "Time from when a request was due until its reconcile started.",
+        "Time that reconcile requests waited in the work queue, from when they were due until they started.",
         _QUEUE,
         QUEUE_BUCKETS,
     ),
-    Family("workqueue_work_duration_seconds", "histogram", "Time spent processing a request.", _QUEUE, QUEUE_BUCKETS),
-    Family("workqueue_unfinished_work_seconds", "gauge", "Total elapsed time of all active reconciles.", _QUEUE),
+    Family(
+        "workqueue_work_duration_seconds",
+        "histogram",
+        "Time spent processing a reconcile request taken from the work queue.",
+        _QUEUE,
+        QUEUE_BUCKETS,
+    ),
+    Family(
+        "workqueue_unfinished_work_seconds",
+        "gauge",
+        "Sum of the elapsed times of all reconciles that are currently running.",
+        _QUEUE,
+    ),
     Family(
         "workqueue_longest_running_processor_seconds",
         "gauge",
-        "Elapsed time of the longest active reconcile.",
+        "Elapsed time of the oldest reconcile that is currently running.",
         _QUEUE,
     ),
     Family(
         "rest_client_requests_total",
         "counter",
-        "Requests to the API server, counting each attempt. The code is `<error>` if there was no response.",
+        "Number of HTTP requests to the API server, including retries. `code` is `<error>` if there was no response.",
         ("code", "method", "host"),
     ),
     Family(
         "rest_client_request_duration_seconds",
         "histogram",
-        "Latency of API requests, excluding watches. Only with `settings.metrics.client_durations`.",
+        "Latency of HTTP requests to the API server, excluding watches. Exported only if "
+        "`settings.metrics.client_durations` is on.",
         ("verb", "host"),
         REQUEST_BUCKETS,
     ),
-    Family("certwatcher_read_certificate_total", "counter", "Reads of the TLS certificate. Only with `--metrics-tls`."),
+    Family(
+        "certwatcher_read_certificate_total",
+        "counter",
+        "Number of times that the TLS certificate files were read. Exported only with `--metrics-tls`.",
+    ),
     Family(
         "certwatcher_read_certificate_errors_total",
         "counter",
-        "Failed reads of the TLS certificate. Only with `--metrics-tls`.",
+        "Number of times that the TLS certificate files could not be loaded. Exported only with `--metrics-tls`.",
     ),
     Family(
         "leader_election_master_status",
         "gauge",
-        "1 if this replica is the leader, otherwise 0. Only with leader election.",
+        "1 if this replica is the leader, otherwise 0. Exported only with leader election.",
         ("name",),
     ),
     Family(
         "leader_election_slowpath_total",
         "counter",
-        "Reads of the Lease after a rejected update. Only with leader election.",
+        "Number of times that leader election had to read the Lease, after an update conflict or without "
+        "a working watch. Exported only with leader election.",
         ("name",),
     ),
     # Specific to opkit.
-    Family("opkit_lease_renew_seconds", "histogram", "Latency of Lease renewals.", (), REQUEST_BUCKETS),
-    Family("opkit_lease_transitions_total", "counter", "Times that this replica became the leader."),
+    Family(
+        "opkit_lease_renew_seconds",
+        "histogram",
+        "Latency of the API requests that renew this replica's leader election Lease.",
+        (),
+        REQUEST_BUCKETS,
+    ),
+    Family("opkit_lease_transitions_total", "counter", "Number of times that this replica became the leader."),
     Family(
         "opkit_lease_suspect_total",
         "counter",
-        "Times that this replica paused because it could not renew its Lease.",
+        "Number of times that this replica paused its reconciles because it could not renew its Lease in time.",
     ),
-    Family("opkit_ring_members", "gauge", "Replicas among which the objects are sharded."),
-    Family("opkit_ring_epoch", "gauge", "Epoch of the shard map, which increases with each reassignment."),
+    Family("opkit_ring_members", "gauge", "Number of replicas among which the objects are sharded."),
+    Family(
+        "opkit_ring_epoch",
+        "gauge",
+        "Version of the assignment of shards to replicas. It increases with each reassignment.",
+    ),
     Family(
         "opkit_slots",
         "gauge",
-        "Shards: `all` in total, `held` by this replica, and `taking` once their reconciles finish on "
-        "the previous replica.",
+        "Number of shards, by `state`: `all` is the total, `held` are owned by this replica, and "
+        "`taking` are assigned to this replica but not yet released by their previous owner.",
         ("state",),
     ),
     Family(
         "opkit_handover_seconds",
         "histogram",
-        "Time until this replica held all shards that a new shard map assigned to it.",
+        "Time from when shards were reassigned to this replica until their previous owners had released all of them.",
         (),
         REQUEST_BUCKETS,
     ),
     Family(
         "opkit_writes_fenced_total",
         "counter",
-        "Writes that were not sent because this replica may have lost its leadership or its claim.",
+        "Number of API writes that were not sent because another replica may have become the leader or "
+        "taken over the object.",
     ),
     Family(
         "opkit_backlog_waiting",
         "gauge",
-        "Shared queue entries that are `due`, or `scheduled` for later. Watching processes count them "
-        "every 15 seconds, or less often for a very large queue.",
+        "Number of reconcile requests waiting in the shared (Redis or PostgreSQL) queue, by `state`: "
+        "`due` now or `scheduled` for later. Updated every 15 seconds, or less often for a very large "
+        "queue, by the processes that watch the cluster.",
         ("resource", "controller", "state"),
     ),
     Family(
         "opkit_backlog_held",
         "gauge",
-        "Shared queue entries claimed by workers. Counted together with `opkit_backlog_waiting`.",
+        "Number of reconcile requests in the shared (Redis or PostgreSQL) queue that workers are "
+        "processing. Updated together with `opkit_backlog_waiting`.",
         ("resource", "controller"),
     ),
     Family(
         "opkit_backlog_take_seconds",
         "histogram",
-        "Latency of claiming entries from the shared queue.",
+        "Latency of dequeuing reconcile requests from the shared (Redis or PostgreSQL) queue.",
         (),
         REQUEST_BUCKETS,
     ),
     Family(
         "opkit_backlog_expired_total",
         "counter",
-        "Shared queue entries that this process requeued because their claims expired.",
+        "Number of reconcile requests that this process put back into the shared (Redis or PostgreSQL) "
+        "queue because their worker stopped sending heartbeats.",
     ),
     Family(
         "opkit_backlog_lost_total",
         "counter",
-        "Reconciles whose claim was lost because the shared queue was unreachable.",
+        "Number of reconciles that this worker cancelled because its heartbeat reached the shared (Redis "
+        "or PostgreSQL) queue too late, so that another worker may have taken over the object.",
     ),
-    Family("opkit_backlog_unsent", "gauge", "Requests buffered in memory until the shared queue accepts them."),
+    Family(
+        "opkit_backlog_unsent",
+        "gauge",
+        "Number of reconcile requests buffered in memory until they are stored in the shared (Redis or "
+        "PostgreSQL) queue.",
+    ),
     Family(
         "opkit_stream_shards",
         "gauge",
-        "Watches restricted to this replica's shards; `by` is where the filtering happens, `server` or `client`.",
+        "Number of watches that are limited to the objects in this replica's shards. `by` says which "
+        "side filters the objects: `server` or `client`.",
         ("by",),
     ),
     Family(
@@ -204,37 +259,58 @@ ALL = (
     Family(
         "opkit_events_total",
         "counter",
-        "Watch events, and whether they queued a request; `by` names the filter that rejected the event.",
+        "Number of watch events. `verdict` says whether the controller's filters accepted the event, and "
+        "`by` names the filter that rejected it.",
         ("controller", "type", "verdict", "by"),
     ),
-    Family("opkit_requests_merged_total", "counter", "Requests merged into a waiting request.", ("controller",)),
-    Family("opkit_requests_discarded_total", "counter", "Requests dropped by the conflict strategy.", ("controller",)),
+    Family(
+        "opkit_requests_merged_total",
+        "counter",
+        "Number of reconcile requests that were merged with one already queued for the same object.",
+        ("controller",),
+    ),
+    Family(
+        "opkit_requests_discarded_total",
+        "counter",
+        "Number of reconcile requests dropped because the object was being reconciled and "
+        "`settings.parallel.conflict` is `discard`.",
+        ("controller",),
+    ),
     Family(
         "opkit_requests_scheduled",
         "gauge",
-        "Requests that are not due yet, by trigger.",
+        "Number of reconcile requests scheduled for later, by `trigger`: `retry`, `requeue` or `resync`.",
         ("controller", "trigger"),
     ),
-    Family("opkit_runs_total", "counter", "Handler calls by outcome.", ("controller", "handler", "outcome")),
+    Family("opkit_runs_total", "counter", "Number of handler calls, by outcome.", ("controller", "handler", "outcome")),
     Family(
         "opkit_run_seconds_total", "counter", "Total duration of handler calls.", ("controller", "handler", "outcome")
     ),
     Family(
         "opkit_self_triggered_total",
         "counter",
-        "Object updates that followed the object's own reconcile and did not change its spec.",
+        "Number of repeated updates of an object that arrived during or right after its reconcile, "
+        "without a new generation. A steady increase suggests a reconcile loop.",
         ("controller",),
     ),
-    Family("opkit_filter_errors_total", "counter", "Exceptions raised by filters.", ("controller", "filter")),
-    Family("opkit_objects", "gauge", "Objects in the cache.", ("resource",)),
-    Family("opkit_objects_failing", "gauge", "Objects whose last reconcile failed.", ("resource",)),
     Family(
-        "opkit_objects_invalid", "gauge", "Objects that fail validation against their handler's types.", ("resource",)
+        "opkit_filter_errors_total",
+        "counter",
+        "Number of exceptions raised by event filters (predicates).",
+        ("controller", "filter"),
+    ),
+    Family("opkit_objects", "gauge", "Number of objects in the cache.", ("resource",)),
+    Family("opkit_objects_failing", "gauge", "Number of objects whose last reconcile failed.", ("resource",)),
+    Family(
+        "opkit_objects_invalid",
+        "gauge",
+        "Number of objects that fail validation against the classes that their handlers use as type annotations.",
+        ("resource",),
     ),
     Family(
         "opkit_objects_terminating",
         "gauge",
-        "Objects that are being deleted and still have one of the operator's finalizers.",
+        "Number of objects that are being deleted and still have one of the operator's finalizers.",
         ("resource",),
     ),
     Family(
@@ -246,27 +322,47 @@ ALL = (
     Family(
         "opkit_stream_silence_seconds",
         "gauge",
-        "Longest time since a watch of the resource last had a response. At most 75 s on a healthy watch by default.",
+        "Time since the quietest watch of the resource last received anything from the API server. With "
+        "the default settings, it stays within 75 s on a healthy watch.",
         ("resource",),
     ),
-    Family("opkit_streams_failing", "gauge", "Watches that are failing.", ("resource",)),
-    Family("opkit_stream_lists_total", "counter", "Full lists of the resource.", ("resource",)),
-    Family("opkit_stream_failures_total", "counter", "Watch failures by reason.", ("resource", "reason")),
+    Family("opkit_streams_failing", "gauge", "Number of watches that are currently failing.", ("resource",)),
+    Family(
+        "opkit_stream_lists_total",
+        "counter",
+        "Number of times that all objects of the resource were listed to fill or refresh the cache.",
+        ("resource",),
+    ),
+    Family("opkit_stream_failures_total", "counter", "Number of watch failures, by reason.", ("resource", "reason")),
     Family(
         "opkit_writes_total",
         "counter",
-        "API writes by result. Writes that would change nothing are skipped.",
+        "Number of API writes, by result: `sent`, `failed`, or `skipped` because the write would change nothing.",
         ("resource", "verb", "result"),
     ),
-    Family("opkit_kubernetes_events_total", "counter", "Kubernetes Events recorded, by result.", ("result",)),
+    Family(
+        "opkit_kubernetes_events_total",
+        "counter",
+        "Number of Kubernetes Events that the operator tried to post, by result.",
+        ("result",),
+    ),
     Family(
         "opkit_process_starts_total",
         "counter",
-        "Starts of each child process. Only with `--processes`.",
+        "Number of times that each child process was started. Exported only with `--processes`.",
         ("process",),
     ),
-    Family("opkit_loop_lag_seconds", "gauge", "Event loop lag."),
-    Family("opkit_poll_failing", "gauge", "1 if the last call of the poll failed.", ("poll",)),
+    Family(
+        "opkit_loop_lag_seconds",
+        "gauge",
+        "Delay with which the asyncio event loop runs its timers. It rises when the loop is blocked or overloaded.",
+    ),
+    Family(
+        "opkit_poll_failing",
+        "gauge",
+        "1 if the last call of this `@opkit.poll` handler failed, otherwise 0.",
+        ("poll",),
+    ),
 )
 
 FAMILIES = {family.name: family for family in ALL}

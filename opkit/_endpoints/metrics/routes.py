@@ -61,7 +61,11 @@ class MetricsHandler:
         return await asyncio.to_thread(self._render, readings)
 
     def _written(self, writing: asyncio.Task[bytes]) -> None:
-        """Let the next scrape start a new rendering, and log the first of consecutive failures."""
+        """
+        Clear the finished task that rendered the metrics, so that the next scrape starts a new one.
+
+        If it failed, log the error, unless the previous rendering failed too.
+        """
         self._writing = None
         error = None if writing.cancelled() else writing.exception()
         if error is not None and not self._is_broken:
@@ -73,10 +77,10 @@ class MetricsHandler:
             return prometheus_client.generate_latest(_Collected(self._all(readings)))
         except (SystemExit, KeyboardInterrupt) as error:
             # Propagated to the event loop, these would stop the operator.
-            raise RuntimeError(f"it raised {type(error).__name__}") from error
+            raise RuntimeError(f"a Prometheus collector raised {type(error).__name__}") from error
 
     def _all(self, readings: Mapping[Family, list[Sample]]) -> Iterator[Metric]:
-        """Yield opkit's metrics, then the user's."""
+        """Yield opkit's metrics, then those that the user registered with `prometheus_client`."""
         yield from (metric for metric in metrics_of(readings) if metric.samples)
         ours = {name for family in readings for name in (family.name, family.name.removesuffix("_total"))}
         for metric in prometheus_client.REGISTRY.collect():

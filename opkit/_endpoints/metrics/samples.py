@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class Buckets(NamedTuple):
-    """Store the value of a histogram."""
+    """Store the bucket counts and the sum of one Prometheus histogram."""
 
     counts: tuple[int, ...]
     """The cumulative count for each bucket; the last is the total."""
@@ -38,14 +38,14 @@ class Buckets(NamedTuple):
 
 
 class Sample(NamedTuple):
-    """Store one series: its label values, in the family's order, and its value."""
+    """Store one Prometheus time series: its label values, in the order of the metric's label names, and its value."""
 
     labels: tuple[str, ...]
     value: float | Buckets
 
 
 _Reading = tuple[str, tuple[str, ...], float | Buckets]
-"""A family name, label values and a value."""
+"""One sample as a tuple of metric name, label values and value."""
 
 _TYPES = {"ADDED": "added", "UPDATED": "modified", "DELETED": "deleted"}
 _EVENTS = ("created", "updated", "merged", "dropped", "failed")
@@ -68,7 +68,11 @@ def read(operator: Operator) -> dict[Family, list[Sample]]:
 
 
 def _counted(operator: Operator) -> Iterator[_Reading]:
-    """Yield the controllers' counters. They exist from the start, so that a first failure shows as an increase."""
+    """
+    Yield the controllers' counter and histogram samples.
+
+    Counters are exported as 0 from the start, so that Prometheus sees the first failure as an increase.
+    """
     for stats in operator._internals.counters.controllers.values():
         one, queue = (stats.name,), (stats.name, stats.name)
         for result, count in stats.results.items():
@@ -89,7 +93,7 @@ def _counted(operator: Operator) -> Iterator[_Reading]:
 
 
 def _labeled(stats: ControllerCounters) -> Iterator[_Reading]:
-    """Yield a controller's counters of events, handler calls and filter errors."""
+    """Yield a controller's counters of watch events, handler calls and filter errors."""
     for (type_, by), count in stats.events.items():
         yield "opkit_events_total", (stats.name, _TYPES[type_], "refused" if by else "accepted", by), count
     for (handler, outcome), (calls, seconds) in stats.calls.items():
@@ -100,7 +104,10 @@ def _labeled(stats: ControllerCounters) -> Iterator[_Reading]:
 
 
 def _gauges(operator: Operator) -> Iterator[_Reading]:
-    """Yield the controllers' gauges. Most are zero while a controller's resource is not watched, as without its CRD."""
+    """
+    Yield the controllers' gauges. Most are zero while a controller's resource is not watched, for example because its
+    CRD is missing.
+    """
     served = {one.name: one for one in snapshots(operator)}
     limit = operator.settings.parallel.limit
     for name in operator._internals.counters.controllers:
@@ -116,7 +123,7 @@ def _gauges(operator: Operator) -> Iterator[_Reading]:
 
 
 def _scheduled(one: ControllerSnapshot | None) -> dict[str, int]:
-    """Count the scheduled requests by trigger."""
+    """Count a controller's reconcile requests that are scheduled for later, by cause: retry, requeue or resync."""
     found = {"resync": 0, "requeue": 0, "retry": 0}
     for triggers, count in one.scheduled().items() if one is not None else ():
         word = "retry" if Trigger.RETRY in triggers else "resync" if triggers == {Trigger.RESYNC} else "requeue"
@@ -125,7 +132,7 @@ def _scheduled(one: ControllerSnapshot | None) -> dict[str, int]:
 
 
 def _resources(operator: Operator) -> Iterator[_Reading]:
-    """Yield the object and watch metrics. An object served in several versions counts once."""
+    """Yield the metrics of cached objects and of watches. An object watched in several API versions counts once."""
     kinds: dict[str, list[ServedResource]] = collections.defaultdict(list)
     for served in operator._internals.resources():
         kinds[served.resource.kind_name].append(served)
@@ -179,7 +186,7 @@ def _requests(operator: Operator) -> Iterator[_Reading]:
 
 
 def _election(operator: Operator) -> Iterator[_Reading]:
-    """Yield the leader election metrics, if it is enabled."""
+    """Yield the leader election metrics, if leader election is enabled."""
     settings, stats = operator.settings, operator._internals.counters.lease
     if settings.leader_election.mode is LeaderElectionMode.NONE:
         return
@@ -204,7 +211,7 @@ def _election(operator: Operator) -> Iterator[_Reading]:
 
 
 def _backlog(operator: Operator) -> Iterator[_Reading]:
-    """Yield the shared queue metrics, if one is used."""
+    """Yield the metrics of the shared (Redis or PostgreSQL) work queue, if the operator uses one."""
     if (queue_client := operator._internals.queue_client) is None:
         return
     stats = operator._internals.counters.backlog

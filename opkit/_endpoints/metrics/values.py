@@ -12,7 +12,11 @@ _PARTS = ("_bucket", "_count", "_sum")
 
 
 def value_of(readings: Mapping[Family, Sequence[Sample]], name: str, labels: Mapping[str, str]) -> float:
-    """Return the sum of the matching series. Raises `LookupError` for an unknown metric, label or bucket."""
+    """
+    Return the sum of a metric's series that have these labels.
+
+    Raises `LookupError` for an unknown metric, label or bucket.
+    """
     part = next((part for part in _PARTS if name.endswith(part)), "")
     family = FAMILIES.get(name.removesuffix(part) if name not in FAMILIES else name)
     if family is None or (family.kind == "histogram") != (name not in FAMILIES):
@@ -20,9 +24,11 @@ def value_of(readings: Mapping[Family, Sequence[Sample]], name: str, labels: Map
     wanted = dict(labels)
     bound = wanted.pop("le", "+Inf") if part == "_bucket" else "+Inf"
     if strange := [label for label in wanted if label not in family.labels]:
-        raise LookupError(f"{name} has no label {strange[0]!r}; it has {', '.join(family.labels) or 'none'}")
+        raise LookupError(
+            f"metric {name} has no label {strange[0]!r}; its labels are: {', '.join(family.labels) or 'none'}"
+        )
     if bound not in (bounds := (*family.buckets, "+Inf")):
-        raise LookupError(f"{name} has no bucket le={bound!r}; it has {', '.join(bounds)}")
+        raise LookupError(f"metric {name} has no bucket le={bound!r}; its buckets are: {', '.join(bounds)}")
     found = [
         sample.value
         for sample in readings[family]

@@ -10,10 +10,10 @@ from typing import NamedTuple
 from opkit._core.safe_text import without_credentials
 
 LOOPBACK = "127.0.0.1"
-"""The default host, so that exposing an endpoint is always explicit."""
+"""The default host to listen on, so that an endpoint is exposed to the network only if the user asks for it."""
 
 ALL_INTERFACES = "*"
-"""The host for every IPv4 and IPv6 address of the machine. `0.0.0.0` and `[::]` each mean one family."""
+"""The host value that listens on all IPv4 and IPv6 addresses, unlike `0.0.0.0` (only IPv4) and `[::]` (only IPv6)."""
 
 # An IPv6 host needs brackets to separate it from the port.
 _ADDRESS = r"(?:(?:\[(?P<six>[0-9A-Fa-f:.%\w]+)\]|(?P<host>[^\s:/\[\]]+))?:)?(?P<port>[0-9]{1,5})"
@@ -58,7 +58,7 @@ def parse_url(url: str, option: str, path: str) -> tuple[Address, str]:
         parts = urllib.parse.urlsplit(url)
         port = parts.port  # raises ValueError if out of range
         if parts.scheme != "http" or "{" in parts.path:
-            raise ValueError("not http, or a path with placeholders")
+            raise ValueError("the URL must start with http:// and must not have a {placeholder} in its path")
     except ValueError as error:
         shown = without_credentials(url)
         raise ValueError(f"{option} needs a URL like http://127.0.0.1:8080{path}, not {shown!r}") from error

@@ -34,7 +34,7 @@ reads = Reads()
 
 
 class Certificates:
-    """Keep a TLS context up to date with the files in a directory."""
+    """Keep a server's TLS context up to date with the `tls.crt` and `tls.key` files in a directory."""
 
     def __init__(self, folder: Path) -> None:
         """Load the certificate. Raises `OSError` if the files are unreadable or invalid."""
@@ -49,7 +49,7 @@ class Certificates:
         connection.context = self._newest
 
     def _load(self) -> ssl.SSLContext:
-        """Return a context for the files' current contents."""
+        """Return a TLS context for the current contents of the certificate and key files."""
         reads.total += 1
         try:
             certificate, key = self._folder / "tls.crt", self._folder / "tls.key"

@@ -17,7 +17,7 @@ class LagMeter:
 
     def __init__(self) -> None:
         self.running = SharedTask(self._run, "lag meter")
-        """A context manager that measures for the duration of its block."""
+        """A context manager that keeps the lag measurement running for the duration of its block."""
         self._clock: Clock | None = None
         self._due = 0.0
         self._worst = 0.0
@@ -40,9 +40,13 @@ class LagMeter:
         return self._clock is not None
 
     def lag(self) -> float:
-        """Return the recent or current lag in seconds, whichever is larger; 0 if stopped. Call this in the loop."""
+        """
+        Return the event loop's lag in seconds: the recent peak or the current delay, whichever is larger.
+
+        Returns 0 while the meter is stopped. Call this in the event loop.
+        """
         return max(self._worst, self._clock.now() - self._due, 0.0) if self._clock is not None else 0.0
 
 
 meter = LagMeter()
-"""The meter of this process."""
+"""The event loop lag meter that all endpoints of this process share."""

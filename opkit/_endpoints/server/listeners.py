@@ -1,4 +1,4 @@
-"""Group endpoints by address into listeners, and open and close them."""
+"""Group HTTP endpoints that have the same address onto one listening socket, and open and close those sockets."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _SHUTDOWN_TIMEOUT = 1.0
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Listener:
-    """Store an address and the endpoints that share it."""
+    """Describe one listening socket: its address and the HTTP endpoints that it serves."""
 
     address: Address
     endpoints: tuple[HttpEndpoint, ...]
@@ -44,7 +44,7 @@ class Listener:
 
 
 CLOSING = aiohttp.web.AppKey("closing", asyncio.Event)
-"""The event that is set when a listener starts closing, so that streaming responses end."""
+"""The asyncio event that is set when the HTTP server starts shutting down, so that streaming responses end."""
 
 
 class Unavailable(Exception):
@@ -99,7 +99,8 @@ async def opened(listeners: Sequence[Listener]) -> AsyncIterator[list[Address]]:
                 if error.errno == errno.EADDRINUSE and any(listener.address.port == port for _, port in found):
                     raise ValueError(
                         f"{listener.endpoints[0].option}: port {listener.address.port} is already used by "
-                        "another option; use the same host to share it, or another port"
+                        "another command line option; give both options the same host to share the port, "
+                        "or choose another port"
                     ) from error
                 raise Unavailable(
                     f"cannot serve {listener.what} at {listener.address}: {error.strerror or error}"
@@ -155,7 +156,9 @@ async def _log_failures(request: aiohttp.web.Request, handler: aiohttp.typedefs.
 
 @contextlib.asynccontextmanager
 async def serving(groups: Iterable[RouteGroup]) -> AsyncIterator[aiohttp.web.AppRunner]:
-    """Yield a server for the route groups, with their background tasks running. It is not bound to an address yet."""
+    """
+    Yield an aiohttp runner for the routes, with their background tasks running. The caller binds it to an address.
+    """
     groups = list(groups)
     # No route reads a request body, so keep the limit small.
     app = aiohttp.web.Application(client_max_size=1024, middlewares=[_log_failures])

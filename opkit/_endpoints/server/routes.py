@@ -1,4 +1,4 @@
-"""Define groups of HTTP routes that can share a listener. Their requests have no bodies."""
+"""Define groups of HTTP routes that can share a port. No route reads a request body."""
 
 from __future__ import annotations
 
@@ -16,19 +16,22 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RouteGroup:
-    """Store related routes, independently of the address that serves them."""
+    """Store related HTTP routes, such as the health probes, independently of the address that serves them."""
 
     name: str
-    """The name in messages, as in "Serving probes at 127.0.0.1:8080"."""
+    """The name of these routes in log messages, such as "probes" in "Serving probes at 127.0.0.1:8080"."""
     routes: tuple[RouteDef, ...]
     """The aiohttp route definitions. GET routes also serve HEAD."""
     meanwhile: Callable[[], contextlib.AbstractAsyncContextManager[object]] = contextlib.nullcontext
-    """A context manager that is entered before the first request and exited after the last response."""
+    """
+    A context manager for the routes' background tasks, entered before the first HTTP request and exited after the last
+    response.
+    """
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class HttpEndpoint:
-    """Pair a route group with the address that serves it."""
+    """Pair a group of HTTP routes with the address to serve them at."""
 
     option: str
     """The option that enabled the endpoint, such as `--metrics`, for error messages."""

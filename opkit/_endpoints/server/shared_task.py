@@ -23,7 +23,7 @@ class SharedTask:
 
     @contextlib.asynccontextmanager
     async def __call__(self) -> AsyncIterator[None]:
-        """Keep the task running until this block and all other such blocks have ended."""
+        """Keep the shared task running during an `async with` block. The task is cancelled when its last user exits."""
         self._users += 1
         if self._task is None:
             self._task = asyncio.create_task(self._run(), name=self._name)

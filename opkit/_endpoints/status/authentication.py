@@ -29,7 +29,7 @@ _MOST = 1000
 
 
 class Sessions:
-    """Store the browser sessions of one endpoint."""
+    """Store the cookie sessions of the browsers that have signed in to the web UI."""
 
     def __init__(self, *, has_tls: bool) -> None:
         self._attributes = f"Max-Age={_LIFE}; Path=/; HttpOnly; SameSite=Strict{'; Secure' if has_tls else ''}"
@@ -71,10 +71,13 @@ _MINUTE = 60.0
 _CALLERS = 1000
 
 Rejection = tuple[int, str]
-"""An HTTP status and a one-line reason."""
+"""The HTTP status and the one-line reason with which a request is rejected."""
 
 TokenCheck = Callable[[str, float], Awaitable[Rejection | None]]
-"""A function of a token and the loop's time that returns a rejection, or `None` for a valid token."""
+"""
+A function that checks a bearer token at the given monotonic time. It returns an HTTP rejection, or `None` if the token
+is valid.
+"""
 
 WRONG: Rejection = 401, "invalid token"
 
@@ -91,9 +94,10 @@ class Authenticator:
         has_tls: bool = False,
     ) -> None:
         """
-        Allow loopback and the host names in `names`.
+        Accept requests whose `Host` header is a loopback address or one of `names`.
 
-        Requests need `token`, or a token that `check_token` accepts. With neither, no credentials are required.
+        Requests must also carry the bearer token `token`, or one that `check_token` accepts. If neither is given, no
+        credentials are required.
         """
         self._names = {name.lower() for name in names}
         self._check_token = check_token if token is None else _comparing(token)
@@ -102,14 +106,18 @@ class Authenticator:
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
 
     def misdirection(self, headers: Mapping[str, str]) -> Rejection | None:
-        """Return a rejection if the `Host` header is not allowed. Routes without operator data check only this."""
+        """
+        Return an HTTP 421 rejection if the `Host` header is not allowed, otherwise `None`.
+
+        This is the only check for routes that expose no operator data.
+        """
         host = _host(headers.get("Host", ""))
         if is_loopback(host) or host.lower() in self._names:
             return None
         return 421, f"the host {host or '(none)'} is not allowed; add it with --page-name"
 
     async def refusal(self, headers: Mapping[str, str], caller: str, now: float) -> Rejection | None:
-        """Return the reason to reject a request, or `None` to allow it."""
+        """Check an HTTP request's host and credentials. Return the status and reason to reject it with, or `None`."""
         if (misdirected := self.misdirection(headers)) is not None or self._check_token is None:
             return misdirected
         if (token := _bearer(headers)) is None:
@@ -120,9 +128,9 @@ class Authenticator:
 
     def cookie(self, headers: Mapping[str, str], now: float) -> str | None:
         """
-        Start a session for an allowed request, and return its `Set-Cookie` header.
+        Start a browser session for an authenticated request, and return the `Set-Cookie` header.
 
-        Return `None` if the request has no bearer token or none is required.
+        Return `None` if the request has no bearer token, or if authentication is off.
         """
         token = _bearer(headers) if self._check_token is not None else None
         return self._sessions.begin(headers, token, now) if token is not None else None
@@ -146,7 +154,7 @@ class Authenticator:
 
 
 def _comparing(token: str) -> TokenCheck:
-    """Return a check against one static token."""
+    """Return a function that accepts only this static bearer token."""
     right = token.encode()
 
     async def check_token(given: str, now: float) -> Rejection | None:

@@ -1,7 +1,8 @@
 """
-Inspect the active and queued requests of each controller.
+Inspect the running and queued reconcile requests of each controller.
 
-A request is running, due or scheduled. One that waits behind a run of the same object counts as part of that run.
+A request is running, due (ready to start) or scheduled (for later). A request for an object that is already being
+reconciled is not counted separately from that reconcile.
 """
 
 from __future__ import annotations
@@ -28,19 +29,21 @@ _triggers = attrgetter("triggers")
 
 
 class ObjectState(enum.StrEnum):
-    """Name the states that objects can be filtered by. The first three are mutually exclusive."""
+    """
+    Name the object states that the status API can filter by. `RUNNING`, `DUE` and `SCHEDULED` are mutually exclusive.
+    """
 
     RUNNING = "running"
     DUE = "due"
-    """Ready to run, but waiting for the concurrency limit or for the object's lock."""
+    """The object's reconcile is due, but waits for a free worker, a cache sync or another controller of the object."""
     SCHEDULED = "scheduled"
-    """Waiting for a retry, a requeue or a resync."""
+    """The object's next reconcile is scheduled for later, as a retry, a requeue or a resync."""
     FAILING = "failing"
     TERMINATING = "terminating"
 
 
 class ControllerSnapshot:
-    """Capture the requests of one controller at one moment."""
+    """Capture one controller's running and queued reconcile requests at one moment."""
 
     def __init__(self, controller: Controller, served: ServedResource, now: float) -> None:
         self.controller = controller
@@ -55,22 +58,26 @@ class ControllerSnapshot:
             for work, request in served.coordinator.running_requests()
             if work.stats is controller.stats
         }
-        """The running requests, by object UID."""
+        """The reconcile requests that are being processed, by object UID."""
 
     def counts(self) -> tuple[int, int]:
-        """Return the numbers of due and of scheduled requests."""
+        """Return how many queued reconcile requests are due now, and how many are scheduled for later."""
         waiting = sum(len(work.queue) for work in self._queues)
         waiting -= sum(work.queue.get(key) is not None for work in self._queues for key in self.running)
         due = sum(len(self._due(work)) for work in self._queues)
         return due, waiting - due
 
     def depth(self) -> int:
-        """Return the number of due requests, including those that wait for a running reconcile of the same object."""
+        """Return the number of due reconcile requests, including those whose object is still being reconciled."""
         waiting = (work.queue.get(key) for work in self._queues for key in self.running)
         return self.counts()[0] + sum(one is not None and one.due <= self.now for one in waiting)
 
     def scheduled(self) -> collections.Counter[frozenset[Trigger]]:
-        """Count the requests that are not due yet, by triggers. This visits every request, so it must stay fast."""
+        """
+        Count the reconcile requests that are scheduled for later, by their set of triggers.
+
+        This visits every queued request in the event loop, so it must stay fast.
+        """
         found: collections.Counter[frozenset[Trigger]] = collections.Counter()
         for work in self._queues:
             triggers = list(map(_triggers, work.queue.waiting()))
@@ -83,7 +90,7 @@ class ControllerSnapshot:
         return found
 
     def _due(self, work: ControllerQueue) -> list[Request]:
-        """Return a queue's due requests, excluding those that wait for a running reconcile of the same object."""
+        """Return a work queue's due reconcile requests, excluding those whose object is still being reconciled."""
         queue, now = work.queue, self.now
         if not isinstance(queue, InMemoryQueue):
             return [one for one in queue.waiting() if one.due <= now and one.key not in self.running]
@@ -91,7 +98,7 @@ class ControllerSnapshot:
         return queue.due(now) + [one for one in held if one.due <= now and one.key not in self.running]
 
     def request(self, uid: str) -> Request | None:
-        """Return the running or waiting request for an object."""
+        """Return the running or queued reconcile request for an object, if any."""
         waiting = (work.queue.get(uid) for work in self._queues)
         return self.running.get(uid) or next(filter(None, waiting), None)
 
@@ -102,7 +109,9 @@ class ControllerSnapshot:
 
     def uids(self, state: ObjectState | None) -> list[str]:
         """
-        Return the UIDs of the candidate objects for a state filter, oldest first. The caller must check each object.
+        Return the UIDs of the objects that may be in this state, oldest first.
+
+        For `SCHEDULED` and `TERMINATING`, these are all objects, so the caller must filter them.
         """
         if state is ObjectState.RUNNING:
             return list(self.running)

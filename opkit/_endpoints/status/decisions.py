@@ -1,8 +1,8 @@
 """
-Format an object's decision log (its recent events, reconciles and writes) for `opkit explain` and the web UI.
+Format an object's recent watch events, reconciles and writes as lines for `opkit explain` and the web UI.
 
-Repeated entries, such as retries of the same failure, are collapsed into one line with the latest time. An external
-change to the object ends the collapsing, so that its consequences are always shown.
+Repeated entries, such as retries of the same failure, are collapsed into one line with the latest time. Entries before
+and after an external change to the object are never collapsed together, so the effects of that change are always shown.
 """
 
 from __future__ import annotations
@@ -29,14 +29,19 @@ class Line(NamedTuple):
 
     at: str
     tone: str
-    """The category: `event`, `ignored`, `request`, `write`, `next`, `warning`, or the outcome of a run."""
+    """
+    The kind of line, which selects its style: `event`, `ignored`, `request`, `write`, `next`, `warning`, or the outcome
+    of a reconcile.
+    """
     text: str
     until: str | None = None
-    """A time to append to the sentence, if any."""
+    """The time of the next reconcile, to print after `text`. Only `next` lines have one."""
 
 
 def describe_decisions(decisions: Iterable[Decision]) -> list[Line]:
-    """Return a line of text for each relevant entry in an object's decision log, oldest first."""
+    """
+    Return the lines that `opkit explain` prints for an object's recent events, reconciles and writes, oldest first.
+    """
     story = _Collapsed()
     for decision in _relevant(decisions):
         story.add(decision)
@@ -45,9 +50,9 @@ def describe_decisions(decisions: Iterable[Decision]) -> list[Line]:
 
 class _Collapsed:
     """
-    Collect the entries of an object's decision log, dropping outdated "next reconcile" entries.
+    Collect an object's history entries (events, reconciles and writes), dropping outdated "next reconcile" entries.
 
-    Repetitions become one entry with a `repeats` count and the time of the latest repetition.
+    Identical entries become one entry with a `repeats` count and the time of the latest one.
     """
 
     def __init__(self) -> None:
@@ -56,7 +61,9 @@ class _Collapsed:
         self._last: dict[Hashable, tuple[Hashable, Decision | None]] = {}
 
     def add(self, one: Decision) -> None:
-        """Append a decision log entry, merging it with an earlier entry that it repeats."""
+        """
+        Append an entry to the object's history. If it repeats an earlier entry, count it instead of listing it again.
+        """
         if one["what"] in ("next", "run", "dropped") or one.get("type") == "DELETED":
             self._drop(self._plans.pop(one["controller"], None))
         if one["what"] == "next":
@@ -89,7 +96,11 @@ class _Collapsed:
 
 
 def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
-    """Yield the decision log entries worth showing, adding to each run the secondary objects or deletion behind it."""
+    """
+    Yield the entries of an object's history that are worth showing.
+
+    Each reconcile entry is extended with its cause, if that was the object's deletion or a change to a related object.
+    """
     deleted: dict[str, float] = {}
     subjects: dict[str, str] = {}  # the kind of handler that each controller called last
     requests: list[Decision] = []
@@ -123,13 +134,15 @@ def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
 
 
 def _sameness(one: Decision) -> Hashable:
-    """Return a key that is equal for decision log entries that repeat each other."""
+    """Return a key that is equal for two entries of an object's history if one merely repeats the other."""
     names = ("what", "controller", "type", "outcome", "message", "verb", "resource", "subresource", "sent", "why")
     return tuple(one.get(name) for name in (*names, "sources"))
 
 
 def _prefixes(decisions: Iterable[Decision]) -> dict[str, str]:
-    """Return the line prefix for each controller. A single controller needs none."""
+    """
+    Return the "name: " prefix for each controller's lines of `opkit explain`, or "" if there is only one controller.
+    """
     found = {one["controller"] for one in decisions if "controller" in one}
     return {name: f"{name}: " if len(found) > 1 else "" for name in found}
 

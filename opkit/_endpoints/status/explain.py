@@ -23,7 +23,7 @@ _NAMED = 10
 _SLICE = 5000
 
 
-MISSING = "its CustomResourceDefinition or its namespace is missing"
+MISSING = "the resource's CustomResourceDefinition or the watched namespace is missing"
 
 
 class UnknownObject(Exception):
@@ -43,7 +43,10 @@ async def explained(operator: Operator, resource: str, namespace: str | None, na
     if served is None:
         raise UnknownObject(_why_unserved(operator, resource))
     if not served.controllers:
-        raise UnknownObject(f"{served.resource.kind_name} is a secondary resource; explain its owner instead")
+        raise UnknownObject(
+            f"{served.resource.kind_name} has no controller and is only watched for other objects; run `opkit "
+            "explain` on the object's owner instead"
+        )
     if not served.resource.namespaced:
         namespace = None
     elif namespace is None:
@@ -70,20 +73,26 @@ async def explained(operator: Operator, resource: str, namespace: str | None, na
 
 
 def _elsewhere(operator: Operator, served: ServedResource, raw: Raw | None) -> str | None:
-    """Return the other replica that reconciles an object: `None` if this replica does, and `""` if no replica does."""
+    """
+    Return the name of the other replica that reconciles an object.
+
+    Return `None` if this replica reconciles the object or the object is gone, and `""` if no replica does.
+    """
     if raw is None or (operator.leads and any(controller.is_ours(raw) for controller in served.controllers)):
         return None
     return operator.owner(served.resource.kind_name, metadata(raw)["name"], metadata(raw).get("namespace")) or ""
 
 
 def _shown(decision: dict[str, Any], served: ServedResource) -> dict[str, Any]:
-    """Return a decision log entry with the controller's metrics name in place of its internal name."""
+    """
+    Return an entry of an object's history with the controller renamed to the name that metrics and `opkit check` use.
+    """
     names = {one.name: one.stats.name for one in served.controllers}
     return {key: names.get(value, value) if key == "controller" else value for key, value in decision.items()}
 
 
 def _of_body(raw: Raw) -> dict[str, Any]:
-    """Return the metadata that may be exposed: no spec, status, labels or annotations."""
+    """Return the fields of an object's metadata that the status API may expose. Labels and annotations are left out."""
     meta = metadata(raw)
     owners = meta.get("ownerReferences") or []
     return {
@@ -100,12 +109,12 @@ async def _only_namespace(served: ServedResource, name: str) -> str | None:
     """Return the namespace of the only object with this name, or `default` if there is none."""
     found = sorted(await _namespaces(served, name))
     if len(found) > 1:
-        raise UnknownObject(f"{name} is in several namespaces: choose one of {_few(found)}")
+        raise UnknownObject(f"an object named {name} exists in several namespaces; choose one of {_few(found)}")
     return found[0] if found else "default"
 
 
 async def _namespaces(served: ServedResource, name: str) -> set[str]:
-    """Return the namespaces that have or had an object with this name, yielding to the loop between slices."""
+    """Return the namespaces that have or had an object with this name, regularly yielding to the event loop."""
     known = [place for store in served.stores.values() for place in store.names()]
     found = {
         where for where, _, one in (text.rpartition("/") for text in served.kind.decision_log.gone()) if one == name
@@ -119,7 +128,7 @@ async def _namespaces(served: ServedResource, name: str) -> set[str]:
 def _why_unserved(operator: Operator, resource: str) -> str:
     missing = operator.unserved()
     if missing is None:
-        return f"{resource} is not served yet: waiting for API discovery"
+        return f"{resource} is not watched yet: the operator is waiting for API discovery"
     if planned := [one for one in missing if ResourceSelector.parse(resource).may_equal(ResourceSelector.parse(one))]:
         return f"{planned[0]} is not watched: {MISSING}"
     names = sorted({served.resource.kind_name for served in operator._internals.resources() if served.controllers})
@@ -135,23 +144,24 @@ async def _why_unknown(operator: Operator, served: ServedResource, namespace: st
 def _reasons(operator: Operator, served: ServedResource, namespace: str | None, elsewhere: list[str]) -> Iterator[str]:
     if operator.settings.queue.role is Role.WORK:
         yield (
-            "this process runs with --role work and has no cache; query a process that watches, or run `opkit backlog`"
+            "this process is only a queue worker (--role work) and has no cache; query a process that "
+            "watches the cluster, or run `opkit backlog`"
         )
         return
     streams = [stream for stream in operator.streams() if stream.scope.resource == served.resource]
     if any(not stream.listed for stream in streams):
         yield "the cache is not synced yet"
     if elsewhere:
-        yield f"an object of that name exists in {_few(elsewhere)}"
+        yield f"an object of that name exists in another namespace ({_few(elsewhere)})"
     if not operator.settings.leader_election.warm:
-        yield "it is assigned to another replica (see `opkit lease`)"
+        yield "the object is assigned to another replica (see `opkit lease`)"
     watched = {stream.scope.namespace for stream in streams}
     if namespace is not None and None not in watched and namespace not in watched:
-        yield f"the operator watches only {_few(sorted(map(str, watched)))}" if watched else MISSING
+        yield f"the operator watches only these namespaces: {_few(sorted(map(str, watched)))}" if watched else MISSING
     selectors = {one.plan.label_selector or one.plan.field_selector for one in served.controllers}
     if None not in selectors:
-        yield f"it does not match {' or '.join(sorted(map(str, selectors)))}"
-    yield "it does not exist, or was deleted long ago"
+        yield f"the object does not match the selector {' or '.join(sorted(map(str, selectors)))}"
+    yield "the object does not exist, or was deleted long ago"
 
 
 def _few(names: list[str]) -> str:

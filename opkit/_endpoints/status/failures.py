@@ -17,10 +17,10 @@ if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
 NAMED = 5
-"""The number of example objects per group."""
+"""The number of example objects listed for each error message."""
 
 MAX_GROUPS = 50
-"""The maximum number of groups, which bounds the cost for the event loop and the web UI."""
+"""The maximum number of distinct error messages reported, which bounds the work for the event loop and the web UI."""
 
 # The maximum number of objects examined per controller, since an outage can make all of them fail.
 _MOST = 5000
@@ -33,7 +33,8 @@ async def failures(operator: Operator) -> list[dict[str, Any]]:
     """
     Return the failing objects grouped by error message, largest group first.
 
-    `id` selects a group's objects in a query. `count` is a lower bound if a controller has over 5,000 failing objects.
+    A group's `id` can be passed to `/api/v1/objects?way=` to list its objects. Its `count` is a lower bound if the
+    controller has over 5,000 failing objects.
     """
     found = [(one, *group) for one in snapshots(operator) for group in (await _groups(one)).items()]
     found.sort(key=lambda group: -len(group[2]))
@@ -41,7 +42,7 @@ async def failures(operator: Operator) -> list[dict[str, Any]]:
 
 
 async def _groups(one: ControllerSnapshot) -> dict[str, list[str]]:
-    """Return the UIDs of a controller's failing objects, by group ID."""
+    """Return the UIDs of a controller's failing objects, grouped by the hash of their error message."""
     failing, groups = one.controller.results.failing, dict[str, list[str]]()
     for number, (uid, message) in enumerate(list(itertools.islice(failing.items(), _MOST))):
         if number % _SLICE == _SLICE - 1:

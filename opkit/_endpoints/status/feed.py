@@ -1,8 +1,8 @@
 """
-Stream the operator's overview, or one object's decision log, as server-sent events.
+Stream the operator's summary, or one object's events, reconciles and writes, to clients as server-sent events.
 
-Changes are checked once per second. Nothing is computed for a client that is not reading, and such a client is
-eventually disconnected.
+The data is checked for changes once per second. Nothing is computed for a client that is not reading, and such a client
+is eventually disconnected.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from opkit._endpoints.status.explain import UnknownObject
 from opkit._endpoints.status.state import StatusSource
 
 MOST = 20
-"""The maximum number of concurrent streams."""
+"""The maximum number of server-sent event streams that can be open at once."""
 
 _INTERVAL = 1.0
 
@@ -38,20 +38,27 @@ _Event = tuple[str, dict[str, Any]]
 
 
 class EventStreams:
-    """Serve the event streams of one endpoint."""
+    """Serve the status API's server-sent event streams, and limit their number."""
 
     def __init__(self, state: StatusSource) -> None:
         self._state = state
         self._open = 0
 
     async def answer(self, request: aiohttp.web.Request, headers: dict[str, str]) -> aiohttp.web.StreamResponse:
-        """Stream events until the client disconnects or the listener closes."""
+        """Stream server-sent events until the client disconnects or the HTTP server shuts down."""
         if self._open >= MOST:
-            return aiohttp.web.json_response({"message": "too many streams are open"}, status=503, headers=headers)
+            return aiohttp.web.json_response(
+                {"message": "too many clients are streaming status updates; try again later"},
+                status=503,
+                headers=headers,
+            )
         given = request.query.get("object")
         place = given.split("/") if given is not None else None
         if place is not None and len(place) != 3:
-            message = "object must be RESOURCE/NAMESPACE/NAME, with - for no namespace"
+            message = (
+                "the query parameter `object` must be RESOURCE/NAMESPACE/NAME, with - as the namespace of a "
+                "cluster-scoped object"
+            )
             return aiohttp.web.json_response({"message": message}, status=400, headers=headers)
         response = aiohttp.web.StreamResponse(headers={**headers, "Content-Type": "text/event-stream"})
         self._open += 1
@@ -93,7 +100,9 @@ class EventStreams:
 async def _send(
     response: aiohttp.web.StreamResponse, looks: AsyncIterator[_Event | None], closing: asyncio.Event
 ) -> None:
-    """Poll for events and send them until the listener closes."""
+    """
+    Check for a new server-sent event once per second and write it to the client, until the HTTP server shuts down.
+    """
     now, last = asyncio.get_running_loop().time, 0.0
     async for event in looks:
         if event is not None or now() - last >= _HEARTBEAT:
@@ -107,7 +116,9 @@ async def _send(
 
 
 def appended(before: list[Any], now: list[Any]) -> list[Any]:
-    """Return the entries appended to a bounded log since the `before` snapshot."""
+    """
+    Return the entries of the log `now` that are new since its earlier copy `before`. Old entries may have been dropped.
+    """
     keys = [(one["at"], one["what"]) for one in before]
     for start in range(len(keys)):
         rest = keys[start:]
@@ -117,7 +128,7 @@ def appended(before: list[Any], now: list[Any]) -> list[Any]:
 
 
 def _lasting(data: Any) -> Any:
-    """Return the data without the fields that change with time alone."""
+    """Return status data without the fields that change all the time, such as `uptime`, so that it can be compared."""
     if isinstance(data, dict):
         return {key: _lasting(value) for key, value in data.items() if key not in _MOVING}
     return [_lasting(item) for item in data] if isinstance(data, list) else data

@@ -1,4 +1,4 @@
-"""Format durations, local times, tables and trigger reasons for display."""
+"""Format durations, local times, tables and the causes of reconciles for display."""
 
 from __future__ import annotations
 
@@ -26,7 +26,11 @@ _SOURCES = 3
 
 
 def because(triggers: Collection[str], sources: Sequence[str] = ()) -> str:
-    """Return why a run happens. `sources` are the secondary objects that triggered it, if known."""
+    """
+    Return the cause of a reconcile as a phrase, such as "the object changed".
+
+    `sources` names the related objects whose changes triggered the reconcile, if they are known.
+    """
     named = [*sources[:_SOURCES], f"{len(sources) - _SOURCES} more"] if len(sources) > _SOURCES else sources
     reasons = {**_REASONS, "SECONDARY": f"{one_line(listed(named))} changed"} if sources else _REASONS
     known = [reason for trigger, reason in reasons.items() if trigger in triggers]
@@ -55,7 +59,7 @@ def one_line(text: str) -> str:
 
 
 def duration(seconds: float) -> str:
-    """Format a duration in at most two units."""
+    """Format a duration in at most two units, such as "45 s" or "2 h 5 min"."""
     if seconds < 1:
         return f"{seconds * 1000:.0f} ms"
     if seconds < 60:

@@ -24,12 +24,12 @@ logger = logging.getLogger("opkit.doors")
 
 
 Load = Callable[[], "RouteGroup"]
-"""A function that imports and builds the routes. It is called in a thread."""
+"""A function that imports the HTTP server code and returns the routes to serve. It is called in a thread."""
 
 
 @contextlib.asynccontextmanager
 async def serving_status(operator: Operator) -> AsyncIterator[None]:
-    """Serve an operator's status API on the socket until the block ends."""
+    """Serve an operator's status API on a Unix socket until the `async with` block ends."""
     recent = Recent(operator._internals.counters)
 
     def load() -> RouteGroup:
@@ -46,12 +46,15 @@ async def serving_status(operator: Operator) -> AsyncIterator[None]:
 
 @contextlib.asynccontextmanager
 async def serving_routes(load: Load) -> AsyncIterator[None]:
-    """Serve the routes that `load` returns on the socket until the block ends."""
+    """Serve the HTTP routes that `load` returns on a Unix socket until the `async with` block ends."""
     async with contextlib.AsyncExitStack() as stack:
         try:
             listener, path = sockets.listen()
         except (OSError, AttributeError) as error:  # AttributeError: the platform has no Unix sockets
-            logger.debug("`opkit status` can't reach this process without --page: %s", error)
+            logger.debug(
+                "Cannot create the Unix socket for `opkit status`, which will need the --page address instead: %s",
+                error,
+            )
         else:
             stack.callback(path.unlink, missing_ok=True)
             stack.callback(listener.close)

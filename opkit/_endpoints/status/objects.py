@@ -27,10 +27,12 @@ if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
 LONGEST = 1000
-"""The maximum number of rows per page."""
+"""The maximum number of objects in one page of results."""
 
 NUMBER = re.compile(r"[0-9]{1,10}")
-"""The pattern for numeric parameters. The length is limited because `int` rejects thousands of digits."""
+"""
+The pattern for numeric query parameters. It allows only ten digits, because `int` raises an error for very long ones.
+"""
 
 # The number of objects examined before yielding to the event loop.
 _SLICE = 500
@@ -41,17 +43,19 @@ _ROWS = 50
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Query:
-    """Store the parameters of an object query."""
+    """Store the filter and paging parameters of a `GET /api/v1/objects` request."""
 
     controller: str | None = None
     state: ObjectState | None = None
     text: str = ""
-    """Substrings of `namespace/name`, separated by spaces, in any order and case."""
+    """Search words, separated by spaces. Each must occur in the object's `namespace/name`, ignoring case."""
     limit: int = 200
     after: str = ""
-    """The `next` cursor of the previous page."""
+    """The paging cursor: the `next` value from the response with the previous page."""
     way: str = ""
-    """The ID of an error message, to list only the objects that fail with it."""
+    """
+    The hash of an error message, from `/api/v1/failures`. If set, only objects that fail with that error are listed.
+    """
     is_ours: bool = False
     """Whether to list only the objects assigned to this replica."""
 
@@ -60,9 +64,9 @@ class Query:
         """Parse query parameters. Raises `ValueError`."""
         limit, state = given.get("limit", "200"), given.get("state") or None
         if not (NUMBER.fullmatch(limit) and 0 < int(limit) <= LONGEST):
-            raise ValueError(f"limit must be a number from 1 to {LONGEST}, not {limit!r}")
+            raise ValueError(f"the query parameter limit must be a number from 1 to {LONGEST}, not {limit!r}")
         if state is not None and state not in list(ObjectState):
-            raise ValueError(f"state must be one of {', '.join(ObjectState)}, not {state!r}")
+            raise ValueError(f"the query parameter state must be one of {', '.join(ObjectState)}, not {state!r}")
         if unknown := given.keys() - {"controller", "state", "q", "limit", "after", "way", "ours"}:
             raise ValueError(f"unknown parameter {min(unknown)!r}")
         return cls(
@@ -90,7 +94,9 @@ class Query:
 
     @property
     def place(self) -> tuple[str, int, str]:
-        """Decode the cursor into the controller, position and UID of the last returned object."""
+        """
+        Decode the paging cursor into the controller name, list index and UID of the last object on the previous page.
+        """
         controller, *rest = self.after.rsplit(" ", 2)
         return (controller, int(rest[0]), rest[1]) if len(rest) == 2 and NUMBER.fullmatch(rest[0]) else ("", -1, "")
 
@@ -116,7 +122,11 @@ async def page(operator: Operator, query: Query) -> dict[str, Any]:
 
 
 def _after(uids: list[str], position: int, uid: str) -> int:
-    """Return the index after the cursor's object, which may have moved or been deleted."""
+    """
+    Return the index in `uids` at which the next page starts.
+
+    The previous page ended with `uid` at `position`, but that object may have moved or been deleted since.
+    """
     if position < len(uids) and uids[position] == uid:
         return position + 1
     return uids.index(uid) + 1 if uid in uids else position
@@ -125,7 +135,7 @@ def _after(uids: list[str], position: int, uid: str) -> int:
 async def _matching(
     one: ControllerSnapshot, query: Query, uids: list[str], start: int
 ) -> AsyncIterator[tuple[int, Raw]]:
-    """Yield the position and body of each matching object."""
+    """Yield the index in `uids` and the body of each object that matches the query."""
     for place in range(start, len(uids)):
         if place % _SLICE == _SLICE - 1:
             await asyncio.sleep(0)
@@ -136,7 +146,11 @@ async def _matching(
 
 @functools.lru_cache(maxsize=10_000)  # the same messages recur in every query
 def group_id(message: str) -> str:
-    """Return the ID by which failing objects are grouped. Equivalent messages have the same ID."""
+    """
+    Return a short hash of an error message, by which failing objects are grouped.
+
+    Messages that differ only in words with digits have the same hash.
+    """
     return hashlib.blake2s(normalize_message(message).encode("utf-8", "replace"), digest_size=6).hexdigest()
 
 
@@ -161,7 +175,7 @@ def _has_words(text: str, words: Sequence[str]) -> bool:
 
 
 def row(one: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[str, Any]:
-    """Return an object's state in one controller, as an API row."""
+    """Return an object's reconcile state in one controller, as an item of the `/api/v1/objects` response."""
     request, results, meta = one.request(uid), one.controller.results, metadata(raw)
     state = one.state_of(request) if request is not None else None
     began = request.started if request is not None and state is ObjectState.RUNNING else results.last_run.get(uid)

@@ -1,4 +1,4 @@
-"""Summarize an operator's controllers, watches and poll handlers for `/api/v1/overview`."""
+"""Summarize an operator's controllers, watches and `@opkit.poll` handlers for `/api/v1/overview`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _SLICE = 5000
 
 
 async def overview(operator: Operator, recent: Recent, lag: float) -> dict[str, Any]:
-    """Return the current overview. `lag` is the event loop lag in seconds."""
+    """Return the response of `/api/v1/overview`. `lag` is the event loop lag in seconds."""
     if recent.began is None:
         recent.note(operator.clock.now())
     selected = {one.name: await _selected(one) for one in snapshots(operator) if not one.controller.view.shows_all}
@@ -92,7 +92,7 @@ def _controller(
 
 
 async def _selected(one: ControllerSnapshot) -> int:
-    """Count the objects that a controller selects from a shared watch, yielding to the loop between slices."""
+    """Count the cached objects that match a controller's selectors, regularly yielding to the event loop."""
     store, view, count = one.controller.store, one.controller.view, 0
     uids = list(store)
     for start in range(0, len(uids), _SLICE):

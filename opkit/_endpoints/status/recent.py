@@ -1,4 +1,6 @@
-"""Compute each controller's rates and durations over the last five minutes, from snapshots of its counters."""
+"""
+Compute each controller's reconcile rates and durations over the last five minutes, from snapshots of its counters.
+"""
 
 from __future__ import annotations
 
@@ -14,10 +16,10 @@ from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.shared_task import SharedTask
 
 INTERVAL = 10.0
-"""Seconds between snapshots."""
+"""Seconds between two snapshots of the controllers' counters."""
 
 WINDOW = 300.0
-"""The length of the window in seconds."""
+"""The period, in seconds, over which reconcile rates and durations are computed."""
 
 # The minimum window. Otherwise one run in the first second would count as 60 per minute.
 _SHORTEST = 60.0
@@ -32,25 +34,30 @@ class _Snapshot:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RecentRates:
-    """Store a controller's recent rates and durations. Durations are in seconds, or `None` if nothing ran."""
+    """
+    Store a controller's recent reconcile rates and duration percentiles. Those are in seconds, or `None` if nothing
+    ran.
+    """
 
     runs_per_minute: float
     failures_per_minute: float
     p50: float | None
     p99: float | None
     history: list[int]
-    """The number of runs in each interval, oldest first; the last interval ends now."""
+    """The number of reconciles in each 10-second interval, oldest first. The last interval ends now."""
 
 
 class Recent:
-    """Keep recent counter snapshots for all controllers of an operator."""
+    """Keep five minutes of snapshots of each controller's reconcile counters, to compute recent rates from."""
 
     def __init__(self, counters: Counters) -> None:
         self._counters = counters
         self.began: float | None = None
-        """The time of the first snapshot, which is the operator's start."""
+        """The monotonic time of the first counter snapshot, which counts as the operator's start time."""
         self.running = SharedTask(self._run, "counter snapshots")
-        """A context manager that takes snapshots and measures the loop's lag during its block."""
+        """
+        A context manager that takes periodic counter snapshots and measures the event loop's lag during its block.
+        """
         kept = int(WINDOW / INTERVAL) + 1
         self._notes: dict[str, collections.deque[_Snapshot]] = collections.defaultdict(
             lambda: collections.deque(maxlen=kept)
@@ -63,14 +70,14 @@ class Recent:
                 await asyncio.sleep(INTERVAL)
 
     def note(self, now: float) -> None:
-        """Take a snapshot of the counters."""
+        """Take a snapshot of every controller's reconcile counters."""
         if self.began is None:
             self.began = now
         for name, one in self._counters.controllers.items():
             self._notes[name].append(_Snapshot(now, one.errors, tuple(one.took.counts)))
 
     def pace(self, one: ControllerCounters, now: float) -> RecentRates:
-        """Return a controller's rates and durations since the oldest snapshot in the window."""
+        """Return a controller's reconcile rates and duration percentiles over the last five minutes."""
         began = self.began if self.began is not None else now
         notes = self._notes.get(one.name, ())
         before = next((note for note in notes if now - note.at <= WINDOW), None)

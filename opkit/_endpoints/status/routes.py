@@ -1,13 +1,13 @@
 """
 Define the routes of the read-only JSON status API.
 
-    GET /api/v1/overview          the operator's controllers, watches and polls
+    GET /api/v1/overview          the operator's controllers, watches and `@opkit.poll` handlers
     GET /api/v1/objects           a page of objects; ?controller=&state=&q=&way=&ours=&limit=&after=
     GET /api/v1/failures          failing objects, grouped by error
     GET /api/v1/objects/{resource}/{namespace or -}/{name}
-                                  one object and its decisions
-    GET /api/v1/stream            the overview as server-sent events; with ?object=, an object's decisions
-    GET /api/v1/plan              the plan, as `opkit check` prints it
+                                  one object and its recent events, reconciles and writes
+    GET /api/v1/stream            the overview as server-sent events; with ?object=, that object's history
+    GET /api/v1/plan              the controllers and their handlers, as `opkit check` prints them
     GET /sign-in                  exchange a bearer token for a session cookie
 """
 
@@ -42,7 +42,7 @@ HEADERS = {
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
 }
-"""The headers of every response."""
+"""The caching and security headers sent with every response of the status API."""
 
 # The number of rows serialized before yielding to the event loop.
 _ROWS = 100
@@ -72,7 +72,11 @@ def route_group(state: StatusSource, authenticator: Authenticator) -> RouteGroup
 
 
 def addressed(handler: RouteHandler, authenticator: Authenticator) -> RouteHandler:
-    """Wrap a handler that exposes no operator data, such as the web UI's document, to check only the host."""
+    """
+    Wrap an HTTP handler so that it checks the `Host` header but needs no token.
+
+    Use this only for routes that expose no operator data, such as the web UI's HTML page.
+    """
 
     async def checked(request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
         refused = authenticator.misdirection(request.headers)
@@ -136,7 +140,7 @@ def _response(text: str, status: int = 200) -> aiohttp.web.Response:
 
 
 async def _text_of_rows(rows: Sequence[object], rest: dict[str, object]) -> str:
-    """Serialize a page of up to 1,000 rows as JSON, yielding to the loop between slices."""
+    """Serialize a page of up to 1,000 objects as JSON, regularly yielding to the event loop."""
     parts = []
     for start in range(0, len(rows), _ROWS):
         parts.append(json.dumps(rows[start : start + _ROWS])[1:-1])

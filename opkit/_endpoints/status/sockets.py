@@ -27,7 +27,7 @@ def folders() -> list[Path]:
 
 def listen() -> tuple[socket.socket, Path]:
     """Return a listening socket and its path. Raises `OSError` if no directory is usable."""
-    error = OSError("no directory for the socket")
+    error = OSError("no directory is available for the status API's Unix socket")
     for folder in folders():
         try:
             _make_private(folder)
@@ -42,7 +42,9 @@ def _make_private(folder: Path) -> None:
     """Create the directory. Raises `PermissionError` if another user owns it or can access it."""
     folder.mkdir(mode=0o700, exist_ok=True)
     if not _is_private(folder):
-        raise PermissionError(f"{folder} is accessible to other users")
+        raise PermissionError(
+            f"cannot put the status socket in {folder}: it must be a directory that only this user can access"
+        )
 
 
 def _is_private(folder: Path) -> bool:
@@ -69,7 +71,7 @@ def _listen_in(folder: Path) -> tuple[socket.socket, Path]:
 
 
 def live_sockets() -> list[Path]:
-    """Return the sockets that have a listener, and remove the stale ones."""
+    """Return the paths of the Unix sockets on which an operator is listening, and delete the stale socket files."""
     return [path for folder in folders() for path in _found_in(folder) if _is_alive(path)]
 
 
@@ -81,7 +83,7 @@ def _found_in(folder: Path) -> list[Path]:
 
 
 def _is_alive(path: Path) -> bool:
-    """Return whether a process listens on the socket, and remove it if none does."""
+    """Return whether a process listens on a Unix socket. If none does, delete the socket file."""
     try:
         connect(path).close()
     except ConnectionRefusedError:
@@ -93,7 +95,7 @@ def _is_alive(path: Path) -> bool:
 
 
 def _clean_up(folder: Path) -> None:
-    """Remove stale sockets, without connecting to processes that are known to be alive."""
+    """Delete the socket files of processes that have exited. Sockets whose PID still exists are not probed."""
     for path in _found_in(folder):
         try:
             os.kill(pid_of(path), 0)
@@ -102,12 +104,15 @@ def _clean_up(folder: Path) -> None:
 
 
 def pid_of(path: Path) -> int:
-    """Return the PID of a socket's process, in that process's PID namespace."""
+    """
+    Return the PID in a socket's file name. It is valid only in the PID namespace of the process that created the
+    socket.
+    """
     return int(path.name.partition("-")[0])
 
 
 def connect(path: Path) -> socket.socket:
-    """Connect to a socket. Raises `OSError`."""
+    """Connect to an operator's Unix socket. Raises `OSError`."""
     connection = socket.socket(socket.AF_UNIX)
     try:
         connection.settimeout(_TIMEOUT)

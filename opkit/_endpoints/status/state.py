@@ -1,7 +1,7 @@
 """
 Provide an operator's status as JSON-compatible data.
 
-Messages from user code are truncated or hidden, according to `settings.page.messages`.
+Error messages from handlers are truncated or hidden, according to `settings.page.messages`.
 """
 
 from __future__ import annotations
@@ -28,17 +28,19 @@ _FRESH = 0.5
 
 
 class StatusSource(Protocol):
-    """Provide the status of one operator, or of several processes merged."""
+    """Provide the data for the status API, from one operator or merged from several child processes."""
 
     @property
     def running(self) -> Callable[[], contextlib.AbstractAsyncContextManager[object]]:
-        """Return a context manager that samples the controllers' counters during its block."""
+        """
+        Return a context manager that periodically samples the reconcile counters during its block, for recent rates.
+        """
 
     async def overview(self) -> dict[str, Any]:
-        """Return a summary of the controllers, watches and poll handlers."""
+        """Return a summary of the controllers, watches and `@opkit.poll` handlers."""
 
     async def objects(self, query: Query) -> dict[str, Any]:
-        """Return a page of objects."""
+        """Return one page of the objects that match the query, with their reconcile states."""
 
     async def failures(self) -> dict[str, Any]:
         """Return the failing objects, grouped by error."""
@@ -51,7 +53,7 @@ class StatusSource(Protocol):
 
 
 class _Shared:
-    """Cache a response for half a second, so that many clients cost no more than one."""
+    """Cache a status API response for half a second, so that many clients cost no more than one."""
 
     def __init__(self, look: Callable[[], Awaitable[dict[str, Any]]]) -> None:
         self._look = look
@@ -70,14 +72,16 @@ class OperatorStatus:
     """Provide the status of one operator. Call all methods in its event loop."""
 
     def __init__(self, operator: Operator, recent: Recent | None = None) -> None:
-        """Wrap an operator, optionally reusing counter snapshots that are already being taken."""
+        """Provide the status of `operator`. Pass `recent` to reuse a running sampler of its reconcile counters."""
         self._operator = operator
         self._recent = recent or Recent(operator._internals.counters)
         self.running = self._recent.running
         self.overview = _Shared(self._overview)
-        """The cached summary of the controllers, watches and poll handlers."""
+        """
+        An async function that returns a briefly cached summary of the controllers, watches and `@opkit.poll` handlers.
+        """
         self.failures = _Shared(self._failures)
-        """The cached groups of failing objects."""
+        """An async function that returns a briefly cached list of the failing objects, grouped by error message."""
 
     async def _overview(self) -> dict[str, Any]:
         found = await overview(self._operator, self._recent, meter.lag())
@@ -89,7 +93,7 @@ class OperatorStatus:
         return {"failures": [{**self._with_texts(one), "objects": self._all_with_texts(one)} for one in found]}
 
     async def objects(self, query: Query) -> dict[str, Any]:
-        """Return a page of objects."""
+        """Return one page of the objects that match the query, with their reconcile states."""
         found = await page(self._operator, query)
         return {**found, "objects": self._all_with_texts(found)}
 

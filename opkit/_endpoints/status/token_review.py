@@ -1,8 +1,9 @@
 """
-Authenticate and authorize bearer tokens with the API server.
+Authenticate and authorize the bearer tokens of status API clients through the Kubernetes API server.
 
-A TokenReview identifies the user, and a SubjectAccessReview checks the verb `get` on the path `/opkit`. Reviews store
-nothing, so a standby may send them too. Results are cached to limit the load on the API server.
+A TokenReview identifies the user, and a SubjectAccessReview checks the verb `get` on the non-resource URL `/opkit`.
+Neither changes the cluster, so replicas that are not the leader may send them too. Results are cached to limit the load
+on the API server.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("opkit.doors")
 
 PATH = "/review"
-"""The path at which a child process reviews tokens for its parent."""
+"""The internal HTTP path at which, with `--processes`, the parent process asks a child process to check a token."""
 
 _TOKENS = Resource("authentication.k8s.io", "v1", "tokenreviews", kind="TokenReview", namespaced=False)
 _ACCESS = Resource("authorization.k8s.io", "v1", "subjectaccessreviews", kind="SubjectAccessReview", namespaced=False)
@@ -46,15 +47,18 @@ _ALLOWED_TTL, _REJECTED_TTL = 60.0, 5.0
 _MOST = 1000
 _AT_ONCE = 8
 
-_UNCONNECTED: Rejection = 500, "the operator is not connected yet"
+_UNCONNECTED: Rejection = 500, "the operator is not connected to the API server yet"
 _UNANSWERED: Rejection = 500, "cannot review the token with the API server; see the operator's log"
 
 Review = Callable[[str], Awaitable[Rejection | None]]
-"""A function that reviews a token and returns a rejection, or `None` for a valid token."""
+"""
+A function that checks a bearer token with the API server. It returns an HTTP rejection, or `None` if the token is
+valid.
+"""
 
 
 class Reviewer:
-    """Review tokens through an operator's API client."""
+    """Check bearer tokens by sending a TokenReview and a SubjectAccessReview through an operator's API client."""
 
     def __init__(self, operator: Operator) -> None:
         self._operator = operator
@@ -70,7 +74,9 @@ class Reviewer:
             async with asyncio.timeout(_TIMEOUT):
                 refused = await _reviewed(cluster, token)
         except NotFound:
-            self._log_failure("the review APIs are not served, as on the embedded server; use --page-token FILE")
+            self._log_failure(
+                "the API server has no TokenReview or SubjectAccessReview API; use --page-token FILE instead"
+            )
         except ApiError as error:
             self._log_failure(error.message or str(error))
         except TimeoutError:
@@ -81,7 +87,10 @@ class Reviewer:
         return _UNANSWERED
 
     def _log_failure(self, reason: str) -> None:
-        """Log a failure unless it repeats the last one, since any client can cause reviews."""
+        """
+        Log why a token could not be checked. A repeated reason is not logged again, so that clients cannot flood the
+        log.
+        """
         if reason != self._last_error:
             logger.warning("Cannot review a status API token with the API server: %s", reason)
         self._last_error = reason
@@ -96,7 +105,8 @@ async def _reviewed(cluster: ClusterApi, token: str) -> Rejection | None:
     if (await _create_review(cluster, _ACCESS, {**who, "nonResourceAttributes": _PERMISSION})).get("allowed"):
         return None
     return 403, (
-        f"{who['user']} is not authorized: it needs the verb {_PERMISSION['verb']} on the path {_PERMISSION['path']}"
+        f"{who['user']} is not authorized: the user needs the RBAC verb {_PERMISSION['verb']} on the "
+        f"non-resource URL {_PERMISSION['path']}"
     )
 
 
@@ -107,7 +117,7 @@ async def _create_review(cluster: ClusterApi, kind: Resource, spec: dict[str, An
 
 @dataclasses.dataclass(slots=True, eq=False)
 class _Known:
-    """Store the cached result for one token."""
+    """Store the cached TokenReview result for one token, and when it expires."""
 
     refusal: Rejection | None = None
     until: float | None = None
@@ -139,7 +149,10 @@ class Reviews:
 
 
 def internal_route_group(operator: Operator) -> RouteGroup:
-    """Return the route on which the parent process requests token reviews. It has no authentication."""
+    """
+    Return the unauthenticated internal route at which, with `--processes`, the parent process has this child check
+    tokens.
+    """
     review = Reviewer(operator)
 
     async def answer(request: aiohttp.web.Request) -> aiohttp.web.Response:
