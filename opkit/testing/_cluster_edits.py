@@ -1,7 +1,8 @@
 """
 Let a test read and modify the simulated cluster as another client would.
 
-Writes go to the store with the API server's validation. The operator sees them when virtual time next runs.
+Writes are validated as the API server would validate them. The operator sees them when the test next calls `drain`,
+`advance` or `settle`.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ _OTHER_CLIENT = Options(manager="someone-else")
 
 
 class ClusterEdits:
-    """Read and modify a test's cluster as a client other than the operator."""
+    """Read and modify a test's simulated cluster as a client other than the operator, such as kubectl."""
 
     def __init__(self, store: ClusterStore, plan: Plan, recorder: Recorder) -> None:
         self.store = store
@@ -119,7 +120,7 @@ class ClusterEdits:
     @remembered
     def delete(self, ref: Reference, propagation: Propagation = "background") -> None:
         """
-        Delete an object as `kubectl delete` does; with finalizers it is only marked.
+        Delete an object as `kubectl delete` does. An object with finalizers only gets a deletion timestamp.
 
         Its children are deleted after it (`"background"`), before it (`"foreground"`), or kept (`"orphan"`).
         """
@@ -132,7 +133,11 @@ class ClusterEdits:
         self.store.delete(endpoint, target.name, target.namespace, options)
 
     def fail(self, verb: str, resource: ResourceName = "*", subresource: str | None = None) -> RequestFailure:
-        """Select API requests to fail. Call a method on the result to choose how, such as `.once(status=409)`."""
+        """
+        Select the operator's API requests that are to fail.
+
+        Call a method on the result to choose how they fail, such as `.once(status=409)`.
+        """
         plural = resource if resource == "*" else self._names.resource(resource).plural
         self._recorder.note("fault", f"{verb} {plural}{f'/{subresource}' if subresource else ''}")
         if verb == "patch_status":
@@ -140,7 +145,7 @@ class ClusterEdits:
         return self._faults.fail(verb, str(plural), subresource)
 
     def get(self, resource: ResourceName | Handle, name: str | None = None, namespace: str = "default") -> Body:
-        """Return an object as it is stored. Raises `NotFound`."""
+        """Return an object from the simulated cluster, not from the operator's cache. Raises `NotFound`."""
         target = self._named(resource, name, namespace)
         endpoint = endpoint_of(self.store, target.resource)
         return Body.of(endpoint.decode(self.store.get(endpoint, target.name, target.namespace)))
@@ -152,7 +157,7 @@ class ClusterEdits:
         return [Body.of(endpoint.decode(one)) for one in self.store.list(endpoint, Selection(namespace)).records]
 
     def exists(self, resource: ResourceName | Handle, name: str | None = None, namespace: str = "default") -> bool:
-        """Return whether an object exists. For a handle, the UID must match too."""
+        """Return whether an object exists. If it is given as the handle that `add` returned, its UID must match too."""
         target = self._named(resource, name, namespace)
         endpoint = endpoint_of(self.store, target.resource)
         record = self.store.find(endpoint, target.name, target.namespace)
@@ -172,8 +177,9 @@ class ClusterEdits:
 
     def _uid(self, ref: Reference | None) -> str | None:
         """
-        Return the UID of the object that `ref` names. For a deleted object, use the last one reconciled under that
-        name.
+        Return the UID of the object that `ref` names.
+
+        If no such object exists now, return the UID of the last reconciled object with that name.
         """
         if ref is None:
             return None
@@ -189,7 +195,11 @@ class ClusterEdits:
 
 
 def as_received(value: Any, *, nulls: bool = False) -> Any:
-    """Return a body as a server receives it from opkit's client. Raises `TypeError` or 400 if it is not JSON."""
+    """
+    Round-trip a body through JSON, so that it looks as if the API server had received it over HTTP.
+
+    Raises `TypeError`, or `ApiError` with status 400, if the body is not valid JSON data.
+    """
     return payloads.decode(serialize(as_json(value, nulls=nulls)))
 
 

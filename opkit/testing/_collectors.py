@@ -25,7 +25,7 @@ _created_by: weakref.WeakKeyDictionary[Any, object] = weakref.WeakKeyDictionary(
 
 
 def process_context() -> contextvars.Context:
-    """Return the context for the tasks of a new simulated process."""
+    """Return a `contextvars` context that marks asyncio tasks as belonging to a new simulated operator process."""
     context = contextvars.copy_context()
     context.run(_process.set, object())
     return context
@@ -46,7 +46,7 @@ class _Registration:
     collector: Any
     replaced: set[Any]
     importer: dict[str, Any] | None
-    """The globals of the module whose import created the collector."""
+    """The globals of the module that registered the Prometheus collector at import time, or `None`."""
 
 
 class Collectors:
@@ -99,14 +99,16 @@ class Collectors:
         self._log.append(_Registration(registry, collector, replaced, importer))
 
     def _is_outdated(self, collector: Any, is_importing: bool) -> bool:
-        """Return whether a collector belongs to another simulated process."""
+        """
+        Return whether a Prometheus collector was registered by another simulated operator process, and may be replaced.
+        """
         if is_importing:
             return collector not in self._imported
         return _created_by.get(collector, _process.get()) is not _process.get()
 
     @contextlib.contextmanager
     def temporary(self) -> Iterator[None]:
-        """After a `with` block, restore the Prometheus collectors that were replaced in it."""
+        """When the `with` block ends, restore the Prometheus collectors that were replaced during it."""
         start = len(self._log)
         try:
             yield
@@ -125,7 +127,7 @@ class Collectors:
 
 
 def _importer() -> dict[str, Any] | None:
-    """Return the globals of the module that is being imported by the caller, if any."""
+    """Return the globals of the module whose top-level code is on the call stack, or `None` if no import is running."""
     for frame, _ in traceback.walk_stack(None):
         if frame.f_code.co_name == "<module>":
             return frame.f_globals

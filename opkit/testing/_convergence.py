@@ -1,8 +1,8 @@
 """
-Check that an operator reaches the same final state when it is killed midway.
+Check that an operator reaches the same final cluster state when it is killed midway through a test.
 
-The test's steps are recorded and then replayed on new injectors, with a kill after each step in turn. Injected faults
-are not replayed.
+The test's calls to its `FakeEventInjector` are recorded as steps. For each step, the whole test is replayed against a
+new operator and cluster, with the operator killed after that step. Injected faults are not replayed.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d
 
 
 class Replayable(Protocol):
-    """Describe the injector methods that a replay needs."""
+    """Describe the `FakeEventInjector` methods that are needed to replay a test."""
 
     store: ClusterStore
     history: History
@@ -62,16 +62,16 @@ class Replayable(Protocol):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Step:
-    """Record one call of an injector method, for replay."""
+    """Store one call that a test made to its `FakeEventInjector`, such as `add` or `modify`, for replay."""
 
     method: str
     args: tuple[Any, ...]
     options: Mapping[str, Any]
     owners: Mapping[str, Handle] = dataclasses.field(default_factory=dict)
-    """By UID: the existing objects that owner references in the arguments point to."""
+    """The objects that owner references in the call's arguments point to, by UID. A replay looks up their new UIDs."""
 
     def play(self, injector: Replayable) -> None:
-        """Repeat the call on another injector, ignoring a missing object."""
+        """Repeat the recorded call on another `FakeEventInjector`, ignoring `NotFound`."""
         args, options = copy.deepcopy((self.args, dict(self.options)))
         # An owner may have another UID in a replay. With the old one, its child would be garbage-collected.
         for reference in _references((args, options)):
@@ -90,7 +90,7 @@ class Step:
 
 
 class History:
-    """Record a test's calls to an injector in order, ignoring nested calls."""
+    """Record a test's calls to its `FakeEventInjector` in order, without the calls that those make internally."""
 
     def __init__(self) -> None:
         self.steps: list[Step] = []
@@ -104,7 +104,9 @@ class History:
         options: Mapping[str, Any],
         store: ClusterStore,
     ) -> R:
-        """Call `function`, and record it as a step if it succeeds and is not nested in another step."""
+        """
+        Call an injector method, and record the call for replay unless it fails or was made by another injector method.
+        """
         step = None
         if not self._depth:
             owners = _owners(store, {one["uid"] for one in _references((args, options))})
@@ -120,7 +122,7 @@ class History:
 
 
 def remembered(method: M) -> M:
-    """Decorate an injector method so that its calls are recorded for replay."""
+    """Decorate a `FakeEventInjector` method so that `check_converges` can replay its calls."""
 
     @functools.wraps(method)
     def call(self: Replayable, *args: Any, **options: Any) -> Any:
@@ -130,7 +132,7 @@ def remembered(method: M) -> M:
 
 
 def _references(value: Any) -> Iterator[Raw]:
-    """Yield the owner references in the arguments of a step."""
+    """Yield the Kubernetes owner references found anywhere in the arguments of a recorded call."""
     if isinstance(value, dict) and isinstance(value.get("uid"), str) and "kind" in value:
         yield value
     elif isinstance(value, (dict, list, tuple)):
@@ -157,7 +159,9 @@ def _copied(value: Any) -> Any:
 
 
 def _by_name(value: Any) -> Any:
-    """Replace a handle by a name reference, because the object has another UID in a replay."""
+    """
+    Replace an object handle by a (resource, name, namespace) tuple, because the object has another UID in a replay.
+    """
     return (value.resource, value.name, value.namespace) if isinstance(value, Handle) else value
 
 
@@ -165,9 +169,9 @@ def check(
     history: History, expected: ClusterStore, fresh: Callable[[], Replayable], ignore: Collection[str] = ()
 ) -> None:
     """
-    Replay a test's steps, killing the operator at each step in turn, and compare the final states with `expected`.
+    Replay a test once per step, killing the operator at that step, and compare the final cluster with `expected`.
 
-    Each step is tried twice: with a kill before the operator sees it, and with a kill after the operator starts acting
+    Each step is tried twice: the operator is killed before it sees the step's change, and after it has started to act
     on it. Raises `AssertionError` for the first final state that differs.
     """
     wanted = state(expected, ignore)
@@ -179,12 +183,14 @@ def check(
                 _play(injector, history.steps, position, begun)
                 found = state(injector.store, ignore)
             if found != wanted:
-                moment = "begun to act on it" if begun else "noticed it"
+                moment = (
+                    "after the operator had begun to act on the change"
+                    if begun
+                    else "before the operator saw the change"
+                )
                 raise AssertionError(
-                    f"killed after step {position + 1}, {step}, {'once' if begun else 'before'} it had {moment}, the "
-                    "operator ends in a different state:\n  "
-                    + "\n  ".join(_differences(wanted, found))
-                    + f"\n{injector.timeline()}"
+                    f"the cluster ends in a different state if the operator is killed after step {position + 1}, "
+                    f"{step} ({moment}):\n  " + "\n  ".join(_differences(wanted, found)) + f"\n{injector.timeline()}"
                 )
 
 
@@ -199,7 +205,11 @@ def _play(injector: Replayable, steps: list[Step], killed_after: int, begun: boo
 
 
 def state(store: ClusterStore, ignore: Collection[str] = ()) -> dict[str, Raw]:
-    """Return a store's objects by kind and name, without UIDs, versions, times and the dotted paths in `ignore`."""
+    """
+    Return a simulated cluster's objects by resource and name, in a form that can be compared between replays.
+
+    UIDs, resource versions, timestamps and the dotted field paths in `ignore` are left out.
+    """
     bodies: dict[str, Raw] = {}
     for resource in topology.resources(store):
         if resource.plural in _NO_STATE:

@@ -1,4 +1,6 @@
-"""Create the CRDs of a test: those of typed classes, and those in the files beside the handlers."""
+"""
+Install a test's CRDs: those generated from `@opkit.resource` classes, and those in YAML files beside the handlers.
+"""
 
 from __future__ import annotations
 
@@ -19,12 +21,12 @@ logger = logging.getLogger("opkit.testing")
 
 
 def crds_of(store: ClusterStore) -> Endpoint:
-    """Return the endpoint of a store's CRDs."""
+    """Return the simulated API server's endpoint for CustomResourceDefinitions."""
     return store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
 
 
 def define(store: ClusterStore, plan: Plan, folders: Iterable[Path]) -> None:
-    """Create the CRDs of the plan's typed classes, and those in these folders."""
+    """Install the CRDs generated from the operator's `@opkit.resource` classes, and those found in these folders."""
     definitions = crds_of(store)
     typed = {body["metadata"]["name"]: body for body in plan.definitions}
     # A CRD file of the same name was generated from the class, and may be out of date.
@@ -38,7 +40,9 @@ def define(store: ClusterStore, plan: Plan, folders: Iterable[Path]) -> None:
 
 
 def _found_in(folders: Iterable[Path]) -> Iterator[tuple[Path, Raw]]:
-    """Yield the first CRD of each name in these folders, with its file."""
+    """
+    Yield each CRD found in these folders, with its file. If several have the same name, only the first is yielded.
+    """
     seen: set[str] = set()
     for file, body in find_crds(folders, logger.warning):
         name = body["metadata"].get("name") if isinstance(body.get("metadata"), dict) else None
@@ -50,7 +54,7 @@ def _found_in(folders: Iterable[Path]) -> Iterator[tuple[Path, Raw]]:
 
 
 def permissive(plural: str, kind: str, group: str, version: str = "v1") -> dict[str, Any]:
-    """Return a namespaced CRD with a status subresource that accepts any object."""
+    """Return the manifest of a namespaced CRD that accepts any fields and has a status subresource."""
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",

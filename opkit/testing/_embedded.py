@@ -63,7 +63,9 @@ class EmbeddedCluster:
 
     @property
     def _embedded(self) -> EmbeddedServer:
-        assert self._running is not None, "the server only runs inside the `with` block"
+        assert self._running is not None, (
+            "the embedded API server is not running; use EmbeddedCluster in a `with` block"
+        )
         return self._running
 
     def __enter__(self) -> EmbeddedCluster:
@@ -84,7 +86,9 @@ class EmbeddedCluster:
         self._loop.close()
 
     def call(self, function: Callable[[], T]) -> T:
-        """Run a function in the server's thread, where it may use `store` and `faults`, and return its result."""
+        """
+        Run a function in the API server's thread and return its result. Only there may `store` and `faults` be used.
+        """
 
         async def run() -> T:
             return function()

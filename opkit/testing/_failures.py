@@ -1,4 +1,4 @@
-"""Define the errors with which opkit itself fails a test, such as for leftover tasks."""
+"""Define the errors with which opkit itself fails a test, for example when a handler leaves asyncio tasks running."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from opkit.errors import OpkitError
 
 class NotSettled(OpkitError):
     """
-    Report that `settle()` reached its virtual time limit with work left. The message lists that work.
+    Report that the operator was still busy when `settle()` reached its time limit. The message lists the work left.
 
     ```python
     import pytest
@@ -32,21 +32,21 @@ class LeftRunning(OpkitError):
 
 
 class RuntimeFailed(OpkitError):
-    """Report an error inside opkit, or in a task that is never awaited."""
+    """Report an exception raised inside opkit, or in an asyncio task that a handler started and never awaited."""
 
 
 def verify(errors: Sequence[BaseException], leftovers: Sequence[str]) -> None:
     """
-    Raise the first of `errors`, which occurred outside handler calls.
+    Fail a test by raising the first of `errors`, the exceptions that occurred outside handler calls.
 
-    If there are none, raise `LeftRunning` if `leftovers` names any task that outlived the operator.
+    If there are none, raise `LeftRunning` if `leftovers` names any asyncio task that outlived the operator.
     """
     for error in errors:
         if isinstance(error, OpkitError):
             raise error
         raise RuntimeFailed(
-            f"{type(error).__name__} outside any handler's run: {error}. The cause is a task that a handler started "
-            "and never awaited, or a bug in opkit"
+            f"{type(error).__name__} was raised outside any handler call: {error}. The cause is a task "
+            "that a handler started and never awaited, or a bug in opkit"
         ) from error
     if leftovers:
-        raise LeftRunning(f"still running after the operator has stopped: {', '.join(leftovers)}")
+        raise LeftRunning(f"these asyncio tasks are still running after the operator stopped: {', '.join(leftovers)}")

@@ -1,4 +1,4 @@
-"""Let a test pause a run just before its handler is called."""
+"""Let a test pause a reconcile just before its handler is called."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from opkit._runtime.handlers.run import Run, Source
 
 
 class Gate:
-    """Block one handler call until the gate is opened."""
+    """Block one handler call until the test calls `open`."""
 
     def __init__(self) -> None:
         self._opened = asyncio.Event()
@@ -24,10 +24,12 @@ class Gate:
 
 
 class Gates(dict[str, Gate]):
-    """Map handler names to gates. Each gate blocks one call."""
+    """Map the name of each handler that a test has paused to the `Gate` that blocks its next call."""
 
     def invoker(self, *args: Any) -> Invoker:
-        """Return an invoker that waits at these gates before it calls a handler."""
+        """
+        Return the object that calls the operator's handlers, extended to wait first if the test has paused the handler.
+        """
         return _GatedInvoker(self, *args)
 
 

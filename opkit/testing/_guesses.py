@@ -1,8 +1,9 @@
 """
-Create placeholder CRDs for the resources that handlers name and no file or class defines.
+Create placeholder CRDs for the resources that handlers use but no CRD file or `@opkit.resource` class defines.
 
-A plural such as `servicemonitors` does not give the spelling of the kind, and a decorator may omit the group and the
-version. A guess is therefore corrected when a handler or a test first uses more exact names.
+The names in such a CRD are guesses: a plural such as `servicemonitors` does not show the spelling of the kind, and a
+decorator may omit the group and the version. The CRD is therefore corrected when a handler or a test first uses more
+exact names.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ _GROUP = "example.com"
 
 
 class Guesses:
-    """Create and correct the placeholder CRDs of one simulated API server."""
+    """Create placeholder CRDs for the resources that a test did not define, and correct their guessed names later."""
 
     def __init__(self, store: ClusterStore, plan: Plan) -> None:
         self._store = store
@@ -36,7 +37,9 @@ class Guesses:
                 self._define(selector, selector.group or _GROUP, selector.version or "v1")
 
     def learn(self, wanted: ResourceSelector) -> None:
-        """Correct the kind, group or version of a placeholder CRD, if the server then serves `wanted`."""
+        """
+        Correct the guessed kind, group or version of a placeholder CRD, so that the simulated cluster serves `wanted`.
+        """
         if not self._made or self._is_served(wanted):
             return
         for key, selector in list(self._made.items()):
@@ -81,7 +84,9 @@ class Guesses:
             versions = [*record.body()["spec"]["versions"], {**body["spec"]["versions"][0], "storage": False}]
             self._store.patch(crds, name, None, {"spec": {"versions": versions}})
         else:
-            raise ManifestError(f"the CRD {name} beside the handlers does not serve {selector}")
+            raise ManifestError(
+                f"the CRD {name} in the handlers' directory does not serve {selector}, which a handler uses"
+            )
 
 
 def _names(name: str) -> tuple[str, str]:

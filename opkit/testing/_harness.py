@@ -26,7 +26,10 @@ START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 
 
 class Harness(Records, abc.ABC):
-    """Own a test's handlers, store and virtual loops, and raise the errors that occur outside handler calls."""
+    """
+    Manage a test's handler modules, simulated cluster and event loops, and raise errors that occur outside handler
+    calls.
+    """
 
     def __init__(
         self,
@@ -42,7 +45,7 @@ class Harness(Records, abc.ABC):
     ) -> None:
         self.seed = seed
         self.history = History()
-        """The test's steps so far, for `check_converges`."""
+        """The calls that the test has made on this object so far, which `check_converges` replays."""
         self._settings = settings or Settings()
         self._start = start or START
         self._namespaces = tuple(namespaces)
@@ -68,13 +71,13 @@ class Harness(Records, abc.ABC):
 
     @abc.abstractmethod
     def _stop(self) -> list[str]:
-        """Stop all processes, and return the names of the tasks that they left running."""
+        """Stop all simulated operator processes, and return the names of the asyncio tasks that they left running."""
 
     def _wall(self) -> datetime.datetime:
         return self._start + datetime.timedelta(seconds=self._now())
 
     def _new_loop(self, seed: int) -> VirtualLoop:
-        """Create a loop whose errors are collected, and which is closed with the harness."""
+        """Create a virtual-time event loop whose unhandled errors fail the test. It is closed when the test ends."""
         loop = VirtualLoop(seed)
         loop.set_exception_handler(self._on_loop_error)
         self._loops.append(loop)
@@ -93,7 +96,10 @@ class Harness(Records, abc.ABC):
                 self.close()
 
     def close(self) -> None:
-        """Stop the operator, and raise any unreported problem: an internal error, a leftover task or a real sleep."""
+        """
+        Stop the operator, and raise any error not raised yet: a bug in opkit, a task left running or a `time.sleep`
+        call.
+        """
         if self._closed:
             return
         self._closed = True
@@ -120,7 +126,10 @@ class Harness(Records, abc.ABC):
 
     @contextlib.contextmanager
     def _guarded(self) -> Iterator[None]:
-        """Forbid real sleeps during a block in which handlers run, and raise runtime errors afterwards."""
+        """
+        Wrap a block in which handlers run: forbid `time.sleep`, and afterwards raise any error from outside handler
+        calls.
+        """
         with no_real_sleep(*self._loops), self._code.in_place():
             yield
         self._raise_errors()
@@ -129,7 +138,9 @@ class Harness(Records, abc.ABC):
         verify(self._take_errors(), ())
 
     def _take_errors(self) -> list[BaseException]:
-        """Return the runtime errors that occurred since the last call."""
+        """
+        Return the errors that must fail the test, such as operator crashes, that occurred since this was last called.
+        """
         errors = [error for loop in self._loops for error in loop.errors]
         errors += [*self._recorder.bugs, *self._recorder.take_mistakes()]
         errors += [error for process in self._processes() if (error := process.error()) is not None]

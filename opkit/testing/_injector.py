@@ -1,4 +1,4 @@
-"""Run unmodified handlers in the real runtime, against a simulated API server, in virtual time."""
+"""Run unmodified handlers in the real operator code, against a simulated API server, in virtual time."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class FakeEventInjector(Harness, Observations):
     `event_injector` fixture creates injectors and closes them; otherwise use a `with` block. Closing stops the operator
     and raises any error that has not been reported yet.
 
-    - `handlers`: a path, a module or a registry.
+    - `handlers`: a file or directory, a module, or an `opkit.Registry`.
     - `settings`: the operator's settings, as in production.
     - `seed`: selects the order of simultaneous tasks (0 is asyncio's order) and all jitter. Each seed is repeatable.
     - `start`: the initial wall-clock time.
@@ -94,7 +94,11 @@ class FakeEventInjector(Harness, Observations):
 
     @contextlib.contextmanager
     def _running(self) -> Iterator[Process]:
-        """Start the operator if needed, forbid real sleeps during the block, and raise runtime errors afterwards."""
+        """
+        Wrap a block in which the operator runs, starting it if needed.
+
+        `time.sleep` is forbidden during the block, and errors from outside handler calls are raised after it.
+        """
         if self._process is None:
             self._process = self._new_process()
         with self._guarded():
@@ -120,8 +124,8 @@ class FakeEventInjector(Harness, Observations):
         """
         Restart the operator against the same cluster, discarding its in-memory state.
 
-        The handler modules are executed again (unless a registry was given), and keep the test's patches. The old
-        process stops gracefully, or with `kill` immediately, without sending any pending write.
+        The handler modules are executed again (unless a registry was given), and keep the test's mocks and
+        monkeypatches. The old process stops gracefully, or with `kill` immediately, without sending any pending write.
         """
         with self._running() as process:
             self._recorder.note("restart", "killed" if kill else "stopped gracefully")
@@ -134,7 +138,11 @@ class FakeEventInjector(Harness, Observations):
 
     @remembered
     def drain(self) -> None:
-        """Run all work that is due now, and the work that it causes. Raises `Endless` for a reconcile loop."""
+        """
+        Deliver pending watch events and run all reconciles that are due, without advancing virtual time.
+
+        Raises `Endless` if the handlers keep triggering each other or themselves.
+        """
         with self._running():
             self._loop.run_now()
 
@@ -149,9 +157,10 @@ class FakeEventInjector(Harness, Observations):
     @remembered
     def settle(self, within: float = 600) -> None:
         """
-        Advance virtual time until only resyncs are pending, and flush the counts of Kubernetes Events.
+        Advance virtual time until the operator is idle, apart from periodic resyncs.
 
-        Raises `NotSettled`, listing the outstanding work, if that takes more than `within` virtual seconds.
+        The pending count updates of repeated Kubernetes Events are then written. Raises `NotSettled`, listing the
+        outstanding work, if the operator is still busy after `within` virtual seconds.
         """
         deadline = self._loop.time() + within
         with self._running() as process:
@@ -176,18 +185,24 @@ class FakeEventInjector(Harness, Observations):
     def _outstanding_work(self, within: float, timer: float | None) -> str:
         running = [call for call in self._recorder.calls if call.outcome is None]
         lines = [
-            f"{call.handler} of {call.namespace}/{call.name} has been running since {call.at:g} s" for call in running
+            f"handler {call.handler} for {call.namespace}/{call.name} has been running since virtual time {call.at:g} s"
+            for call in running
         ]
         for one in self.scheduled():
             if one.trigger != _RESYNC:
                 triggers = ", ".join(sorted(one.trigger))
-                lines.append(f"{one.controller} of {self._name_of(one.uid)} is due in {one.due_in:g} s ({triggers})")
+                lines.append(
+                    f"controller {one.controller} will reconcile {self._name_of(one.uid)} in {one.due_in:g} s "
+                    f"({triggers})"
+                )
         if timer is None and running:
             lines.append(
-                "nothing can wake the running handlers, because no timer is left; waiting tasks: "
-                + "; ".join(self._loop.waiting_tasks())
+                "the running handlers are blocked forever, because no timer is left that could wake "
+                "them; waiting tasks: " + "; ".join(self._loop.waiting_tasks())
             )
-        return f"not settled within {within:g} s of virtual time:\n  " + "\n  ".join(lines or ["a watch is down"])
+        return f"the operator did not become idle within {within:g} s of virtual time:\n  " + "\n  ".join(
+            lines or ["a watch is disconnected, silent or not synced"]
+        )
 
     def _name_of(self, uid: str) -> str:
         process = self._process
@@ -209,7 +224,9 @@ class FakeEventInjector(Harness, Observations):
 
     @contextlib.contextmanager
     def hold(self, handler: str) -> Iterator[None]:
-        """Pause the next run of this handler until the block ends, so that the test can act during the run."""
+        """
+        Pause the next call of this handler until the block ends, so that the test can act in the middle of a reconcile.
+        """
         gate = self._gates[handler] = Gate()
         try:
             yield
@@ -219,20 +236,24 @@ class FakeEventInjector(Harness, Observations):
 
     def inject(self, type: Literal["ADDED", "MODIFIED", "DELETED", "BOOKMARK", "ERROR"], body: Raw) -> None:
         """
-        Send a raw event to the watches of the body's kind, without changing the store.
+        Send a raw watch event to the operator's watches of the body's kind, without changing the simulated cluster.
 
-        The body of an `ERROR` is a Status, and goes to all watches.
+        The body of an `ERROR` event is a Kubernetes Status, and goes to all watches.
         """
         # This also starts the operator and its watches.
         self.drain()
         self._recorder.note("injected", f"{type} {metadata(body).get('name') or body.get('message') or ''}")
         plural = "*" if type == "ERROR" else self._names.endpoint_for(body).kind.plural
         if not self._faults.watch(plural).send(type, as_received(body)):
-            raise UnknownResource(f"the operator does not watch {plural}")
+            raise UnknownResource(f"cannot inject the watch event: the operator does not watch {plural}")
         self.drain()
 
     def watch(self, resource: ResourceName = "*") -> StreamFailure:
-        """Select watches to fail. Call a method on the result to choose how, such as `.disconnect()`."""
+        """
+        Select the operator's watches that are to fail.
+
+        Call a method on the result to choose how they fail, such as `.disconnect()`.
+        """
         self.drain()
         plural = resource if resource == "*" else self._names.resource(resource).plural
         self._recorder.note("fault", f"watch of {plural}")
@@ -240,7 +261,9 @@ class FakeEventInjector(Harness, Observations):
 
     @remembered
     def lose_leadership(self) -> None:
-        """Simulate the loss of leadership: new requests are rejected, runs are cancelled and writes stop."""
+        """
+        Simulate the loss of leadership: running reconciles are cancelled, no new ones are queued, and API writes stop.
+        """
         with self._running() as process:
             self._loop.run_now()
             self._recorder.note("leadership", "lost")
@@ -249,7 +272,7 @@ class FakeEventInjector(Harness, Observations):
 
     @remembered
     def gain_leadership(self) -> None:
-        """Simulate becoming the leader, which reconciles every cached object."""
+        """Simulate becoming the leader, after which the operator reconciles every cached object."""
         with self._running() as process:
             self._recorder.note("leadership", "gained")
             process.operator.gain_lead()
@@ -257,7 +280,7 @@ class FakeEventInjector(Harness, Observations):
 
     @remembered
     def trigger(self, ref: Reference, after: float = 0, controller: str | None = None) -> bool:
-        """Request a reconcile as `Operator.trigger` does, and return whether it was accepted."""
+        """Queue a reconcile of an object as `Operator.trigger` does, and return whether the operator accepted it."""
         target = self._target(ref)
         with self._running() as process:
             self._loop.run_now()
@@ -276,13 +299,16 @@ class FakeEventInjector(Harness, Observations):
         """
         Reconcile an object again, and raise `AssertionError` listing the writes if anything changes.
 
-        An apply that leaves its object unchanged does not count. Neither does a repeated Kubernetes Event, since
-        handlers may record the same one in every run.
+        A server-side apply that leaves its object unchanged does not count. Neither does a repeated Kubernetes Event,
+        since handlers may record the same one in every reconcile.
         """
         self.settle()
         before, versions = len(self._recorder.writes), _versions(self.store)
         if not self.trigger(ref):
-            raise AssertionError(f"cannot reconcile {describe(self._target(ref))}: the operator does not know it")
+            raise AssertionError(
+                f"cannot reconcile {describe(self._target(ref))}: the operator rejected the request; is the "
+                "object in its cache?"
+            )
         self.settle()
         written = [w for w in self._recorder.writes[before:] if (w.verb, w.resource.kind_name) != ("patch", "events")]
         if written and _versions(self.store) != versions:  # `written` excludes opkit's own Events
@@ -290,15 +316,17 @@ class FakeEventInjector(Harness, Observations):
                 f"{w.verb} {w.resource.plural}{f'/{w.subresource}' if w.subresource else ''} {w.name}: {w.body}"
                 for w in written
             )
-            raise AssertionError(f"not idempotent: reconciling again, with nothing changed, wrote\n  {lines}")
+            raise AssertionError(
+                f"the handlers are not idempotent: reconciling the unchanged object again made these writes:\n  {lines}"
+            )
 
     def check_converges(self, *, ignore: Collection[str] = ()) -> None:
         """
         Replay the test with the operator killed after each step, and check that the final state is always the same.
 
-        This verifies that the handlers are level-triggered. The settled objects are compared without UIDs, versions,
-        times and the dotted paths in `ignore`. Injected faults are not replayed, and state outside the cluster is not
-        reset. Raises `AssertionError` with the differences.
+        This verifies that the handlers are level-triggered. Once the operator is idle, the cluster's objects are
+        compared without UIDs, resource versions, timestamps and the dotted field paths in `ignore`. Injected faults are
+        not replayed, and state outside the cluster is not reset. Raises `AssertionError` with the differences.
         """
         self.settle()
 
@@ -321,5 +349,7 @@ class FakeEventInjector(Harness, Observations):
 
 
 def _versions(store: ClusterStore) -> dict[str, int]:
-    """Return the version of each object by UID, with 0 for Events."""
+    """
+    Return each object's resource version by UID. Events get 0, so that updates of their counts are not seen as changes.
+    """
     return {record.uid: 0 if kind.plural == "events" else record.version for kind, record in store.all_records()}

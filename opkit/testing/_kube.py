@@ -33,7 +33,10 @@ _ATTEMPTS = 3
 
 
 class KubeServerError(OpkitError):
-    """Report missing binaries or a failed server process, with the end of its log."""
+    """
+    Report that etcd or kube-apiserver is missing or has failed. A startup failure includes the end of the process's
+    log.
+    """
 
 
 def assets_from_environment() -> Path | None:
@@ -118,7 +121,7 @@ class KubeServer:
             raise
 
     def stop(self) -> None:
-        """Stop both processes and remove their files. Safe to call repeatedly."""
+        """Stop etcd and kube-apiserver, and remove their files. Safe to call repeatedly."""
         atexit.unregister(self.stop)
         self.stop_apiserver()
         if self._etcd is not None:
@@ -155,7 +158,11 @@ class KubeServer:
         self.start_apiserver()
 
     def compact(self) -> None:
-        """Compact etcd's history. Continue tokens expire, and after `restart()` so do older resource versions."""
+        """
+        Compact etcd's history, which expires the continue tokens of paginated lists.
+
+        After a following `restart()`, watches from older resource versions fail too.
+        """
         answer = self._ask_etcd("/v3/kv/range", {"key": base64.b64encode(b"\0").decode()})
         revision = answer["header"]["revision"]
         with contextlib.suppress(KubeServerError):  # already compacted at this revision
@@ -282,7 +289,7 @@ sys.exit(program.wait())
 
 
 class _Process:
-    """Run a program with its output in a log file. It exits with this process, even if this process is killed."""
+    """Run a program with its output in a log file. The program is stopped when the test process exits or is killed."""
 
     def __init__(self, command: Sequence[str], log: Path) -> None:
         self.name = Path(command[0]).name
@@ -301,7 +308,10 @@ class _Process:
         return self._popen.poll() is not None
 
     def stop(self, *, kill: bool = False) -> None:
-        """Terminate the program and kill it after 10 seconds, or kill it immediately."""
+        """
+        Send the program SIGTERM, and SIGKILL if it is still running after 10 seconds. With `kill`, send SIGKILL at
+        once.
+        """
         assert self._popen.stdin is not None
         if kill:
             self._popen.stdin.write(b"kill")

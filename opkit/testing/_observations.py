@@ -1,4 +1,4 @@
-"""Let a test inspect recorded calls and writes, queued requests and metrics, without advancing time."""
+"""Let a test inspect handler calls, API writes, queued reconciles and metrics, without advancing virtual time."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Refused:
 
 
 class Records(ClusterEdits):
-    """Query the recorded calls, writes and filtered events."""
+    """Let a test query the recorded handler calls, API writes and filtered-out watch events."""
 
     @property
     def now(self) -> float:
@@ -76,7 +76,9 @@ class Records(ClusterEdits):
 
     def timeline(self, last: int | None = None) -> str:
         """
-        Return a readable log of the test's steps and the operator's decisions, optionally only the `last` entries.
+        Return a readable log of the test's actions and the operator's handler calls, writes and filtered-out events.
+
+        With `last`, return only that many of the latest entries.
         """
         return self._recorder.timeline(last)
 
@@ -87,7 +89,7 @@ class Observations(Records):
     _process: Process | None = None
 
     def scheduled(self, ref: Reference | None = None) -> Sequence[Scheduled]:
-        """Return the queued requests, earliest first."""
+        """Return the queued reconciles, earliest first, optionally only those of one object."""
         uid = self._uid(ref)
         found = []
         process = self._process
@@ -99,7 +101,9 @@ class Observations(Records):
         return sorted(found, key=lambda one: one.due_in)
 
     def explain(self, ref: Reference) -> Sequence[dict[str, Any]]:
-        """Return an object's decision log, as dicts."""
+        """
+        Return an object's recent watch events, reconciles and writes as dicts. `opkit explain` shows the same data.
+        """
         target = self._target(ref)
         process = self._process
         if process is None:
@@ -114,5 +118,5 @@ class Observations(Records):
         the name. Raises `LookupError` for an unknown metric or label.
         """
         if self._process is None:
-            raise LookupError("nothing is counted before the operator has started: call drain() first")
+            raise LookupError("there are no metrics before the operator has started; call drain() first")
         return value_of(read(self._process.operator), name, labels)

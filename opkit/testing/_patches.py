@@ -1,4 +1,4 @@
-"""Track the attributes that a test patches in handler modules, so that the patches survive a simulated restart."""
+"""Track a test's mocks and monkeypatches in handler modules, so that they survive a simulated operator restart."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ _patches: weakref.WeakKeyDictionary[ModuleType, _Patches] = weakref.WeakKeyDicti
 
 
 class _Watched(ModuleType):
-    """Record module attributes that a test sets from outside. The module's own `global` assignments bypass this."""
+    """
+    Record the attributes that a test monkeypatches on a module. The module's own `global` assignments are not recorded.
+    """
 
     def __setattr__(self, name: str, value: Any) -> None:
         setter = sys._getframe(1).f_globals.get("__name__", "")
@@ -35,7 +37,7 @@ class _Watched(ModuleType):
 
 
 def watch(modules: Iterable[ModuleType]) -> None:
-    """Start tracking patches in these modules, except in those with a custom module class."""
+    """Start recording monkeypatches in these modules, except in those that have a custom module class."""
     for module in modules:
         if type(module) is ModuleType:
             module.__class__ = _Watched
@@ -43,7 +45,9 @@ def watch(modules: Iterable[ModuleType]) -> None:
 
 
 def _changed_constants(module: ModuleType) -> _Patches:
-    """Return the upper-case constants whose values differ from the source, which a test must have patched."""
+    """
+    Return a module's upper-case constants whose values differ from its source code, because a test has patched them.
+    """
     constants = {
         target.id: statement.value.value
         for statement in source_of(module).body
@@ -61,7 +65,7 @@ def patches_of(module: ModuleType) -> dict[str, Any]:
 
 
 def without_patches(module: ModuleType) -> dict[str, Any]:
-    """Return a module's attributes with the patches undone."""
+    """Return a module's attributes as they would be without the test's monkeypatches."""
     own = {**vars(module), **{name: original for name, (original, _) in _in_force(module).items()}}
     return {name: value for name, value in own.items() if value is not _GONE}
 
@@ -79,10 +83,10 @@ def hold(module: ModuleType, values: Mapping[str, Any]) -> None:
 
 def carry_over(before: Mapping[str, Any], now: Any) -> None:
     """
-    Copy a test's untracked patches from a module's old attributes, `before`, into the re-executed module `now`.
+    Copy a test's unrecorded monkeypatches from a module's old attributes, `before`, into the re-executed module `now`.
 
-    These are mocks and substitutes that were set before tracking began, or inside the module's classes and objects.
-    They can only be recognized by their values.
+    A patch is unrecorded if it was made before recording began, or inside one of the module's classes or objects. Such
+    a patch can only be recognized by its value: a mock, or a replaced function or class.
     """
     for name, old in before.items():
         new = getattr(now, "__dict__", {}).get(name, _GONE)
@@ -96,12 +100,14 @@ def carry_over(before: Mapping[str, Any], now: Any) -> None:
 
 
 def _stands_in(old: Any, new: Any) -> bool:
-    """Return whether `old` is a mock, or a substitute for the function or class `new`."""
+    """Return whether the attribute value `old` is a test's mock, or its replacement for the function or class `new`."""
     # `autospec` and spies create a function with a `mock` attribute.
     mock = getattr(old, "mock", None) if isinstance(old, FunctionType) else old
     return isinstance(mock, NonCallableMock) or (isinstance(new, (FunctionType, type)) and _kind(old) != _kind(new))
 
 
 def _kind(value: Any) -> tuple[Any, ...]:
-    """Return a key that is equal for a function or class across executions of its module."""
+    """
+    Return a key that identifies a function or class by name, so that it still matches after its module is re-executed.
+    """
     return type(value), getattr(value, "__module__", None), getattr(value, "__qualname__", None)

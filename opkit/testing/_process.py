@@ -45,7 +45,7 @@ class VirtualClock(LoopClock):
 
 
 class Connection(SimulatedCluster):
-    """Connect one simulated process to the store, until that process is killed."""
+    """Act as one simulated operator process's client of the simulated API server, until that process is killed."""
 
     is_cut = False
 
@@ -62,7 +62,7 @@ class Connection(SimulatedCluster):
         return await super().resolve(selector)
 
     def cut(self) -> None:
-        """Fail all further requests, because the process was killed."""
+        """Make all further API requests fail, because the simulated process was killed."""
         self.is_cut = True
 
     async def _request(self, verb: str, resource: Resource, subresource: str | None, request: Any) -> Any:
@@ -73,7 +73,7 @@ class Connection(SimulatedCluster):
     def check(self) -> None:
         """Raise `ApiError` if the process was killed."""
         if self.is_cut:
-            raise ApiError.of(0, message="this process is dead")
+            raise ApiError.of(0, message="the simulated operator process was killed")
 
 
 class _LoopGuard(Observer):
@@ -88,14 +88,17 @@ class _LoopGuard(Observer):
 
 
 def _copy_of(settings: Settings) -> Settings:
-    """Deep-copy the settings, but share the user's scope, elector and queue backend."""
+    """
+    Deep-copy the settings, but keep the user's leader election scope, custom elector and shared queue as the same
+    objects.
+    """
     election, queue = settings.leader_election, settings.queue
     shared = (election.scope, election.elector, queue.strategy if queue.is_shared else None)
     return copy.deepcopy(settings, {id(one): one for one in shared if one is not None})
 
 
 class Process:
-    """Run one operator on a virtual loop."""
+    """Run one operator on a virtual-time event loop, as if it were a separate process."""
 
     def __init__(
         self,
@@ -151,7 +154,7 @@ class Process:
             self._loop.run_until(timer)
 
     def count_events(self) -> None:
-        """Flush the counts of repeated Kubernetes Events, which otherwise takes a minute."""
+        """Write the pending count updates of repeated Kubernetes Events now, instead of after the usual minute."""
         manager = self.operator._internals.manager
         if manager is not None and manager.runtime is not None:
             self._loop.call_soon(manager.runtime.events.hurry)
@@ -176,5 +179,5 @@ class Process:
         return [task.get_name() for task in self._tasks()]
 
     def _tasks(self) -> list[asyncio.Task[Any]]:
-        """Return the loop's tasks that belong to this process."""
+        """Return the event loop's tasks that were created since this simulated process started."""
         return [task for task in asyncio.all_tasks(self._loop) if task not in self._before]

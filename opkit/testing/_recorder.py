@@ -1,4 +1,4 @@
-"""Record the calls, writes and filtered events of operators under test, and format them as a timeline."""
+"""Record the handler calls, API writes and filtered-out watch events of operators under test, as a timeline."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from opkit.errors import ForgottenAwait
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Moment:
-    """Represent one timeline entry: its virtual time in seconds, its kind, its subject and its replica."""
+    """Represent one line of a test's timeline: the virtual time in seconds, what happened, and in which replica."""
 
     at: float
     kind: str
@@ -22,12 +22,14 @@ class Moment:
 
 
 class Recorder(Observer):
-    """Record everything that the operators do, in order."""
+    """
+    Record the handler calls, API writes, filtered-out watch events and internal errors of a test's operators, in order.
+    """
 
     def __init__(self, now: Callable[[], float]) -> None:
         self.now = now
         self.who = ""
-        """The name of the replica that is currently running, if there are several."""
+        """The name of the replica whose code is running, or "" in a test with a single operator."""
         self.moments: list[Moment] = []
         self.calls: list[Call] = []
         self.refusals: list[Refusal] = []
@@ -45,7 +47,10 @@ class Recorder(Observer):
         self.note("call", call)
 
     def take_mistakes(self) -> list[BaseException]:
-        """Return the missing-`await` errors of the calls that ended since the last check. They must fail the test."""
+        """
+        Return the `ForgottenAwait` errors of the handler calls that ended since this was last called, to fail the test
+        with.
+        """
         ended = [call for call in self._open if call.outcome is not None]
         self._open = [call for call in self._open if call.outcome is None]
         return [call.error for call in ended if isinstance(call.error, ForgottenAwait)]
@@ -81,7 +86,9 @@ def _lines(moment: Moment) -> Iterator[str]:
         yield _call(what)
     elif isinstance(what, Refusal):
         meta = what.body.get("metadata") or {}
-        yield f"filtered out {what.type} of {meta.get('name')} for {what.controller} by {what.by}"
+        yield (
+            f"{what.type} event of {meta.get('name')} was filtered out for controller {what.controller} by {what.by}"
+        )
     elif isinstance(what, Write):
         where = f"{what.namespace}/{what.name}" if what.namespace else what.name
         sub = f"/{what.subresource}" if what.subresource else ""

@@ -35,7 +35,10 @@ class Handle:
 
 
 Reference = Handle | Sequence[str]
-"""A handle, `("plural", "name")` or `("kind", "name", "namespace")`."""
+"""
+A test's reference to an object: the handle that `add` returned, `("plural", "name")` or `("kind", "name",
+"namespace")`.
+"""
 
 ResourceName = str | Sequence[str] | Resource | type[Object]
 
@@ -46,7 +49,7 @@ def endpoint_of(store: ClusterStore, resource: Resource) -> Endpoint:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Target:
-    """Identify the object that a test's reference resolved to. `uid` is set only if the reference was a `Handle`."""
+    """Identify an object that a test refers to. `uid` is set only if the test passed the handle that `add` returned."""
 
     resource: Resource
     name: str
@@ -90,7 +93,7 @@ class NameResolver:
             return found[0]
         if found:
             names = ", ".join(sorted(map(str, found)))
-            raise UnknownResource(f"{selector} is ambiguous ({names}); add its group and version")
+            raise UnknownResource(f"the resource name {selector} is ambiguous ({names}); add its API group and version")
         raise UnknownResource(
             f"the simulated cluster does not serve {selector}: no handler uses it, and it is not built in; "
             "install its CRD with `apply(...)`"
@@ -98,11 +101,12 @@ class NameResolver:
 
     def endpoint_for(self, body: Raw) -> Endpoint:
         """
-        Return the API endpoint for a body's kind. Raises `ValueError` without a kind, or `NotFound` if it is not
-        served.
+        Return the simulated API server's endpoint for a manifest's kind.
+
+        Raises `ValueError` if `apiVersion` or `kind` is missing, and `NotFound` if the server does not have that kind.
         """
         if missing := [key for key in ("apiVersion", "kind") if not body.get(key)]:
-            raise ValueError(f"the body has no {' or '.join(missing)}, which every object needs")
+            raise ValueError(f"the manifest has no {' or '.join(missing)}, which every object needs")
         group, _, version = str(body["apiVersion"]).rpartition("/")
         selector = ResourceSelector(str(body["kind"]), group, version)
         self._guesses.learn(selector)
@@ -118,14 +122,17 @@ class NameResolver:
             return Target(resource, reference.name, reference.namespace, reference.uid)
         if isinstance(reference, (str, type)) or not 2 <= len(reference) <= 3:
             raise TypeError(
-                f'name an object by a handle, ("plural", "name") or ("kind", "name", "namespace"), not {reference!r}'
+                'an object reference must be the handle that add() returned, ("plural", "name") or '
+                f'("kind", "name", "namespace"), not {reference!r}'
             )
         resource = self.resource(reference[0])
         namespace = reference[2] if len(reference) == 3 else "default"
         return Target(resource, reference[1], namespace if resource.namespaced else None)
 
     def _as_served(self, resource: Resource) -> Resource:
-        """Return `resource`, or the preferred API version of its kind if its own version is no longer served."""
+        """
+        Return `resource`, switched to the preferred API version if the simulated cluster no longer serves its version.
+        """
         kind = self._store.kind_at(resource.kind_key)
         if kind is None or kind.endpoint(resource.version) is not None or not kind.served_versions:
             return resource

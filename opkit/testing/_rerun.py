@@ -1,4 +1,6 @@
-"""Execute handler modules again as a new process would, reusing the module objects and keeping the test's patches."""
+"""
+Execute handler modules again to simulate a process restart, keeping the module objects and the test's monkeypatches.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,11 @@ from opkit.testing._patches import carry_over, patches_of, without_patches
 
 
 def run_again(modules: Mapping[str, ModuleType]) -> Registry:
-    """Execute the modules again, and return their declarations. On `LoadError`, they are left partly executed."""
+    """
+    Execute the handler modules again, and return a registry of the handlers that they declare.
+
+    If this raises `LoadError`, the modules are left partly executed.
+    """
     modules = {name: module for name, module in modules.items() if file_of(module) is not None}
     for name, module in modules.items():
         unregister_module(name, module)
@@ -63,7 +69,10 @@ def _beside(name: str, module: ModuleType) -> Iterator[None]:
 
 
 class _Finder(MetaPathFinder):
-    """Intercept imports of the modules that are to be executed again."""
+    """
+    Intercept imports of handler modules during a simulated restart, to execute them again in their existing module
+    objects.
+    """
 
     def __init__(self, modules: Mapping[str, ModuleType]) -> None:
         self._modules = modules
@@ -80,7 +89,7 @@ class _Finder(MetaPathFinder):
 
 
 def _is_neighbour(one: str, other: str) -> bool:
-    """Return whether two different files have the same name."""
+    """Return whether two paths have the same base name but are different files."""
     return os.path.basename(one) == os.path.basename(other) and os.path.realpath(one) != os.path.realpath(other)
 
 

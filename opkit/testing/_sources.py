@@ -30,7 +30,7 @@ Handlers = Source | Registry | Sequence[Source]
 
 
 class Code:
-    """Load, restart and unload a test's handler modules, and keep their declarations."""
+    """Load, re-execute and unload a test's handler modules, and keep the registry of the handlers that they declare."""
 
     def __init__(
         self,
@@ -89,7 +89,7 @@ class Code:
         return sorted(folder for folder in folders if folder.is_dir())
 
     def restart(self) -> None:
-        """Execute the modules again, discarding their state except for the test's patches."""
+        """Execute the handler modules again, discarding their global state except for the test's monkeypatches."""
         self._collectors.restart()
         with self.in_place():
             modules = self._modules()
@@ -115,7 +115,9 @@ class Code:
 
     @contextlib.contextmanager
     def in_place(self) -> Iterator[None]:
-        """Make this test's modules the ones in `sys.modules` during the block."""
+        """
+        Put this test's handler modules into `sys.modules` during a `with` block, hiding those loaded for other tests.
+        """
         with self._load.alone() if self._load is not None else contextlib.nullcontext(), self._collectors.tracking():
             yield
 
@@ -129,7 +131,7 @@ class Code:
         self._collectors.undo()
 
     def _modules(self) -> dict[str, ModuleType]:
-        """Return the handler modules and the modules that they have imported so far, also lazily."""
+        """Return the handler modules and the user's modules that they have imported so far, including lazy imports."""
         if self._load is None:
             return {}
         # Never execute a running test file again, even if it declares the handlers.
@@ -139,7 +141,7 @@ class Code:
 
 
 def _looked_up(source: Source, folders: Sequence[Path]) -> Sequence[Path | str | ModuleType]:
-    """Resolve a source to a module, a list of files or a module name."""
+    """Resolve the handlers argument of a test to a module, a list of files or a module name."""
     if isinstance(source, ModuleType):
         return [source]
     path = next((folder / source for folder in folders if (folder / source).exists()), Path(source))
@@ -157,7 +159,8 @@ def _imported(wanted: Path | str | ModuleType) -> str | None:
             return name
     if names and not isinstance(wanted, Path):  # a path is loaded again instead
         raise ValueError(
-            f"the module {names[0]} has declared nothing in the default registry; pass its registry or its path"
+            f"the module {names[0]} has declared no handlers in the default registry; pass the module's "
+            "own registry or its file path"
         )
     if isinstance(wanted, ModuleType):
         raise ValueError(f"the module {wanted.__name__} is not in sys.modules; import it again, or pass its path")

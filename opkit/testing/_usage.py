@@ -12,7 +12,7 @@ from opkit._core.api.protocol import is_optional_request
 from opkit._core.api.resource import Resource
 
 Request = tuple[str, str, str]
-"""A group, a resource with its subresource, and a verb."""
+"""An API request as RBAC sees it: the API group, the resource or `resource/subresource`, and the verb."""
 
 # The verbs that the API server authorizes, where they differ from the request's verb.
 _VERBS = {"apply": ("create", "patch")}
@@ -21,20 +21,22 @@ _OWN_GROUPS = ("coordination.k8s.io", "authorization.k8s.io")
 
 
 class Requests:
-    """Collect the distinct requests of a test session."""
+    """Collect the distinct API requests that operators make in a test session, to derive RBAC rules from."""
 
     def __init__(self) -> None:
         self.seen: set[Request] = set()
         self.is_on = False
 
     def note(self, verb: str, resource: Resource, subresource: str | None) -> None:
-        """Record a request, if recording is enabled."""
+        """
+        Record an API request if `--opkit-rbac` is given, unless the request is optional or part of leader election.
+        """
         if self.is_on and resource.group not in _OWN_GROUPS and not is_optional_request.get():
             name = f"{resource.plural}/{subresource}" if subresource else resource.plural
             self.seen.update((resource.group, name, one) for one in _VERBS.get(verb, (verb,)))
 
     def merge(self, others: Iterable[Iterable[str]]) -> None:
-        """Add the requests recorded by another process."""
+        """Add the API requests that a pytest-xdist worker process recorded."""
         self.seen.update((group, resource, verb) for group, resource, verb in others)
 
 

@@ -40,15 +40,18 @@ _REALLY_SLEEP = time.sleep
 
 
 class RealSleep(OpkitError):
-    """Report code under test that slept or blocked in real time."""
+    """Report that code under test called `time.sleep` or blocked its thread, which virtual time cannot skip."""
 
 
 class Endless(OpkitError):
-    """Report work that never ends, which keeps virtual time from advancing."""
+    """Report an endless loop of tasks or reconciles, which keeps a test's virtual time from advancing."""
 
 
 class _Thread:
-    """Run jobs one after another. Threads are reused, because starting one takes longer than most jobs."""
+    """
+    Run executor jobs one after another in a thread. Threads are reused, because starting one takes longer than most
+    jobs.
+    """
 
     def __init__(self) -> None:
         self._jobs: queue.SimpleQueue[_Job | None] = queue.SimpleQueue()
@@ -69,7 +72,9 @@ class _Thread:
 
 
 class _Job:
-    """Run a function in a thread, alternating with the loop so that only one of them runs at a time."""
+    """
+    Run a synchronous function in a thread, taking turns with the event loop so that only one of them runs at a time.
+    """
 
     def __init__(self, loop: VirtualLoop, function: Callable[..., Any], args: tuple[Any, ...]) -> None:
         self.future: asyncio.Future[Any] = loop.create_future()
@@ -83,7 +88,7 @@ class _Job:
         self._thread: _Thread | None = None
 
     def turn(self) -> None:
-        """Run the thread until it waits for the loop or finishes. Called by the loop."""
+        """Block the event loop and let the job's thread run, until the thread finishes or waits for a coroutine."""
         if self._thread is None:
             self._thread = self._loop.idle_threads.pop() if self._loop.idle_threads else _Thread()
             self._thread.begin(self)
@@ -97,7 +102,7 @@ class _Job:
             )
 
     def wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Run a coroutine in the loop and wait for it. Called by the thread."""
+        """From the job's thread, run a coroutine in the event loop and wait for its result."""
         answer: concurrent.futures.Future[T] = concurrent.futures.Future()
         self._loop.call_soon(self._begin, coroutine, answer)
         self._parked.release()
@@ -118,7 +123,7 @@ class _Job:
         self.turn()
 
     def work(self) -> None:
-        """Call the function. Called by the thread."""
+        """Call the job's function in the worker thread, and pass its result or exception to the event loop."""
         assert self._thread is not None
         function, args = self._call
         _job.current = self
@@ -153,7 +158,9 @@ _job = _Current()
 
 
 class VirtualLoop(asyncio.BaseEventLoop):
-    """Run asyncio code in virtual time. Only the loop's own executor jobs may call it from other threads."""
+    """
+    Run asyncio code in virtual time. The only other threads that may call this loop are those of its `run_in_executor`.
+    """
 
     # Base class attributes that the type stubs omit.
     _scheduled: list[Any]
@@ -171,7 +178,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._endless: Endless | None = None
         self.idle_threads: list[_Thread] = []
         self.errors: list[BaseException] = []
-        """The errors that must fail the test, such as real sleeps."""
+        """The errors that must fail the test, such as calls of `time.sleep`."""
 
     def time(self) -> float:
         return self._now
@@ -191,11 +198,14 @@ class VirtualLoop(asyncio.BaseEventLoop):
         super().close()
 
     def wait_from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Run a coroutine from a handler's thread and wait for it; see `opkit._runtime.handlers.invoker`."""
+        """From a synchronous handler's thread, run a coroutine in this event loop and wait for its result."""
         job = _job.current
         if job is None:
             coroutine.close()
-            raise RuntimeError("only a handler's own thread can wait for a loop with virtual time")
+            raise RuntimeError(
+                "in a virtual-time test, a blocking opkit call must come from the handler's own thread, not "
+                "from a thread that it started"
+            )
         return job.wait(coroutine)
 
     def call_soon_threadsafe(  # type: ignore[override]  # the base class takes any context as well
@@ -231,9 +241,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
         if self._rounds > MOST_ROUNDS:
             self._rounds = 0
             raise Endless(
-                f"there is always something left to do at {self._now:g} s, so time can't advance. Is there a requeue "
-                "after 0 s, a loop around sleep(0), or a handler that keeps creating objects that it also handles? "
-                f"Running: {'; '.join(self.waiting_tasks())}"
+                f"virtual time is stuck at {self._now:g} s, because some task is always ready to run. "
+                "Look for a requeue after 0 s, a loop around sleep(0), or a handler that keeps creating "
+                f"objects that it also handles. Running tasks: {'; '.join(self.waiting_tasks())}"
             )
         batch = list(ready)
         ready.clear()
@@ -244,7 +254,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
                 handle._run()
 
     def _shuffle(self, batch: list[asyncio.Handle]) -> None:
-        """Reorder the task steps. Plain callbacks keep their order, which asyncio guarantees."""
+        """Shuffle the order in which ready tasks resume. Other callbacks keep their order, as asyncio guarantees."""
         assert self._random is not None
         places = [place for place, handle in enumerate(batch) if _is_step(handle)]
         steps = [batch[place] for place in places]
@@ -294,7 +304,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
 
     def count_call(self, call: str, triggers: Iterable[str]) -> None:
         """
-        Count a handler call for an object, and make the loop raise `Endless` if it repeats while time stands still.
+        Count a call of a handler for an object, to detect a reconcile loop.
+
+        If the same call repeats about 1,000 times without virtual time advancing, the event loop raises `Endless`.
         """
         self._calls[call] += 1
         # Every other object may trigger this one once.
@@ -318,7 +330,7 @@ _STEPS = ("TaskStepMethWrapper", "TaskWakeupMethWrapper")
 
 
 def _is_step(handle: asyncio.Handle) -> bool:
-    """Return whether a handle resumes a task."""
+    """Return whether an event loop callback resumes an asyncio task."""
     callback = getattr(handle, "_callback", None)
     owner = getattr(callback, "__self__", None)
     return isinstance(owner, asyncio.Task) or type(callback).__name__ in _STEPS
@@ -341,7 +353,7 @@ def _in_running_loop() -> bool:
 
 
 def apart_from_running_loop(run: Callable[[], None]) -> None:
-    """Call `run` directly, or in a temporary thread if an event loop is running in this one."""
+    """Call `run`, which runs an event loop. Use a temporary thread if this thread already has a running loop."""
     if not _in_running_loop():
         run()  # outside any except block, whose exception would become the context of user errors
         return
@@ -378,7 +390,7 @@ def describe(function: Any) -> str:
 
 @contextlib.contextmanager
 def no_real_sleep(*loops: VirtualLoop) -> Iterator[None]:
-    """Record a `RealSleep` error for each `time.sleep` call by code that these loops run during the block."""
+    """During a `with` block, make any `time.sleep` call by code in these event loops fail the test with `RealSleep`."""
 
     def sleep(seconds: Any) -> None:
         # Only one loop runs at a time.
@@ -386,8 +398,8 @@ def no_real_sleep(*loops: VirtualLoop) -> Iterator[None]:
         if not running or (threading.get_ident() != running[0]._thread_id and _job.current is None):
             _REALLY_SLEEP(seconds)  # a thread that the loops do not manage
             return
-        instead = "use `await asyncio.sleep()`, or a result's requeue_after"
-        running[0].fail(RealSleep(f"{_caller()} sleeps for real; {instead}"))
+        instead = "use `await asyncio.sleep()` instead, or return a result with `requeue_after` from the handler"
+        running[0].fail(RealSleep(f"{_caller()} calls time.sleep(), which virtual time cannot skip; {instead}"))
 
     before, time.sleep = time.sleep, sleep  # affects callers that use `time.sleep`
     try:

@@ -40,24 +40,31 @@ _MAKERS = frozenset({"event_injector", "replicas"})
 def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("opkit")
     group.addoption(
-        "--opkit-seed", type=int, default=None, help="run tests that use event_injector or replicas with this seed"
+        "--opkit-seed",
+        type=int,
+        default=None,
+        help="the random seed for task order and jitter in tests that use the event_injector or replicas fixture",
     )
     group.addoption(
         "--opkit-interleavings",
         type=int,
         default=None,
         metavar="N",
-        help="run tests that use event_injector or replicas with each of the seeds 0 to N-1",
+        help="run each test that uses the event_injector or replicas fixture N times, with different task "
+        "orders (seeds 0 to N-1)",
     )
     group.addoption(
         "--opkit-rbac",
         metavar="FILE",
-        help="record the API requests of operators under test, for `opkit generate --observed FILE`",
+        help="record the API requests of operators under test in FILE, from which `opkit generate --observed "
+        "FILE` derives RBAC rules",
     )
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "opkit_interleavings(n): run this test with the seeds 0 to n-1")
+    config.addinivalue_line(
+        "markers", "opkit_interleavings(n): run this test n times, with different task orders (seeds 0 to n-1)"
+    )
     if config.getoption("--opkit-rbac"):
         from opkit.testing._usage import REQUESTS
 
@@ -107,7 +114,7 @@ def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> Non
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node: Any) -> None:
-    """Merge the requests that a pytest-xdist worker recorded."""
+    """Merge the API requests that a pytest-xdist worker recorded for `--opkit-rbac`."""
     if seen := getattr(node, "workeroutput", {}).get("opkit_rbac"):
         from opkit.testing._usage import REQUESTS
 
@@ -136,7 +143,11 @@ def _seeds(metafunc: pytest.Metafunc) -> list[int] | None:
 
 @pytest.fixture
 def event_injector(request: pytest.FixtureRequest) -> Iterator[Callable[..., FakeEventInjector]]:
-    """Return a factory of `FakeEventInjector`s, which are closed after the test. A failure prints their timelines."""
+    """
+    Return a factory of `FakeEventInjector`s, which run an operator against a simulated cluster.
+
+    They are closed after the test. If the test fails, their logs of handler calls and writes are printed.
+    """
     from opkit.testing._injector import FakeEventInjector
 
     with _maker(request, FakeEventInjector) as make:
@@ -145,7 +156,11 @@ def event_injector(request: pytest.FixtureRequest) -> Iterator[Callable[..., Fak
 
 @pytest.fixture
 def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., ReplicaGroup]]:
-    """Return a factory of `ReplicaGroup`s, which are closed after the test. A failure prints their timelines."""
+    """
+    Return a factory of `ReplicaGroup`s, which run several replicas of an operator against a simulated cluster.
+
+    They are closed after the test. If the test fails, their logs of handler calls and writes are printed.
+    """
     from opkit.testing._replicas.group import ReplicaGroup
 
     with _maker(request, ReplicaGroup) as make:
@@ -154,7 +169,10 @@ def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., ReplicaGr
 
 @contextlib.contextmanager
 def _maker(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
-    """Yield a factory that finds handlers beside the test file and applies the test's seed."""
+    """
+    Yield a factory of `kind` objects that looks for handler files in the test's directory and uses the test's random
+    seed.
+    """
     from opkit.testing._sources import Code
 
     callspec = getattr(request.node, "callspec", None)

@@ -1,1 +1,3 @@
-"""Provide the conformance suites for custom queues and shared queue backends."""
+"""
+Provide the conformance test suites for custom work queues, both in-process ones and ones shared between processes.
+"""

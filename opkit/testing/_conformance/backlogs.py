@@ -1,7 +1,7 @@
 """
-Define the conformance tests for implementations of `opkit.backlog.Backlog`.
+Define the conformance tests for implementations of `opkit.backlog.Backlog`, the work queue that processes share.
 
-The tests use the backend's real clock, and their assertions allow for a slow machine.
+The tests use the real clock of the queue's database, and their assertions allow for a slow machine.
 """
 
 from __future__ import annotations
@@ -22,29 +22,44 @@ from opkit.queue import Request
 KIND, WEB, AUDIT = "webapps.example.com", "web", "audit"
 HOUR, LONG = 3600.0, 60.0
 TOLERANCE = 0.05
-"""The tolerance in seconds for clock differences and rounding in the backend."""
+"""The tolerance in seconds when comparing due times, for clock differences and rounding in the queue's database."""
 
 _RETRY = {"triggers": {Trigger.RETRY}, "attempt": 4, "generation": 1}
 MERGED: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
-    "the earlier due time wins": ({"due": HOUR}, {"due": LONG}),
-    "a later due time is ignored": ({"due": LONG}, {"due": HOUR, "triggers": {Trigger.REQUEUE}}),
-    "a new generation resets the attempts": ({**_RETRY, "due": HOUR}, {"generation": 2}),
-    "a deletion resets the attempts": ({**_RETRY, "due": HOUR, "conflicts": 2}, {"generation": 1, "afresh": True}),
-    "a change starts a run before its retry is due": ({**_RETRY, "due": HOUR}, {"generation": 1}),
-    "only one change starts a run before the retry": (
+    "a merged queue item gets the earlier due time": ({"due": HOUR}, {"due": LONG}),
+    "a new queue item with a later due time does not delay the queued one": (
+        {"due": LONG},
+        {"due": HOUR, "triggers": {Trigger.REQUEUE}},
+    ),
+    "a new generation of the object resets the retry count": ({**_RETRY, "due": HOUR}, {"generation": 2}),
+    "the object's deletion resets the retry count": (
+        {**_RETRY, "due": HOUR, "conflicts": 2},
+        {"generation": 1, "afresh": True},
+    ),
+    "a change to the object is reconciled before its retry is due": ({**_RETRY, "due": HOUR}, {"generation": 1}),
+    "only the first change during a backoff is reconciled before the retry": (
         {**_RETRY, "due": LONG, "retry_due": HOUR, "overtaken": True},
         {"generation": 1, "triggers": {Trigger.SECONDARY}},
     ),
-    "a manual trigger always starts a run before the retry": (
+    "a manual trigger is always reconciled before the retry is due": (
         {**_RETRY, "due": HOUR, "overtaken": True},
         {"triggers": {Trigger.MANUAL}},
     ),
-    "the higher attempt wins": ({**_RETRY, "due": HOUR}, {**_RETRY, "due": LONG, "attempt": 7, "conflicts": 1}),
-    "a change outranks an initial list": ({"listed": True, "triggers": {Trigger.ADDED}}, {"generation": 5}),
-    "two list entries merge": ({"listed": True, "due": LONG}, {"listed": True}),
-    "a resync is dropped beside other triggers": ({"triggers": {Trigger.RESYNC}, "listed": True, "due": HOUR}, {}),
-    "expired claims are counted": ({"returns": 3, "due": HOUR}, {"returns": 1}),
-    "the latest name wins": ({"name": "before"}, {"name": "after", "namespace": None}),
+    "a merged queue item gets the higher retry count": (
+        {**_RETRY, "due": HOUR},
+        {**_RETRY, "due": LONG, "attempt": 7, "conflicts": 1},
+    ),
+    "a change raises the priority of an item queued by the initial list": (
+        {"listed": True, "triggers": {Trigger.ADDED}},
+        {"generation": 5},
+    ),
+    "two items queued by the initial list keep their low priority": ({"listed": True, "due": LONG}, {"listed": True}),
+    "a resync trigger is dropped when it is merged with another trigger": (
+        {"triggers": {Trigger.RESYNC}, "listed": True, "due": HOUR},
+        {},
+    ),
+    "a merged queue item keeps its count of worker timeouts": ({"returns": 3, "due": HOUR}, {"returns": 1}),
+    "a merged queue item gets the newer object name": ({"name": "before"}, {"name": "after", "namespace": None}),
 }
 
 
@@ -60,13 +75,13 @@ def entry(
     returns: int = 0,
     **request: Any,
 ) -> Entry:
-    """Build a queue entry. Further keyword arguments go to its `Request`."""
+    """Build a shared-queue item. Further keyword arguments go to its reconcile `Request`."""
     wanted = Request(uid, due, frozenset(triggers), **request)
     return Entry(resource, controller, namespace, f"name-of-{uid}" if name is None else name, wanted, returns)
 
 
 class BacklogSuite:
-    """Define the client factory that the conformance tests use."""
+    """Declare `make_backlog`, the factory for queue clients that all shared-queue conformance tests use."""
 
     def make_backlog(self, name: str) -> Backlog:
         """
@@ -108,7 +123,7 @@ async def take(
 
 
 async def eventually(ask: Callable[[], Awaitable[Sequence[Any]]]) -> Sequence[Any]:
-    """Poll until the result is not empty, and return it."""
+    """Call an async function repeatedly until it returns a non-empty result, and return that result."""
     async with asyncio.timeout(30):
         while True:
             if found := await ask():
@@ -117,7 +132,7 @@ async def eventually(ask: Callable[[], Awaitable[Sequence[Any]]]) -> Sequence[An
 
 
 async def lose(backlog: Backlog, hold: Hold, delay: Callable[[Entry], float] = lambda _: HOUR) -> Entry:
-    """Expire a worker's claim on an entry, as if the worker had been killed, and return the requeued entry."""
+    """Make a dequeued item time out, as if its worker had been killed, and return the item after it is requeued."""
     await backlog.extend([hold], 0.0)
     (back,) = await eventually(lambda: backlog.reclaim(delay))
     assert isinstance(back, Entry)
@@ -129,7 +144,7 @@ def uids_of(holds: Sequence[Hold]) -> list[str]:
 
 
 def _facts(entry: Entry) -> dict[str, Any]:
-    """Return an entry's fields, except for its times."""
+    """Return the fields of a queue item to compare in assertions, leaving out its due times."""
     request = entry.request
     names = ("triggers", "attempt", "generation", "overtaken", "conflicts", "afresh", "listed")
     facts = {name: getattr(request, name) for name in names}
@@ -137,7 +152,11 @@ def _facts(entry: Entry) -> dict[str, Any]:
 
 
 def check_same(found: Entry, expected: Entry, since: float) -> None:
-    """Assert that `found` equals `expected`, whose times may have counted down since the monotonic time `since`."""
+    """
+    Assert that two queue items are equal.
+
+    Due times are relative, so those of `found` may have decreased by the time elapsed since the monotonic time `since`.
+    """
     assert _facts(found) == _facts(expected)
     passed = time.monotonic() - since
     for name in ("due", "retry_due"):
@@ -149,11 +168,11 @@ def check_same(found: Entry, expected: Entry, since: float) -> None:
 
 
 class HistoryConformance(BacklogSuite):
-    """Test random sequences of operations by several clients."""
+    """Test a shared work queue with random sequences of operations by several clients."""
 
     @two_clients
     async def test_a_backlog_is_what_it_was_told(self, one: Backlog, other: Backlog) -> None:
-        """Check the queue against a model after each of many random sequential operations."""
+        """Check that the queue's contents match an in-memory model after each of many random operations."""
         for seed in range(3):
             model = _Model(random.Random(seed), (one, other), f"kind-{seed}")
             for _ in range(150):
@@ -162,7 +181,7 @@ class HistoryConformance(BacklogSuite):
 
     @two_clients
     async def test_nothing_is_lost_or_doubled(self, one: Backlog, other: Backlog) -> None:
-        """Check that a run follows every change and that no runs of an object overlap, even when workers die."""
+        """Check that every change is reconciled, and no object by two workers at once, even when workers die."""
         crowd = _Crowd(random.Random(1))
         async with asyncio.TaskGroup() as group:
             workers = [group.create_task(crowd.work(client, what)) for client in (one, other) for what in (WEB, AUDIT)]
@@ -174,7 +193,7 @@ class HistoryConformance(BacklogSuite):
 
 
 class _Model:
-    """Apply random operations to both a queue and a model of it."""
+    """Apply random operations both to the queue under test and to an in-memory model of its expected contents."""
 
     def __init__(self, chance: random.Random, clients: tuple[Backlog, Backlog], resource: str) -> None:
         self._chance, self._clients, self._resource = chance, clients, resource
@@ -182,7 +201,7 @@ class _Model:
         self._holds: dict[str, Hold] = {}
 
     async def step(self) -> None:
-        """Perform a random operation, and check its result."""
+        """Perform one random queue operation, and check its result against the model."""
         chance = self._chance
         client = chance.choice(self._clients)
         uid, controller = f"u{chance.randrange(5)}", chance.choice((WEB, AUDIT))
@@ -229,7 +248,7 @@ class _Model:
             self._wait_for(follows.place, due == 0)
 
     async def check(self) -> None:
-        """Check that a client sees the same entries as the model."""
+        """Check that the queue under test has the same waiting and in-progress items as the model."""
         found = await self._chance.choice(self._clients).waiting(self._resource)
         held = {one.entry.place for one in found if one.holder is not None}
         assert held == {hold.entry.place for hold in self._holds.values()}
@@ -238,18 +257,18 @@ class _Model:
 
 
 class _Crowd:
-    """Simulate concurrent clients that change and reconcile objects."""
+    """Simulate concurrent queue clients: producers that change objects, and workers that reconcile them."""
 
     def __init__(self, chance: random.Random) -> None:
         self._chance = chance
         self.changes: Counter[Place] = Counter()
         """The number of changes of each object, per controller."""
         self.seen: dict[Place, int] = {}
-        """The change count that the last completed run saw."""
+        """For each object and controller, the number of changes that its last completed reconcile had seen."""
         self._running: set[str] = set()
 
     async def change(self, client: Backlog) -> None:
-        """Change objects and enqueue them afterwards, as a watch does."""
+        """Simulate 100 changes to random objects, and enqueue a reconcile for each controller after each change."""
         for _ in range(100):
             uid, due = f"u{self._chance.randrange(8)}", self._chance.choice((0.0, 0.0, 0.02))
             entries = [entry(uid, due, controller=controller) for controller in (WEB, AUDIT)]
@@ -257,7 +276,7 @@ class _Crowd:
             await client.put(entries)
 
     async def work(self, client: Backlog, controller: str) -> None:
-        """Claim and run entries until cancelled."""
+        """Act as a worker: dequeue and process items until cancelled."""
         while True:
             for hold in await take(client, self._chance.randrange(1, 5), controller=controller):
                 await self._run(client, hold)
@@ -281,16 +300,20 @@ class _Crowd:
         assert list(await client.done([End(hold, again)])) == []
 
     async def is_quiet(self, client: Backlog) -> list[bool]:
-        """Return a non-empty list if no entry is waiting or claimed."""
+        """Return `[True]` if the queue has no waiting or in-progress items, otherwise `[]`, as `eventually` expects."""
         return [] if await client.waiting() else [True]
 
 
 class HoldConformance(BacklogSuite):
-    """Test the guarantees about entries that a worker has claimed (taken, but not yet finished)."""
+    """
+    Test a shared work queue's guarantees about in-progress items, which a worker has dequeued but not yet finished.
+    """
 
     @two_clients
     async def test_a_put_during_a_run_gives_one_more(self, one: Backlog, other: Backlog) -> None:
-        """Check that any number of puts for an object that a worker is running cause exactly one more run."""
+        """
+        Check that enqueuing an object several times while it is being reconciled causes exactly one more reconcile.
+        """
         await one.put([entry("a")])
         (hold,) = await take(one)
         for _ in range(3):
@@ -306,7 +329,7 @@ class HoldConformance(BacklogSuite):
     @two_clients
     async def test_an_object_is_held_for_all_controllers(self, one: Backlog, other: Backlog) -> None:
         """
-        Check that an object that one controller is running is blocked for the other controllers of the same resource.
+        Check that while one controller reconciles an object, other controllers of that resource cannot dequeue it.
         """
         await one.put([entry("a"), entry("a", controller=AUDIT), entry("a", resource="others.example.com")])
         (hold,) = await take(one)
@@ -317,7 +340,9 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_what_is_held_hides_nothing(self, one: Backlog, other: Backlog) -> None:
-        """Check that `take` finds an available entry behind 1,000 entries whose objects other workers are running."""
+        """
+        Check that `take` skips 1,000 queue items whose objects are being reconciled, and finds a free item behind them.
+        """
         uids = [f"u{number}" for number in range(1000)]
         await one.put([entry(uid) for uid in uids])
         assert len(await take(one, 2000)) == 1000
@@ -329,7 +354,7 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_no_object_is_given_twice(self, one: Backlog, other: Backlog) -> None:
-        """Check that concurrent workers of two controllers never claim the same object at once."""
+        """Check that concurrent workers of two controllers never get the same object from the queue at once."""
         uids = [f"u{number}" for number in range(200)]
         for controller in (WEB, AUDIT):
             await one.put([entry(uid, controller=controller) for uid in uids])
@@ -352,7 +377,9 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_tokens_rise(self, one: Backlog, other: Backlog) -> None:
-        """Check that an object's fencing token increases each time it is taken, however the previous run ended."""
+        """
+        Check that an object's fencing token increases with each dequeue, whether the previous worker finished or died.
+        """
         tokens = []
         for client, controller in ((one, WEB), (other, AUDIT), (other, WEB), (one, AUDIT)) * 2:
             await client.put([entry("a", controller=controller)])
@@ -367,7 +394,9 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_a_lost_run_comes_back(self, one: Backlog, other: Backlog) -> None:
-        """Check that a dead worker's entry is requeued exactly once, merged with any entry put meanwhile."""
+        """
+        Check that a dead worker's queue item is requeued exactly once, and merged with any newer item for that object.
+        """
         await one.put([entry("a", attempt=3, generation=1), entry("b")])
         (lost,) = await take(one, 1, hold=0.1)
         (kept,) = await take(one, 1)
@@ -388,7 +417,9 @@ class HoldConformance(BacklogSuite):
     @two_clients
     async def test_a_run_that_is_always_lost_has_to_wait(self, one: Backlog, other: Backlog) -> None:
         """
-        Check that an entry backs off after five of its workers die in a row, and that a finished run resets the count.
+        Check that a queue item is delayed after five workers in a row died processing it.
+
+        A completed reconcile resets that count.
         """
         await one.put([entry("a")])
         for client in (one, other) * 2:
@@ -406,7 +437,9 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_who_has_lost_an_object_changes_nothing(self, one: Backlog, other: Backlog) -> None:
-        """Check that `extend` and `done` report a worker's expired claim, and don't affect the object's new worker."""
+        """
+        Check that `extend` and `done` tell a timed-out worker that it lost its item, and don't affect the next worker.
+        """
         await one.put([entry("a"), entry("b")])
         old, kept = sorted(await take(one), key=lambda hold: hold.entry.request.key)
         await one.extend([old], 0.0)
@@ -443,7 +476,9 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_an_entry_comes_out_once_with_all_that_it_says(self, one: Backlog, other: Backlog) -> None:
-        """Check that an entry put by one client is taken by another, once and unchanged."""
+        """
+        Check that an item enqueued by one client is dequeued by another, exactly once and with all fields unchanged.
+        """
         assert await take(other) == []
         since = time.monotonic()
         put = entry("a", -5.0, triggers=(Trigger.RETRY, Trigger.POLL), attempt=3, generation=7, retry_due=HOUR)
@@ -455,7 +490,9 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_entries_for_one_place_are_merged(self, one: Backlog, other: Backlog) -> None:
-        """Check that entries for one object and controller are merged by `opkit.backlog.merge_entries`."""
+        """
+        Check that queue items for the same object and controller are merged as `opkit.backlog.merge_entries` does.
+        """
         since = time.monotonic()
         await one.put([entry(uid, **waiting) for uid, (waiting, _) in MERGED.items()])
         await other.put([entry(uid, **arriving) for uid, (_, arriving) in MERGED.items()])
@@ -463,7 +500,10 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_what_follows_a_run_is_merged(self, one: Backlog, other: Backlog) -> None:
-        """Check that the follow-up entry of a run is merged into any entry put during the run."""
+        """
+        Check that a retry or requeue passed to `done` is merged with any item enqueued for the object during its
+        reconcile.
+        """
         await one.put([entry(uid) for uid in MERGED])
         holds = {hold.entry.request.key: hold for hold in await take(one)}
         since = time.monotonic()
@@ -480,7 +520,9 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_nothing_is_lost_where_two_put_at_once(self, one: Backlog, other: Backlog) -> None:
-        """Check that concurrent puts for one object and controller are all merged."""
+        """
+        Check that items enqueued concurrently for the same object and controller are merged without losing a trigger.
+        """
         triggers = sorted(set(Trigger) - {Trigger.RESYNC, Trigger.RETRY})
         puts = [
             client.put([entry(uid, LONG + number, triggers=[trigger]) for uid in "abc"])
@@ -495,7 +537,10 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_the_most_urgent_come_first(self, one: Backlog, other: Backlog) -> None:
-        """Check that `take` returns changes, then objects from initial lists, then resyncs, each oldest first."""
+        """
+        Check that `take` returns changed objects first, then those from an initial list, then resyncs, each oldest
+        first.
+        """
         resync = {Trigger.RESYNC}
         await one.put([entry("f", -50, triggers=resync), entry("d", -40, listed=True), entry("b", -20)])
         await one.put([entry("e", -30, listed=True), entry("a", -30), entry("g", -5, triggers=resync)])
@@ -504,7 +549,10 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_nothing_comes_out_before_it_is_due(self, one: Backlog, other: Backlog) -> None:
-        """Check that no entry is taken early, and that `next_in` gives this controller's next due time."""
+        """
+        Check that no item is dequeued before it is due, and that `next_in` is the time until the controller's next
+        item.
+        """
         since = time.monotonic()
         await one.put([entry("a", 0.3), entry("b", LONG), entry("c", HOUR), entry("d", 1.0, controller=AUDIT)])
         (hold,) = await eventually(lambda: take(other))
@@ -517,7 +565,9 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_a_cancelled_entry_is_gone(self, one: Backlog, other: Backlog) -> None:
-        """Check that `cancel` removes only this controller's waiting entry, and does not affect a run."""
+        """
+        Check that `cancel` removes only the given controller's waiting item, and does not affect a running reconcile.
+        """
         places = [Place(KIND, WEB, uid) for uid in ("a", "b", "unknown")]
         await one.put([entry("a"), entry("a", controller=AUDIT), entry("b", -1.0)])
         (hold,) = await take(one, 1)
@@ -530,7 +580,9 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_a_wait_ends_with_news(self, one: Backlog, other: Backlog) -> None:
-        """Check that `wait` returns for any entry put, requeued or unblocked since the last `take`."""
+        """
+        Check that `wait` returns when an item has been added, requeued or unblocked since the client's last `take`.
+        """
         changes: list[tuple[str | None, Callable[[Hold], Awaitable[object]]]] = [
             (None, lambda _: other.put([entry("a")])),
             (None, lambda _: one.put([entry("a")])),
@@ -567,7 +619,10 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_a_wait_lasts(self, one: Backlog, other: Backlog) -> None:
-        """Check that `wait` blocks while nothing changes. It may return early, but not so often that it busy-polls."""
+        """
+        Check that `wait` blocks while the queue is unchanged. It may return early, but not so often that workers
+        busy-loop.
+        """
         await other.put([entry("a", LONG)])
         started, rounds = time.monotonic(), 0
         while time.monotonic() - started < 0.5:
@@ -578,7 +633,9 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_others_see_what_waits(self, one: Backlog, other: Backlog) -> None:
-        """Check that `waiting` filters and orders entries (running ones first), and that `counts` is correct."""
+        """
+        Check that `waiting` filters and sorts the queue's items, in-progress ones first, and that `counts` is correct.
+        """
         elsewhere = "others.example.com"
         await one.put([entry("a"), entry("b", HOUR), entry("c", -5.0, listed=True), entry("d", LONG)])
         await one.put([entry("b", -9.0, controller=AUDIT), entry("b", 1 + LONG, resource=elsewhere)])
@@ -605,7 +662,9 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_names_have_any_letters(self, one: Backlog, other: Backlog) -> None:
-        """Check that names may contain any characters, and that separators in them cause no collisions."""
+        """
+        Check that resource, controller and object names may contain any characters, without collisions in storage keys.
+        """
         put = entry(_LETTERS, resource=_LETTERS, controller=_LETTERS, name=_LETTERS, namespace=_LETTERS)
         await one.put([put])
         since = time.monotonic()
@@ -624,7 +683,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_the_identity_stays_while_nothing_is_lost(self, one: Backlog, other: Backlog) -> None:
-        """Check that all clients see the same queue identity, also after the queue has emptied."""
+        """Check that `identity` returns the same queue ID to all clients, also after the queue has become empty."""
         identity = await one.identity()
         assert identity == await other.identity() != ""
         await one.put([entry("a")])
@@ -634,7 +693,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_calls_may_be_repeated(self, one: Backlog, other: Backlog) -> None:
-        """Check that calls are idempotent, so that a client can retry after a lost response."""
+        """Check that queue operations are idempotent, so that a client can retry after a lost response."""
         backoff = entry("a", HOUR, triggers={Trigger.RETRY}, attempt=4, generation=1)
         change = entry("a", generation=1)
         await one.put([backoff])
@@ -654,7 +713,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_nothing_is_a_batch_too(self, one: Backlog, other: Backlog) -> None:
-        """Check that batch calls work with no entries and with thousands."""
+        """Check that the queue's batch operations work with no items and with thousands."""
         await one.put([])
         await one.cancel([])
         assert [list(await one.extend([], LONG)), list(await one.done([]))] == [[], []]

@@ -13,7 +13,7 @@ _RETRY = frozenset({Trigger.RETRY})
 
 
 def request(key: str, due: float = 0.0, *, generation: int | None = None, attempt: int = 1) -> Request:
-    """Build a request. With `attempt` above 1, it is a retry."""
+    """Build a reconcile request for the object `key`. With `attempt` above 1, it is a retry."""
     triggers = _RETRY if attempt > 1 else _MODIFIED
     return Request(key, due, triggers, generation=generation, attempt=attempt)
 
@@ -40,14 +40,14 @@ class QueueConformance:
         raise TypeError(f"{type(self).__name__} must implement make_queue()")
 
     def test_nothing_comes_out_of_an_empty_queue(self) -> None:
-        """Check that an empty queue returns no request and no due time."""
+        """Check that an empty queue returns no reconcile request and no due time."""
         queue = self.make_queue()
         assert queue.take(1e9) is None
         assert queue.next_due() is None
         assert len(queue) == 0
 
     def test_a_request_comes_out_once_and_not_before_its_time(self) -> None:
-        """Check that a request is taken exactly once, when it is due."""
+        """Check that a reconcile request is dequeued exactly once, and not before it is due."""
         queue = self.make_queue()
         assert queue.add(request("a", 5.0)) is Added.SCHEDULED
         assert queue.next_due() == 5.0
@@ -59,7 +59,10 @@ class QueueConformance:
         assert len(queue) == 0
 
     def test_one_request_waits_for_a_key(self) -> None:
-        """Check that requests for one key merge to the earlier due time, and that `add` reports which was earlier."""
+        """
+        Check that reconcile requests for one object merge to the earlier due time, and that `add` reports which was
+        earlier.
+        """
         queue = self.make_queue()
         queue.add(request("a", 5.0))
         assert queue.add(request("a", 9.0)) is Added.MERGED
@@ -70,7 +73,7 @@ class QueueConformance:
         assert queue.take(1e9) is None
 
     def test_a_new_generation_starts_afresh(self) -> None:
-        """Check that a new generation resets the attempt to 1 and is due immediately."""
+        """Check that a request for a new generation of an object resets its retry count and cancels its backoff."""
         queue = self.make_queue()
         queue.add(request("a", 60.0, generation=1, attempt=4))
         queue.add(request("a", 0.0, generation=2))
@@ -79,7 +82,9 @@ class QueueConformance:
         assert taken.attempt == 1
 
     def test_a_backoff_is_overtaken_once(self) -> None:
-        """Check that during a backoff only the first event without a new generation runs before the retry is due."""
+        """
+        Check that during an object's retry backoff, only the first change of the same generation is dequeued early.
+        """
         queue = self.make_queue()
         queue.add(request("a", 60.0, generation=1, attempt=4))
         queue.add(request("a", 0.0, generation=1))
@@ -93,7 +98,9 @@ class QueueConformance:
         assert queue.take(60.0) is not None
 
     def test_a_held_key_is_kept_and_let_go(self) -> None:
-        """Check that requests for a key blocked by `hold` are merged, and are taken once after `release`."""
+        """
+        Check that reconcile requests for an object blocked by `hold` are merged, and are dequeued once after `release`.
+        """
         queue = self.make_queue()
         queue.hold("a")
         queue.add(request("a", 0.0))
@@ -112,7 +119,7 @@ class QueueConformance:
         assert queue.take(1e9) is None
 
     def test_a_request_is_held_that_waited_before(self) -> None:
-        """Check that `hold` also blocks a request that is already queued."""
+        """Check that `hold` also blocks a reconcile request that is already queued."""
         queue = self.make_queue()
         queue.add(request("a"))
         queue.hold("a")
@@ -122,7 +129,7 @@ class QueueConformance:
         assert queue.take(1e9) is not None
 
     def test_a_cancelled_request_is_gone(self) -> None:
-        """Check that `cancel` returns the request and removes it."""
+        """Check that `cancel` removes an object's reconcile request from the queue and returns it."""
         queue = self.make_queue()
         queue.add(request("a"))
         cancelled = queue.cancel("a")
@@ -133,7 +140,7 @@ class QueueConformance:
         assert list(queue.waiting()) == []
 
     def test_a_closed_queue_refuses(self) -> None:
-        """Check that a closed queue rejects new requests and keeps queued ones, until it is reopened."""
+        """Check that a closed queue keeps its reconcile requests, and rejects new ones until it is reopened."""
         queue = self.make_queue()
         queue.add(request("a"))
         queue.close()
@@ -143,7 +150,7 @@ class QueueConformance:
         assert queue.add(request("b")) is Added.SCHEDULED
 
     def test_clearing_leaves_the_holds(self) -> None:
-        """Check that `clear` removes all requests, and that keys blocked by `hold` stay blocked."""
+        """Check that `clear` removes all reconcile requests, and that objects blocked by `hold` stay blocked."""
         queue = self.make_queue()
         queue.hold("a")
         queue.add(request("a"))
@@ -153,7 +160,7 @@ class QueueConformance:
         assert queue.take(1e9) is None
 
     def test_nothing_is_lost_or_doubled(self) -> None:
-        """Check that after random operations, each key is taken exactly once after its last `add`."""
+        """Check that random sequences of queue operations never lose or duplicate a reconcile request."""
         for seed in range(20):
             self._check_history(random.Random(seed))
 

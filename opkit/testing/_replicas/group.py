@@ -1,8 +1,9 @@
 """
 Run several replicas of an operator against one simulated API server, and check that they never overlap.
 
-A run or a write is an overlap if another replica is allowed to work on the same object at that moment, whether or not
-it does. Only leader election may keep replicas apart, never timing.
+A handler call or an API write is an overlap if another replica is allowed to reconcile the same object at that moment,
+even if that replica is idle. A test therefore passes only if leader election keeps the replicas apart, not through
+lucky timing.
 """
 
 from __future__ import annotations
@@ -66,25 +67,28 @@ class Overlap(OpkitError):
 
 
 class Worker(Protocol):
-    """Define what the check for two replicas handling the same object needs from each replica."""
+    """Describe the part of a replica that is needed to detect two replicas handling the same object."""
 
     name: str
 
     def may_work_on(self, uid: str) -> bool:
-        """Return whether the replica would start a run of this object now, or write for it."""
+        """Return whether the replica currently considers itself allowed to reconcile this object."""
 
 
 class OverlapChecker:
-    """Detect overlaps: one replica running or writing for an object while another replica is allowed to."""
+    """Detect a replica that reconciles or writes an object while another replica is also allowed to reconcile it."""
 
     def __init__(self, workers: Sequence[Worker]) -> None:
         self._workers = workers
         self.is_watching = True
         self.overlap: str | None = None
-        """The description of the first overlap, until it is raised."""
+        """
+        The message about the first time that two replicas could handle the same object. It is cleared once it is
+        raised.
+        """
 
     def of(self, worker: Worker) -> OverlapObserver:
-        """Return the observer to install in a replica."""
+        """Return an observer that passes this replica's handler calls and API writes to the checker."""
         return OverlapObserver(functools.partial(self._check, worker))
 
     def _check(self, worker: Worker, uid: str, what: str) -> None:
@@ -96,7 +100,7 @@ class OverlapChecker:
 
 
 class OverlapObserver(Observer):
-    """Report one replica's runs and writes to the overlap checker."""
+    """Pass one replica's handler calls and API writes to the check that no other replica may handle the same object."""
 
     def __init__(self, check: Callable[[str, str], None]) -> None:
         self._check = check
@@ -106,7 +110,11 @@ class OverlapObserver(Observer):
         self._check(call.uid, f"runs {call.handler} for {where}")
 
     def see_write(self, verb: str, plural: str, sent_for: str | None, answer: Any) -> None:
-        """Report a completed write. `sent_for` is the UID of the object whose handler sent it, if any."""
+        """
+        Check a completed API write for overlap with other replicas.
+
+        `sent_for` is the UID of the object whose handler sent the write, if a handler did.
+        """
         if plural not in _FREE:
             body: Raw = answer if isinstance(answer, dict) else {}
             self._check(sent_for or identity(body), f"writes {plural} {reference(body)} ({verb})")
@@ -121,7 +129,7 @@ class ReconcileTracker(Observer):
 
     def __init__(self) -> None:
         self._seen: dict[tuple[str, str], int] = {}
-        """The last handled generation, by object UID and controller name."""
+        """The latest generation that was reconciled or filtered out, by object UID and controller name."""
 
     def on_run(self, uid: str, controller: str, attempt: int, triggers: frozenset[Trigger], report: Report) -> None:
         if report.subject is not None:
@@ -143,17 +151,23 @@ class ReconcileTracker(Observer):
                     body = endpoint.decode(record)
                     for controller in one.controllers:
                         if _is_wanted(body, one, controller) and (why := self._why_missing(body, controller.name)):
-                            yield f"{found.plural} {reference(body)} is at generation {_generation(body)}, {why}"
+                            yield (f"{found.plural} {reference(body)} is at generation {_generation(body)}, but {why}")
 
     def _why_missing(self, body: Raw, controller: str) -> str:
         seen = self._seen.get((identity(body), controller))
         if seen is None:
-            return f"never reconciled by {controller}"
-        return f"last reconciled by {controller} at generation {seen}" if seen < _generation(body) else ""
+            return f"controller {controller} never reconciled the object"
+        return (
+            f"controller {controller} last reconciled the object at generation {seen}"
+            if seen < _generation(body)
+            else ""
+        )
 
 
 def _generation(body: Raw) -> int:
-    """Return an object's generation, or 0 for kinds without one, which then need only one run."""
+    """
+    Return an object's `metadata.generation`, or 0 if its kind has none, so that any one reconcile counts as up to date.
+    """
     return metadata(body).get("generation") or 0
 
 
@@ -175,12 +189,14 @@ _LONGEST_DRAIN = 600.0
 # The number of timeline entries shown with an error.
 _LAST = 60
 
-_NO_ELECTION = "; leader election is off, so set settings.leader_election.mode, or pass no settings"
+_NO_ELECTION = (
+    " (leader election is off; set settings.leader_election.mode, or pass no settings to get a single leader)"
+)
 
 
 def _with_election(registry: Registry) -> Registry:
     """
-    Return a copy of a registry with an extra, last startup handler that enables leader election if it is still off.
+    Return a copy of the registered handlers plus a final startup handler that turns leader election on if it is off.
     """
 
     async def elect_a_leader(settings: Settings) -> None:
@@ -268,7 +284,9 @@ class ReplicaGroup(Harness):
         return replica
 
     def _seed_of(self, what: str) -> int:
-        """Derive a separate seed for each replica, so that they do not act in lockstep."""
+        """
+        Derive a random seed from the group's seed and a replica's name, so that the replicas do not act in lockstep.
+        """
         return random.Random(f"{self.seed} {what}").getrandbits(32)
 
     def _new_process(self, replica: Replica) -> Process:
@@ -293,7 +311,12 @@ class ReplicaGroup(Harness):
         return process
 
     def _lead_by_hand(self, replica: Replica, method: str) -> None:
-        """Restart the replicas without the default election, for a test that chooses the leader itself."""
+        """
+        Call `gain_lead` or `lose_lead` on a replica, for a test that chooses the leader itself.
+
+        On the first such call, all replicas are restarted without the leader election that the group turns on by
+        default.
+        """
         if self._elects:
             self._elects = False
             for one in self._replicas:
@@ -321,7 +344,7 @@ class ReplicaGroup(Harness):
         return Lease(self, name, namespace)
 
     def drain(self) -> None:
-        """Deliver all messages in flight and run the work that they cause, without waiting for timers."""
+        """Deliver all network messages in flight and run the reconciles that they cause, without waiting for timers."""
         with self._running():
             self._run_until(self.now + _LONGEST_DRAIN, lambda: not self._network.under_way and self._next() > self.now)
 
@@ -334,32 +357,33 @@ class ReplicaGroup(Harness):
 
     def settle(self, within: float = 600) -> None:
         """
-        Advance virtual time until there is a leader, all timed faults have ended, and only resyncs are pending.
+        Advance virtual time until there is a leader and the replicas are idle, apart from periodic resyncs.
 
-        Raises `NotSettled`, naming the outstanding work, if that takes more than `within` virtual seconds.
+        Pauses and partitions that were given a duration must have ended too. Raises `NotSettled`, naming the
+        outstanding work, if that takes more than `within` virtual seconds.
         """
         deadline = self.now + within
         with self._running():
             self._run_until(deadline, lambda: not self._unrest())
             if unrest := self._unrest():
                 self._raise_errors()  # such as a failed startup, which is the better explanation
-                raise NotSettled(f"not settled within {within:g} s of virtual time: {unrest}")
+                raise NotSettled(f"the replicas did not become idle within {within:g} s of virtual time: {unrest}")
             for replica in self._replicas:
                 if replica.is_running and not replica.is_paused:
                     replica.process.count_events()
         self.drain()
 
     def _unrest(self) -> str:
-        """Return why the group has not settled, or an empty string if it has."""
+        """Describe what keeps the replicas from being idle, or return "" if they are idle."""
         if self._network.under_way or self._next() <= self.now:
-            return "messages or work are still in flight"
+            return "network messages are still in flight, or a replica has tasks that are ready to run"
         if self.api.is_down:
             return "the API server is down"
         if not any(replica.leads for replica in self._replicas):
             return "there is no leader"
         if self._has_gap():
             return "some shards are not owned by any replica"
-        return next((f"{one.name} {unrest}" for one in self._replicas if (unrest := one.unrest())), "")
+        return next((unrest for one in self._replicas if (unrest := one.unrest())), "")
 
     def _has_gap(self) -> bool:
         """Return whether any shard has no replica that owns it."""
@@ -380,7 +404,9 @@ class ReplicaGroup(Harness):
         return min(self._timeline.next(), *(replica.due() for replica in self._replicas))
 
     def _run_until(self, when: float, is_enough: Callable[[], bool] = lambda: False) -> None:
-        """Run the network and the replicas in time order, until `when` or until `is_enough` returns true."""
+        """
+        Process network messages and replica tasks in time order, until the virtual time `when` or until `is_enough()`.
+        """
 
         def run() -> None:
             timeline, replicas = self._timeline, self._replicas
@@ -404,14 +430,16 @@ class ReplicaGroup(Harness):
 
     def check_served(self) -> None:
         """
-        Settle, and check that every object was reconciled after its last spec change.
+        Wait until the replicas are idle, and check that every object was reconciled after its last spec change.
 
         Raises `AssertionError` listing the objects that were not. Objects that your filters exclude are exempt.
         """
         self.settle()
         if missing := list(self._served.missing(self.store, self._plan)):
             lines = "\n  ".join(missing)
-            raise AssertionError(f"not reconciled:\n  {lines}\n{self.timeline(_LAST)}")
+            raise AssertionError(
+                f"these objects were not reconciled after their last change:\n  {lines}\n{self.timeline(_LAST)}"
+            )
 
     def __enter__(self) -> ReplicaGroup:
         return self
@@ -428,7 +456,10 @@ class ReplicaGroup(Harness):
         return leftovers
 
     def _stop_all(self) -> list[str]:
-        """Gracefully stop the replicas that can reach the API server, and return their leftover tasks."""
+        """
+        Gracefully stop the replicas that can reach the API server, and return the names of the tasks that they left
+        running.
+        """
         within = self._settings.shutdown.grace + _STOPPING
         running = [one for one in self._replicas if one.is_running and not one.is_stuck and not self.api.is_down]
         for replica in running:
@@ -438,7 +469,10 @@ class ReplicaGroup(Harness):
 
     @contextlib.contextmanager
     def _running(self) -> Iterator[None]:
-        """Forbid real sleeps during the block, and raise runtime errors afterwards."""
+        """
+        Wrap a block in which replicas run: forbid `time.sleep`, and afterwards raise any error from outside handler
+        calls.
+        """
         for replica in self._replicas:
             replica.reconsider()
         with self._guarded():

@@ -10,7 +10,7 @@ _LEASES = "leases"
 
 
 class Lease:
-    """Refer to a Lease by name. It does not have to exist."""
+    """Let a test read, edit or delete the Lease with a given name, which does not have to exist yet."""
 
     def __init__(self, cluster: ClusterEdits, name: str, namespace: str) -> None:
         self._cluster = cluster

@@ -37,7 +37,9 @@ from opkit.testing._usage import REQUESTS
 
 
 class Timeline:
-    """Schedule callbacks in the group's time, measured in virtual seconds since its start."""
+    """
+    Schedule the simulated network's callbacks on the clock that all replicas share, in virtual seconds since the start.
+    """
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -49,11 +51,11 @@ class Timeline:
         heapq.heappush(self._due, (self.now + seconds, next(self._numbers), callback))
 
     def next(self) -> float:
-        """Return the time of the next callback, or `math.inf`."""
+        """Return the virtual time at which the next scheduled callback is due, or `math.inf` if there is none."""
         return self._due[0][0] if self._due else math.inf
 
     def go_on(self) -> None:
-        """Advance to the next callback and run it."""
+        """Advance the virtual clock to the next scheduled callback, and run that callback."""
         when, _, callback = heapq.heappop(self._due)
         self.now = max(self.now, when)
         callback()
@@ -66,11 +68,14 @@ _USUAL, _SHORTEST, _LONGEST = 0.01, 0.005, 0.015
 _SLOW, _SLOWEST = 0.005, 3.0
 
 RESET = _SHORTEST
-"""Seconds until the server notices that a connection was closed."""
+"""Seconds until the simulated API server notices that a client has closed its connection."""
 
 
 class Network:
-    """Choose message latencies, and count the messages in flight. Latencies are constant if `chance` is `None`."""
+    """
+    Choose the latencies of simulated network messages, and count those in flight. Without a random generator, the
+    latency is constant.
+    """
 
     def __init__(self, timeline: Timeline, chance: random.Random | None) -> None:
         self.timeline = timeline
@@ -87,9 +92,10 @@ class Network:
 
     def wait_for_retry(self, cut: float) -> float:
         """
-        Return the seconds from the end of a partition until a message that has waited `cut` seconds is resent.
+        Return the seconds from the end of a network partition until a message that was blocked for `cut` seconds is
+        resent.
 
-        TCP backs off exponentially, so the delay can be as long as the wait so far.
+        TCP retransmits with exponential backoff, so this delay can be as long as the time that the message was blocked.
         """
         return 0.0 if self._chance is None else self._chance.uniform(0.0, cut)
 
@@ -102,10 +108,10 @@ class _Held:
 
 class Channel:
     """
-    Carry messages in one direction between a pod and the API server, resending them after a partition.
+    Carry messages in one direction between a pod and the API server, and resend them after a network partition.
 
-    A paused or killed sender does not resend (`sends_again`). A real kernel might, and only server-side fencing
-    protects against that.
+    The messages of a paused or killed process are not resent. A real kernel might still resend them; only a check in
+    the API server can protect against such late writes.
     """
 
     def __init__(self, network: Network) -> None:
@@ -131,7 +137,10 @@ class Channel:
         self._timeline.after(seconds, end)
 
     def forget(self) -> None:
-        """Drop the messages that wait for a partition to end, because the sender was paused or killed."""
+        """
+        Drop the messages blocked by a network partition instead of resending them, because the sender was paused or
+        killed.
+        """
         self.sends_again = False
         self._held.clear()
 
@@ -148,7 +157,7 @@ class Channel:
 _BOOKMARKS = 60.0
 
 Pump = Callable[[], None]
-"""A function that sends pending watch events."""
+"""A function that sends a watch's pending events to its client."""
 
 
 @dataclasses.dataclass(slots=True, eq=False)
@@ -159,15 +168,21 @@ class NetworkRequest:
     resource: Resource
     subresource: str | None
     carry_out: Callable[[Fault], Any]
-    """Execute the request and return the response, or raise `ApiError`."""
+    """The callback that executes the request in the API server. It returns the response or raises `ApiError`."""
     reply: Callable[[Any], None]
-    """Send the response, which may be an error."""
+    """The callback that sends the response, or an `ApiError`, back to the client."""
     closed: float = math.inf
-    """The time when the client closed the connection. A request that arrives `RESET` seconds later is dropped."""
+    """
+    The virtual time when the client closed the connection. The server drops the request if it arrives at least `RESET`
+    seconds after that.
+    """
 
 
 class ApiServer:
-    """Simulate an API server that can be down. If `chance` is given, some requests hang during an outage."""
+    """
+    Simulate an API server that can be down. With a random generator, some requests hang during an outage instead of
+    failing.
+    """
 
     def __init__(self, timeline: Timeline, faults: FaultPlan, chance: random.Random | None) -> None:
         self._timeline = timeline
@@ -198,7 +213,7 @@ class ApiServer:
             request.reply(_closed())
 
     def receive(self, request: NetworkRequest) -> None:
-        """Handle an arriving request."""
+        """Execute an API request that has arrived, unless its client has disconnected or the server is down."""
         if request.closed + RESET <= self._timeline.now:
             return
         if self.is_down:
@@ -227,7 +242,7 @@ class ApiServer:
         return feed
 
     def keep_alive(self, feed: WatchFeed, bookmark: Pump) -> None:
-        """Send bookmarks for as long as the feed is open."""
+        """Send a watch bookmark every minute for as long as the watch is open."""
 
         def go_on() -> None:
             if not feed.is_closed:
@@ -242,13 +257,16 @@ class WatchFeed:
 
     def __init__(self, send: Callable[[Any], None], forget: Callable[[WatchFeed], None]) -> None:
         self.send = send
-        """Send an item to the client; `None` ends the watch."""
+        """The callback that sends events or an error to the watch's client. Sending `None` ends the watch."""
         self.is_closed = False
         self._forget = forget
         self._watchers: Sequence[Watcher] = ()
 
     def open(self, watchers: Sequence[Watcher]) -> None:
-        """Attach store watchers, which are closed with the feed."""
+        """
+        Attach the subscriptions to the object store that produce this watch's events. They are closed when the watch
+        closes.
+        """
         self._watchers = watchers
         if self.is_closed:  # the client has already disconnected
             self._end_watchers()
@@ -259,7 +277,7 @@ class WatchFeed:
             self.send(None)
 
     def close(self) -> None:
-        """Close the feed from either side. Safe to call repeatedly."""
+        """Close the watch, on behalf of the client or the server. Safe to call repeatedly."""
         if not self.is_closed:
             self.is_closed = True
             self._forget(self)
@@ -283,7 +301,10 @@ _TIMEOUT = 300.0
 _READS = frozenset({"get", "list", "watch", "discover"})
 
 OnWrite = Callable[[str, str, str | None, Any], None]
-"""A callback with the verb, the plural, the UID of the object whose handler sent the write, and the response."""
+"""
+A callback for each executed API write. It gets the verb, the resource's plural, the UID of the object being reconciled
+(if any) and the response.
+"""
 
 
 class Pod(Protocol):
@@ -293,11 +314,11 @@ class Pod(Protocol):
     replies: Channel
 
     def receive(self, callback: Callable[[], None]) -> None:
-        """Run a callback in the replica's process as soon as that process runs."""
+        """Run a network callback in the replica's event loop, or after the replica resumes if it is paused."""
 
 
 class NetworkConnection(Connection):
-    """Connect a replica to the API server over the simulated network. A cancelled request may never arrive."""
+    """Act as a replica's API client over the simulated network. A cancelled request may never reach the server."""
 
     def __init__(self, store: ClusterStore, guesses: Guesses, server: ApiServer, pod: Pod, on_write: OnWrite) -> None:
         """Connect a pod to the server. `on_write` is called after the server has executed each write."""
@@ -346,7 +367,7 @@ class NetworkConnection(Connection):
                 sent.closed = self._server.now
 
     def _reported(self, verb: str, request: Callable[[Endpoint], _T]) -> Callable[[Endpoint], _T]:
-        """Wrap a write so that the test's checks see it at the moment when the server executes it."""
+        """Wrap an API write so that it is reported to `on_write` at the moment when the server executes it."""
         run = current_run.get()
         sent_for = identity(run.raw) if run is not None else None
 
@@ -416,7 +437,7 @@ class NetworkConnection(Connection):
 
     @contextlib.contextmanager
     def _feed(self) -> Iterator[tuple[_Inbox, WatchFeed]]:
-        """Yield both ends of a watch, and close it after the block."""
+        """Yield the client's and the server's end of a new watch, and close the watch after the `with` block."""
         inbox = _Inbox(self._reply)
         feed = self._server.feed(inbox.send)
         try:
@@ -426,7 +447,9 @@ class NetworkConnection(Connection):
 
 
 class _Inbox:
-    """Receive the items of one watch in the order in which they were sent, whatever their latencies."""
+    """
+    Deliver one watch's events to the client in the order in which they were sent, whatever their network latencies.
+    """
 
     def __init__(self, reply: Callable[[Callable[[], None]], None]) -> None:
         self._reply = reply
@@ -435,7 +458,7 @@ class _Inbox:
         self._wakeup = Wakeup()
 
     def send(self, what: Any) -> None:
-        """Send an item from the server."""
+        """Send a watch event or an error from the server to the client, over the simulated network."""
         self._sent.append(what)
         self._reply(self._arrive)
 
@@ -444,7 +467,10 @@ class _Inbox:
         self._wakeup.wake()
 
     async def next(self, timeout: float | None) -> Any:
-        """Return the next item, or `None` when the watch ends. Raises `ApiError` for a server error or a timeout."""
+        """
+        Wait for the watch's next events, or return `None` when it ends. Raises `ApiError` for a server error or a
+        timeout.
+        """
         while not self._arrived:
             if not await self._wakeup.wait(timeout):
                 raise ApiError.of(0, message="the watch received no data within its inactivity timeout")

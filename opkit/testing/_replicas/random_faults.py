@@ -68,7 +68,7 @@ def disturb(
 
 
 class _RandomFaults:
-    """Provide the random faults for one replica group."""
+    """Inject randomly chosen faults, such as partitions, pauses and kills, into a group of simulated replicas."""
 
     def __init__(self, group: ReplicaGroup, chance: random.Random, most: int) -> None:
         self.chance = chance

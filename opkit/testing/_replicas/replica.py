@@ -24,7 +24,9 @@ _RESTART = 1.0
 
 class Replica:
     """
-    Represent one replica, and inject faults into it. A fault's effects show when the group's virtual time advances.
+    Represent one simulated operator replica, and let a test inject faults into it.
+
+    The effects of a fault show when the test next advances virtual time.
     """
 
     def __init__(
@@ -36,7 +38,10 @@ class Replica:
         make_process: Callable[[Replica], Process],
         running: Callable[[], contextlib.AbstractContextManager[None]],
     ) -> None:
-        """Start the pod's process. `running` returns the context in which handlers may run."""
+        """
+        Start the replica's simulated process. `running` returns a context manager to enter whenever its handlers may
+        run.
+        """
         self.name = name
         self.loop = loop
         self.requests, self.replies = Channel(network), Channel(network)
@@ -45,7 +50,7 @@ class Replica:
         self._make_process = make_process
         self._running = running
         self.ahead = datetime.timedelta(0)
-        """The offset of this pod's wall clock, in addition to its drift."""
+        """The amount by which a test has set this pod's wall clock ahead, on top of any clock drift."""
         self._rate = 1.0
         # A reference time, on this pod's clock and on the group's.
         self._here = self._there = self._timeline.now
@@ -53,7 +58,7 @@ class Replica:
         self._arrived: list[Callable[[], None]] = []
         self._pauses = 0
         self._recoveries = 0
-        """The number of timed faults that have not ended yet."""
+        """The number of pauses, partitions and pending restarts that are scheduled to end but have not ended yet."""
         self.is_paused = False
         self._due: float | None = None
         self.process = make_process(self)
@@ -80,27 +85,29 @@ class Replica:
 
     @property
     def is_stuck(self) -> bool:
-        """Return whether the replica is paused or partitioned."""
+        """Return whether the replica is paused or cut off by a network partition."""
         return self.is_paused or self.requests.is_cut or self.replies.is_cut
 
     def unrest(self) -> str:
         """
-        Describe the replica's outstanding work. Return "" if it is idle, or is paused or partitioned indefinitely.
+        Describe what keeps the replica from being idle.
+
+        Return "" if it is idle, has exited, or is paused or partitioned with no scheduled end.
         """
         if not self.is_running or (self.is_stuck and not self._recoveries):
             return ""
         if self._recoveries:
-            return "is temporarily partitioned or paused"
+            return f"replica {self.name} is temporarily paused or cut off from the network"
         if not self.operator.is_ready:
-            return "has not synced its caches, or is stopping"
+            return f"replica {self.name} has not synced its caches, or is stopping"
         if any(stream.pausing for stream in self.operator.streams()):
-            return "is waiting to reconnect a watch"
+            return f"replica {self.name} is waiting to reconnect a watch"
         if self.process.cluster.beginning:
-            return "is waiting for a watch to start"
+            return f"replica {self.name} is waiting for a watch to start"
         if self.operator.statistics().running:
-            return "is running a handler"
+            return f"replica {self.name} is running a handler"
         due = self.operator.next_due(ignoring=_RESYNC)
-        return "" if due is None else f"has a run that is due in {due:g} s"
+        return "" if due is None else f"replica {self.name} has a reconcile that is due in {due:g} s"
 
     def calls(self, handler: str | None = None) -> Sequence[Call]:
         """Return this replica's handler calls, in order."""
@@ -108,7 +115,7 @@ class Replica:
         return [one.what for one in moments if isinstance(one.what, Call) and handler in (None, one.what.handler)]
 
     def may_work_on(self, uid: str) -> bool:
-        """Return whether the replica would start a run of this object now, or write for it."""
+        """Return whether the replica currently considers itself allowed to reconcile this object."""
         if not (self.leads and self.operator.leads):
             return False
         for served in self.operator._internals.resources():
@@ -121,9 +128,10 @@ class Replica:
 
     def cut(self, seconds: float | None = None, *, requests: bool = True, replies: bool = True) -> None:
         """
-        Block the replica's requests, the API server's replies, or both, for `seconds` or until `heal` is called.
+        Simulate a network partition between the replica and the API server, for `seconds` or until `heal` is called.
 
-        Blocked messages arrive afterwards, unless the operator has closed the connection by then.
+        `requests` and `replies` select the blocked directions. Blocked messages arrive after the partition, unless the
+        operator has closed the connection by then.
         """
         self._note(f"cut off: {' and '.join(['requests'] * requests + ['replies'] * replies)}")
         self.requests.is_cut |= requests
@@ -157,7 +165,7 @@ class Replica:
             self.resume()
 
     def _recover(self, seconds: float, end: Callable[[], None]) -> None:
-        """Schedule the end of a fault."""
+        """Schedule `end`, which undoes an injected fault, to run after `seconds` of virtual time."""
 
         def recover() -> None:
             self._recoveries -= 1
@@ -187,7 +195,7 @@ class Replica:
 
     def set_clock(self, ahead: float) -> None:
         """Set the replica's wall clock `ahead` seconds ahead, or behind if negative. Durations are unaffected."""
-        self._note(f"time of day {ahead:+g} s")
+        self._note(f"wall clock offset set to {ahead:+g} s")
         self.ahead = datetime.timedelta(seconds=ahead)
         self.process.clock.ahead = self.ahead
 
@@ -215,11 +223,12 @@ class Replica:
 
     def give_up(self, names: Sequence[str]) -> None:
         """
-        Simulate the exit with status 70 that `opkit run` makes when the work in `names` cannot be stopped.
+        Simulate how `opkit run` exits with status 70 when the handlers in `names` keep running after leadership is
+        lost.
 
         The container is then restarted, as the kubelet would do.
         """
-        self._note(f"exits with status 70, because this cannot be stopped: {', '.join(names)}")
+        self._note(f"the process exits with status 70, because these handlers cannot be stopped: {', '.join(names)}")
         self.process.cluster.cut()
         # This runs inside the process, which can only be killed from outside its loop.
         self._timeline.after(0, functools.partial(self._leave, self.process))
@@ -252,11 +261,18 @@ class Replica:
         return self._here + (self._timeline.now - self._there) * self._rate
 
     def reconsider(self) -> None:
-        """Discard the cached time of the replica's next work, after a fault or a test step has changed its process."""
+        """
+        Discard the cached result of `due`, because a fault or a test action may have changed when the replica next has
+        work.
+        """
         self._due = None
 
     def due(self) -> float:
-        """Return when the replica next has work, on the replica group's shared clock, or `math.inf`."""
+        """
+        Return the virtual time at which the replica's event loop next has work, or `math.inf`.
+
+        The time is on the clock that all replicas share, not on this replica's own clock, which may drift.
+        """
         if self._due is None:
             self._due = self._next_due()
         return self._due
@@ -270,11 +286,11 @@ class Replica:
         return math.inf if timer is None else self._moment_of(timer)
 
     def _moment_of(self, time: float) -> float:
-        """Convert a time on the replica's clock to the group's time."""
+        """Convert a time on this replica's own, possibly drifting clock to the clock that all replicas share."""
         return self._there + (time - self._here) / self._rate
 
     def go_on(self) -> None:
-        """Run all work that is due."""
+        """Run the tasks and timers that are due in the replica's event loop."""
         until, timer = self._now(), self.loop.next_timer()
         if timer is not None and self._moment_of(timer) <= self._timeline.now:
             until = max(until, timer)  # run the timer despite rounding between the two clocks
@@ -284,7 +300,7 @@ class Replica:
         self._due = None
 
     def receive(self, callback: Callable[[], None]) -> None:
-        """Deliver a callback to the process, deferring it while the process is paused."""
+        """Run a network callback in the replica's event loop, or after the replica resumes if it is paused."""
         if self.is_paused:
             self._arrived.append(callback)
         else:
