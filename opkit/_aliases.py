@@ -26,7 +26,7 @@ _EMPTY_PACKAGES = ("opkit.flow", "opkit.flow.workqueue")
 
 
 class _AliasImporter:
-    """Import an alias as the module that it stands for, so that patching either name affects both."""
+    """Resolve an old module name to the current module object, so that patching either name affects both."""
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         if name in ALIASES or name in _EMPTY_PACKAGES:
@@ -42,5 +42,9 @@ class _AliasImporter:
 
 
 def install() -> None:
-    """Register the aliases ahead of the file system, where pip may have left the files of an older release."""
+    """
+    Install the importer for old module names first on `sys.meta_path`.
+
+    It must come first, because pip may have left the files of an older release under those names.
+    """
     sys.meta_path.insert(0, _AliasImporter())

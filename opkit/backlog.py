@@ -119,5 +119,7 @@ def from_url(url: str, *, name: str = "opkit") -> Backlog:
     if scheme.lower() in ("redis", "rediss", "valkey", "valkeys"):
         return redis(url, name=name)
     # Anything but a scheme may contain a password, as libpq's `host=... password=...` does.
-    problem = f"{scheme}:// is not a supported queue" if re.match(r"[\w+.-]+://", url) else "the address is not a URL"
+    problem = (
+        f"{scheme}:// is not a supported queue" if re.match(r"[\w+.-]+://", url) else ("the queue address is not a URL")
+    )
     raise BacklogError(f"{problem}: use postgresql://user:password@host/database or redis://host")

@@ -2,15 +2,15 @@
 Define the errors that opkit raises, and the two that handlers raise to control retries.
 
     OpkitError
-    ├── RegistrationError    the declarations are invalid; lists all problems
+    ├── RegistrationError    the handlers' decorators are invalid; lists all problems
     ├── CredentialsError     no usable cluster credentials were found
     ├── ForgottenAwait       a handler did not await an API call, so it was not sent
     ├── LeadershipLost       leadership was lost and a handler did not stop
     ├── InvalidObject        an object failed validation against its class
     ├── StartupError         a startup handler failed, or the settings are invalid
-    ├── BacklogError         the shared queue backend has a wrong address, password or version
-    │   └── BacklogUnavailable   the backend is unreachable; the operation can be retried
-    ├── NotSynced            a secondary resource has not been listed yet; also a TemporaryError
+    ├── BacklogError         the Redis or PostgreSQL queue has a wrong address, password or version
+    │   └── BacklogUnavailable   that queue is unreachable; the operation can be retried
+    ├── NotSynced            the cache of a related resource is not synced yet; also a TemporaryError
     └── ApiError             an API request failed
         ├── Forbidden  NotFound  Conflict  AlreadyExists  AlreadyOwned  Invalid  TooManyRequests
         └── Unreachable      no response; the request may or may not have been processed
@@ -39,7 +39,7 @@ class OpkitError(Exception):
 @dataclasses.dataclass(order=True, unsafe_hash=True, slots=True)
 class Problem:
     """
-    Describe one problem in the declarations. `file` is empty if the problem has no source location.
+    Describe one mistake in the operator's decorators or settings. `file` is empty if it has no source location.
 
     ```python
     problem = opkit.Problem("handlers.py", 12, "order must be an integer")
@@ -57,7 +57,7 @@ class Problem:
 
 class RegistrationError(OpkitError):
     """
-    Report that the declarations can't be compiled. `problems` lists all problems, sorted by file and line.
+    Report mistakes in the operator's decorators or settings. `problems` lists them all, sorted by file and line.
 
     ```python
     try:
@@ -92,14 +92,14 @@ class ForgottenAwait(OpkitError):
 
     ```python
     async def reconcile(name, cluster):
-        cluster.delete("configmaps", name)  # the run fails with ForgottenAwait
+        cluster.delete("configmaps", name)  # the reconcile fails with ForgottenAwait
     ```
     """
 
 
 class LeadershipLost(OpkitError):
     """
-    Report that leadership was lost and a handler did not stop. The process must exit.
+    Report that a handler kept running after this replica lost leadership. The process must exit.
 
     ```python
     import os
@@ -116,7 +116,7 @@ class LeadershipLost(OpkitError):
 
 class BacklogError(OpkitError):
     """
-    Report that the backend of a shared queue is misconfigured or unsupported. The message gives the fix.
+    Report that the database of a shared work queue is misconfigured or unsupported. The message gives the fix.
 
     ```python
     def check_version(version):
@@ -128,7 +128,7 @@ class BacklogError(OpkitError):
 
 class BacklogUnavailable(BacklogError):
     """
-    Report that the backend of a shared queue did not respond. The operation may or may not have happened.
+    Report that the database of a shared work queue did not respond. The operation may or may not have happened.
 
     ```python
     async def send(connection, command):
@@ -142,9 +142,9 @@ class BacklogUnavailable(BacklogError):
 
 class InvalidObject(OpkitError):
     """
-    Report that an object failed validation against its typed class.
+    Report that an object failed validation against the Python class that declares its schema.
 
-    `errors` holds pairs of path and message.
+    `errors` holds pairs of field path and message.
 
     ```python
     error = opkit.InvalidObject([("spec.replicas", "Input should be less than or equal to 100")])
@@ -195,7 +195,7 @@ class ApiError(OpkitError):
     status: int
     reason: str
     _unconfirmed: ApiError | None = None
-    """The failure of an earlier attempt of this request, which the server may have processed."""
+    """The error of an earlier attempt of the same API request, if the server may have processed that attempt."""
 
     def __init__(
         self,
@@ -330,7 +330,7 @@ class AlreadyExists(ApiError):
 
 class AlreadyOwned(ApiError):
     """
-    Report that an object written with `owner=` already has another controller, and was left unchanged (409).
+    Report that a write with `owner=` was refused (409), because another owner already controls the object.
 
     ```python
     async def apply_child(cluster, body, manifest):
@@ -371,7 +371,7 @@ class TooManyRequests(ApiError):
 
 class Unreachable(ApiError):
     """
-    Report that the server did not respond. The request may or may not have been processed.
+    Report that the API server did not respond. The request may or may not have been processed.
 
     ```python
     assert opkit.Unreachable("connection reset").status == 0
@@ -383,17 +383,19 @@ class Unreachable(ApiError):
 
 def not_leading(*, in_doubt: bool) -> ApiError:
     """
-    Return the error for a write that opkit blocks because this replica is not the leader.
+    Return the error for an API write that opkit blocks because this replica is not the leader.
 
-    With `in_doubt`, the Lease may still be renewed, so the error is a retryable one.
+    `in_doubt` means that the Lease renewal is overdue but may still succeed; the returned error is then retryable.
     """
     if in_doubt:
-        return Unreachable("writes are paused until the Lease is renewed", reason=_NOT_LEADING)
+        return Unreachable(
+            "API writes are paused until this replica renews its leader election Lease", reason=_NOT_LEADING
+        )
     return Forbidden("this process is no longer the leader, so it must not write", reason=_NOT_LEADING)
 
 
 def is_not_leading(error: BaseException | None) -> bool:
-    """Return whether opkit blocked a write because another replica may be the leader."""
+    """Return whether an error means that opkit blocked an API write because another replica may be the leader."""
     return isinstance(error, ApiError) and error.reason == _NOT_LEADING
 
 
@@ -406,7 +408,7 @@ _BY_STATUS: dict[int, type[ApiError]] = {
 
 class TemporaryError(Exception):
     """
-    Fail the current run and request a retry.
+    Fail the current reconcile and request a retry. Raise this in a handler.
 
     The retry happens after exactly `delay` seconds, or after the retry policy's backoff if `delay` is `None`.
 
@@ -424,7 +426,9 @@ class TemporaryError(Exception):
 
 class NotSynced(OpkitError, TemporaryError):
     """
-    Report that `secondary()` was called before the resource was listed. The object is reconciled once it is.
+    Report that a handler read related objects with `secondary()` before their cache was synced.
+
+    opkit reconciles the object again when the cache has synced.
 
     ```python
     def reconcile(secondary, patch):
@@ -436,7 +440,7 @@ class NotSynced(OpkitError, TemporaryError):
 
 class PermanentError(Exception):
     """
-    Fail the current run without a retry until the object changes.
+    Fail the current reconcile, and don't retry it until the object changes. Raise this in a handler.
 
     ```python
     def reconcile(spec):
@@ -468,7 +472,7 @@ _LONGEST = 4096
 
 
 def shortened(text: str) -> str:
-    """Truncate a message to the maximum stored length."""
+    """Truncate an error message to 4,096 characters, the most that opkit keeps in memory for it."""
     return text if len(text) <= _LONGEST else f"{text[: _LONGEST - 1]}…"
 
 

@@ -1,8 +1,8 @@
 """
 Write a custom work queue, to set as `settings.queue.strategy`.
 
-`Queue` is the protocol, and `InMemoryQueue` is the default implementation. A queue holds at most one `Request` per
-object, and `merge` combines two requests for the same object.
+`Queue` is the protocol, and `InMemoryQueue` is the default implementation. A queue holds at most one reconcile request
+(`Request`) per object, and `merge` combines two requests for the same object.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """
-Export the markers and types that control the CRD schema of a typed resource.
+Export the field annotations and types that control the CRD schema generated from an `@opkit.resource` class.
 
-They need pydantic, which the `models` extra installs. It is imported when the first typed class is compiled.
+They need pydantic, which the `models` extra installs. opkit imports pydantic when it processes the first such class.
 """
 
 from __future__ import annotations
