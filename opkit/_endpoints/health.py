@@ -27,14 +27,14 @@ if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
 # The event loop lag, in seconds, at which liveness fails. The usual cause is a blocking call in an async handler.
-_MOST_LAG = 5.0
+_MAX_LAG = 5.0
 
 # The maximum number of unsynced watches named in a message.
-_NAMED = 5
+_MAX_NAMES = 5
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Check:
+class LivenessCheck:
     """Store the result of one liveness check."""
 
     name: str
@@ -42,21 +42,23 @@ class Check:
     detail: str = ""
 
 
-def check(operator: Operator, clock: Clock, lag: float) -> list[Check]:
+def check(operator: Operator, clock: Clock, lag: float) -> list[LivenessCheck]:
     """Run the liveness checks. `lag` is the event loop lag in seconds."""
-    checks = [Check("loop", lag < _MOST_LAG, f"lag {lag:.3f} s")]
+    checks = [LivenessCheck("loop", lag < _MAX_LAG, f"lag {lag:.3f} s")]
     for stream in operator.streams():
         # A watch retries forever, and a new process would do no better.
         failing = f"; failed attempts: {stream.failures}" if stream.problem is not None else ""
         detail = f"last response {clock.now() - stream.last_sign:.0f} s ago{failing}"
-        checks.append(Check(f"stream of {stream.scope}", True, detail))
-    checks += [Check(name, False, "exited unexpectedly") for name in operator.dead()]
+        checks.append(LivenessCheck(f"stream of {stream.scope}", True, detail))
+    checks += [LivenessCheck(name, False, "exited unexpectedly") for name in operator.dead()]
     if (leadership := operator.leadership()).mode is not LeaderElectionMode.NONE:
         left = f", valid for at least {leadership.valid_for:.1f} s" if leadership.valid_for is not None else ""
         # Always healthy: if the election loop dies, the operator exits anyway.
-        checks.append(Check("lease", True, f"{leadership.state}{left}"))
+        checks.append(LivenessCheck("lease", True, f"{leadership.state}{left}"))
     if (queue_client := operator._internals.queue_client) is not None:
-        checks.append(Check("queue", True, queue_client.error or "reachable"))  # a restart would not fix the backend
+        checks.append(
+            LivenessCheck("queue", True, queue_client.error or "reachable")
+        )  # a restart would not fix the backend
     return checks
 
 
@@ -99,8 +101,8 @@ def readiness(operator: Operator) -> Readiness:
     if operator.unserved() is None:
         return Readiness(Phase.LISTING, "waiting for API discovery")
     if missing := [str(stream.scope) for stream in operator.streams() if not stream.listed]:
-        more = f" and {len(missing) - _NAMED} more" if len(missing) > _NAMED else ""
-        return Readiness(Phase.LISTING, f"waiting for caches to sync: {', '.join(missing[:_NAMED])}{more}")
+        more = f" and {len(missing) - _MAX_NAMES} more" if len(missing) > _MAX_NAMES else ""
+        return Readiness(Phase.LISTING, f"waiting for caches to sync: {', '.join(missing[:_MAX_NAMES])}{more}")
     # While one watch works, so does a part of the operator.
     if (streams := operator.streams()) and all(stream.is_denied for stream in streams):
         return Readiness(Phase.CUT_OFF, "the API server denies every watch; see the log for the missing permissions")

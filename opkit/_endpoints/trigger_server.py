@@ -74,7 +74,7 @@ async def trigger(operator: Operator, resource: str, namespace: str | None, name
     if not operator.knows(resource, name, namespace):
         return _UNKNOWN
     if operator.trigger(resource, name, namespace):
-        return await _kept(operator)
+        return await _acknowledge(operator)
     try:
         return BUSY._replace(address=await operator.address(resource, name, namespace))
     except NotFound:
@@ -83,7 +83,7 @@ async def trigger(operator: Operator, resource: str, namespace: str | None, name
         return BUSY
 
 
-async def _kept(operator: Operator) -> TriggerResult:
+async def _acknowledge(operator: Operator) -> TriggerResult:
     """
     Return HTTP 202 for a triggered reconcile.
 
@@ -114,13 +114,13 @@ class _Server:
         if not self._bucket.try_take(now := LoopClock().now()):
             wait = self._bucket.wait(now)
             return _response(TriggerResult(429, "too many triggers"), int(wait) + 1)
-        result = await self._submit(*_place(request))
+        result = await self._submit(*_object_from_path(request))
         if result.address is not None and _FORWARDED not in request.headers:
-            return await _forwarded(request, result.address)
+            return await _forward(request, result.address)
         return _response(result)
 
 
-def _place(request: aiohttp.web.Request) -> tuple[str, str | None, str]:
+def _object_from_path(request: aiohttp.web.Request) -> tuple[str, str | None, str]:
     """Return the resource, namespace and name from the request path."""
     place = request.match_info
     return place["resource"], place.get("namespace"), place["name"]
@@ -132,7 +132,7 @@ def _is_allowed(request: aiohttp.web.Request, token: bytes) -> bool:
     return scheme.lower() == "bearer" and hmac.compare_digest(given.strip().encode("utf-8", "replace"), token)
 
 
-async def _forwarded(request: aiohttp.web.Request, address: str) -> aiohttp.web.Response:
+async def _forward(request: aiohttp.web.Request, address: str) -> aiohttp.web.Response:
     """
     Forward an HTTP request to the replica that reconciles the object, with a header that prevents a second forward.
     """
@@ -176,7 +176,7 @@ def internal_route_group(operator: Operator) -> RouteGroup:
     """
 
     async def answer(request: aiohttp.web.Request) -> aiohttp.web.Response:
-        return aiohttp.web.json_response((await trigger(operator, *_place(request)))._asdict())
+        return aiohttp.web.json_response((await trigger(operator, *_object_from_path(request)))._asdict())
 
     return _routes(answer)
 

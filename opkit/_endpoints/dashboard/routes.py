@@ -50,5 +50,5 @@ def route_group(source: StatusSource, authenticator: Authenticator) -> RouteGrou
         return aiohttp.web.Response(text=document(nonce), content_type="text/html", headers=headers)
 
     api = state.route_group(source, authenticator)
-    root = aiohttp.web.get("/", state.addressed(page, authenticator))
+    root = aiohttp.web.get("/", state.with_host_check(page, authenticator))
     return dataclasses.replace(api, name="the web UI", routes=(root, *api.routes))

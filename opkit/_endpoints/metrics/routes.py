@@ -32,7 +32,7 @@ _TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 def route_group(operator: Operator) -> RouteGroup:
     """Return the `/metrics` route of an operator."""
-    return RouteGroup("metrics", (aiohttp.web.get("/metrics", MetricsHandler(operator).answer),))
+    return RouteGroup("metrics", (aiohttp.web.get("/metrics", MetricsHandler(operator).handle),))
 
 
 class MetricsHandler:
@@ -40,46 +40,46 @@ class MetricsHandler:
 
     def __init__(self, operator: Operator) -> None:
         self._operator = operator
-        self._writing: asyncio.Task[bytes] | None = None
+        self._rendering: asyncio.Task[bytes] | None = None
         self._is_broken = False
         self._hidden: set[str] = set()
         versions()  # fill the cache now, so that no scrape waits for file reads
 
-    async def answer(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
+    async def handle(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
         """Respond with the metrics, or with status 500 if a user's collector fails."""
-        if self._writing is None:
-            self._writing = asyncio.create_task(self._write(), name="metrics")
-            self._writing.add_done_callback(self._written)
+        if self._rendering is None:
+            self._rendering = asyncio.create_task(self._read_and_render(), name="metrics")
+            self._rendering.add_done_callback(self._on_rendered)
         try:
-            text = await asyncio.shield(self._writing)
+            text = await asyncio.shield(self._rendering)
         except Exception as error:
             return aiohttp.web.Response(status=500, text=f"a collector failed: {type(error).__name__}\n")
         return aiohttp.web.Response(body=text, headers={"Content-Type": _TYPE})
 
-    async def _write(self) -> bytes:
+    async def _read_and_render(self) -> bytes:
         readings = read(self._operator)
         return await asyncio.to_thread(self._render, readings)
 
-    def _written(self, writing: asyncio.Task[bytes]) -> None:
+    def _on_rendered(self, rendering: asyncio.Task[bytes]) -> None:
         """
         Clear the finished task that rendered the metrics, so that the next scrape starts a new one.
 
         If it failed, log the error, unless the previous rendering failed too.
         """
-        self._writing = None
-        error = None if writing.cancelled() else writing.exception()
+        self._rendering = None
+        error = None if rendering.cancelled() else rendering.exception()
         if error is not None and not self._is_broken:
             logger.error("Cannot serve metrics because a collector failed: %s", error, exc_info=error)
         self._is_broken = error is not None
 
     def _render(self, readings: Mapping[Family, list[Sample]]) -> bytes:
         try:
-            return prometheus_client.generate_latest(_Collected(self._all(readings)))
+            return prometheus_client.generate_latest(_Collected(self._all_metrics(readings)))
         except (SystemExit, KeyboardInterrupt) as error:
             # Propagated to the event loop, these would stop the operator.
             raise RuntimeError(f"a Prometheus collector raised {type(error).__name__}") from error
 
-    def _all(self, readings: Mapping[Family, list[Sample]]) -> Iterator[Metric]:
+    def _all_metrics(self, readings: Mapping[Family, list[Sample]]) -> Iterator[Metric]:
         """Yield opkit's metrics, then those that the user registered with `prometheus_client`."""
         yield from (metric for metric in metrics_of(readings) if metric.samples)
         ours = {name for family in readings for name in (family.name, family.name.removesuffix("_total"))}

@@ -55,19 +55,19 @@ def read(operator: Operator) -> dict[Family, list[Sample]]:
     """Return the samples of all metrics. Call this in the operator's event loop."""
     found: dict[str, list[Sample]] = {family.name: [] for family in ALL}
     for name, labels, value in itertools.chain(
-        _counted(operator),
-        _gauges(operator),
+        _controller_counters(operator),
+        _controller_gauges(operator),
         _resources(operator),
         _requests(operator),
         _election(operator),
-        _backlog(operator),
+        _shared_queue(operator),
         _process(operator),
     ):
         found[name].append(Sample(labels, value))
     return {family: found[family.name] for family in ALL}
 
 
-def _counted(operator: Operator) -> Iterator[_Reading]:
+def _controller_counters(operator: Operator) -> Iterator[_Reading]:
     """
     Yield the controllers' counter and histogram samples.
 
@@ -89,10 +89,10 @@ def _counted(operator: Operator) -> Iterator[_Reading]:
         yield "opkit_requests_merged_total", one, stats.merged
         yield "opkit_requests_discarded_total", one, stats.discarded
         yield "opkit_self_triggered_total", one, stats.self_triggered
-        yield from _labeled(stats)
+        yield from _labeled_counters(stats)
 
 
-def _labeled(stats: ControllerCounters) -> Iterator[_Reading]:
+def _labeled_counters(stats: ControllerCounters) -> Iterator[_Reading]:
     """Yield a controller's counters of watch events, handler calls and filter errors."""
     for (type_, by), count in stats.events.items():
         yield "opkit_events_total", (stats.name, _TYPES[type_], "refused" if by else "accepted", by), count
@@ -103,7 +103,7 @@ def _labeled(stats: ControllerCounters) -> Iterator[_Reading]:
         yield "opkit_filter_errors_total", (stats.name, filter_), count
 
 
-def _gauges(operator: Operator) -> Iterator[_Reading]:
+def _controller_gauges(operator: Operator) -> Iterator[_Reading]:
     """
     Yield the controllers' gauges. Most are zero while a controller's resource is not watched, for example because its
     CRD is missing.
@@ -122,10 +122,10 @@ def _gauges(operator: Operator) -> Iterator[_Reading]:
             yield "opkit_requests_scheduled", (name, trigger), count
 
 
-def _scheduled(one: ControllerSnapshot | None) -> dict[str, int]:
+def _scheduled(snapshot: ControllerSnapshot | None) -> dict[str, int]:
     """Count a controller's reconcile requests that are scheduled for later, by cause: retry, requeue or resync."""
     found = {"resync": 0, "requeue": 0, "retry": 0}
-    for triggers, count in one.scheduled().items() if one is not None else ():
+    for triggers, count in snapshot.scheduled().items() if snapshot is not None else ():
         word = "retry" if Trigger.RETRY in triggers else "resync" if triggers == {Trigger.RESYNC} else "requeue"
         found[word] += count
     return found
@@ -145,7 +145,7 @@ def _resources(operator: Operator) -> Iterator[_Reading]:
         yield "opkit_objects_invalid", (name,), len({uid for served in resources for uid in served.invalid()})
         yield "opkit_objects_terminating", (name,), len(terminating)
         yield "opkit_oldest_terminating_seconds", (name,), _since(min(terminating.values(), default=None), operator)
-    yield from _streams(operator)
+    yield from _watches(operator)
 
 
 def _since(stamp: str | None, operator: Operator) -> float:
@@ -154,7 +154,7 @@ def _since(stamp: str | None, operator: Operator) -> float:
     return max(0.0, (operator.clock.wall() - datetime.datetime.fromisoformat(stamp)).total_seconds())
 
 
-def _streams(operator: Operator) -> Iterator[_Reading]:
+def _watches(operator: Operator) -> Iterator[_Reading]:
     by_resource = collections.defaultdict(list)
     for stream in operator.streams():
         by_resource[stream.scope.resource.kind_name].append(stream)
@@ -210,7 +210,7 @@ def _election(operator: Operator) -> Iterator[_Reading]:
             yield "opkit_slots", (state,), count or 0
 
 
-def _backlog(operator: Operator) -> Iterator[_Reading]:
+def _shared_queue(operator: Operator) -> Iterator[_Reading]:
     """Yield the metrics of the shared (Redis or PostgreSQL) work queue, if the operator uses one."""
     if (queue_client := operator._internals.queue_client) is None:
         return

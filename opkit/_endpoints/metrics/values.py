@@ -23,9 +23,9 @@ def value_of(readings: Mapping[Family, Sequence[Sample]], name: str, labels: Map
         raise LookupError(_unknown(name))
     wanted = dict(labels)
     bound = wanted.pop("le", "+Inf") if part == "_bucket" else "+Inf"
-    if strange := [label for label in wanted if label not in family.labels]:
+    if unknown := [label for label in wanted if label not in family.labels]:
         raise LookupError(
-            f"metric {name} has no label {strange[0]!r}; its labels are: {', '.join(family.labels) or 'none'}"
+            f"metric {name} has no label {unknown[0]!r}; its labels are: {', '.join(family.labels) or 'none'}"
         )
     if bound not in (bounds := (*family.buckets, "+Inf")):
         raise LookupError(f"metric {name} has no bucket le={bound!r}; its buckets are: {', '.join(bounds)}")

@@ -80,14 +80,14 @@ class Certificates:
     @contextlib.asynccontextmanager
     async def renewing(self) -> AsyncIterator[None]:
         """Reload the certificate every 10 seconds until the block ends."""
-        looking = asyncio.create_task(self._keep_looking(), name=f"certificates in {self._folder}")
+        task = asyncio.create_task(self._reload_periodically(), name=f"certificates in {self._folder}")
         try:
             yield
         finally:
-            looking.cancel()
-            await asyncio.wait({looking})
+            task.cancel()
+            await asyncio.wait({task})
 
-    async def _keep_looking(self) -> None:
+    async def _reload_periodically(self) -> None:
         while True:
             await asyncio.sleep(_INTERVAL)
             self.look()

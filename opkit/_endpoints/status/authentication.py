@@ -22,33 +22,35 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from opkit._endpoints.server.address import is_loopback
 
 # The session lifetime in seconds.
-_LIFE = 12 * 3600
+_SESSION_LIFETIME = 12 * 3600
 
 # The maximum number of sessions.
-_MOST = 1000
+_MAX_SESSIONS = 1000
 
 
 class Sessions:
     """Store the cookie sessions of the browsers that have signed in to the web UI."""
 
     def __init__(self, *, has_tls: bool) -> None:
-        self._attributes = f"Max-Age={_LIFE}; Path=/; HttpOnly; SameSite=Strict{'; Secure' if has_tls else ''}"
+        self._attributes = (
+            f"Max-Age={_SESSION_LIFETIME}; Path=/; HttpOnly; SameSite=Strict{'; Secure' if has_tls else ''}"
+        )
         # Keyed by digest, so that lookup time reveals nothing about valid cookies.
         self._tokens: collections.OrderedDict[bytes, tuple[str, float]] = collections.OrderedDict()
 
     def begin(self, headers: Mapping[str, str], token: str, now: float) -> str:
         """Start a session for a token, and return the `Set-Cookie` header."""
         identity = secrets.token_urlsafe(32)
-        self._tokens[_digest(identity)] = token, now + _LIFE
-        if len(self._tokens) > _MOST:
+        self._tokens[_digest(identity)] = token, now + _SESSION_LIFETIME
+        if len(self._tokens) > _MAX_SESSIONS:
             self._tokens.popitem(last=False)
-        return f"{_name(headers)}={identity}; {self._attributes}"
+        return f"{_cookie_name(headers)}={identity}; {self._attributes}"
 
     def token(self, headers: Mapping[str, str], now: float) -> str | None:
         """Return the token of the request's session, or `None` if it is unknown or expired."""
         # Parsed by hand: `http.cookies` returns nothing if any other cookie of this host is malformed.
         cookies = (cookie.strip().partition("=") for cookie in headers.get("Cookie", "").split(";"))
-        found = next((value for name, _, value in cookies if name == _name(headers)), "")
+        found = next((value for name, _, value in cookies if name == _cookie_name(headers)), "")
         token, end = self._tokens.get(_digest(found), (None, now))
         return token if now < end else None
 
@@ -57,18 +59,18 @@ def _digest(identity: str) -> bytes:
     return hashlib.sha256(identity.encode("utf-8", "replace")).digest()
 
 
-def _name(headers: Mapping[str, str]) -> str:
+def _cookie_name(headers: Mapping[str, str]) -> str:
     """Return the cookie name. It includes the port, because all ports of a host share their cookies."""
     port = headers.get("Host", "").rpartition(":")[2]
     return f"opkit-session-{port}" if port.isascii() and port.isdecimal() else "opkit-session"
 
 
 # The wrong tokens allowed per client and minute.
-_MOST_WRONG = 10
+_MAX_FAILURES = 10
 _MINUTE = 60.0
 
 # The maximum number of clients tracked for rate limiting.
-_CALLERS = 1000
+_MAX_CLIENTS = 1000
 
 Rejection = tuple[int, str]
 """The HTTP status and the one-line reason with which a request is rejected."""
@@ -79,7 +81,7 @@ A function that checks a bearer token at the given monotonic time. It returns an
 is valid.
 """
 
-WRONG: Rejection = 401, "invalid token"
+INVALID_TOKEN: Rejection = 401, "invalid token"
 
 
 class Authenticator:
@@ -100,7 +102,7 @@ class Authenticator:
         credentials are required.
         """
         self._names = {name.lower() for name in names}
-        self._check_token = check_token if token is None else _comparing(token)
+        self._check_token = check_token if token is None else _static_token_check(token)
         self._sessions = Sessions(has_tls=has_tls)
         self._wrong: collections.OrderedDict[str, collections.deque[float]] = collections.OrderedDict()
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
@@ -124,7 +126,7 @@ class Authenticator:
             # Stale cookies are not rate-limited: they cannot be guessed, and an open tab keeps sending them.
             token = self._sessions.token(headers, now)
             return (401, "a bearer token is needed") if token is None else await self._check_token(token, now)
-        return await self._check(self._check_token, token, _whole(caller), now)
+        return await self._check(self._check_token, token, _rate_limit_key(caller), now)
 
     def cookie(self, headers: Mapping[str, str], now: float) -> str | None:
         """
@@ -139,7 +141,7 @@ class Authenticator:
         # Serialize a client's attempts, or guesses made during a slow check would escape the limit.
         async with self._locks.setdefault(caller, asyncio.Lock()):
             wrong = self._wrong.get(caller)
-            if wrong is not None and len(wrong) == _MOST_WRONG and now - wrong[0] < _MINUTE:
+            if wrong is not None and len(wrong) == _MAX_FAILURES and now - wrong[0] < _MINUTE:
                 return 429, "too many invalid tokens; try again in a minute"
             refused = await check_token(token, now)
             if refused is not None and refused[0] == 401:
@@ -147,24 +149,24 @@ class Authenticator:
             return refused
 
     def _remember(self, caller: str, now: float) -> None:
-        self._wrong.setdefault(caller, collections.deque(maxlen=_MOST_WRONG)).append(now)
+        self._wrong.setdefault(caller, collections.deque(maxlen=_MAX_FAILURES)).append(now)
         self._wrong.move_to_end(caller)
-        if len(self._wrong) > _CALLERS:
+        if len(self._wrong) > _MAX_CLIENTS:
             self._wrong.popitem(last=False)
 
 
-def _comparing(token: str) -> TokenCheck:
+def _static_token_check(token: str) -> TokenCheck:
     """Return a function that accepts only this static bearer token."""
     right = token.encode()
 
     async def check_token(given: str, now: float) -> Rejection | None:
         # Compare in constant time, to prevent timing attacks.
-        return None if hmac.compare_digest(given.encode("utf-8", "replace"), right) else WRONG
+        return None if hmac.compare_digest(given.encode("utf-8", "replace"), right) else INVALID_TOKEN
 
     return check_token
 
 
-def _whole(caller: str) -> str:
+def _rate_limit_key(caller: str) -> str:
     """Return the rate-limit key of a client: its IPv4 address, or its IPv6 /64 network."""
     try:
         address = ipaddress.ip_address(caller.partition("%")[0])

@@ -42,13 +42,13 @@ def describe_decisions(decisions: Iterable[Decision]) -> list[Line]:
     """
     Return the lines that `opkit explain` prints for an object's recent events, reconciles and writes, oldest first.
     """
-    story = _Collapsed()
+    history = _CollapsedHistory()
     for decision in _relevant(decisions):
-        story.add(decision)
-    return [_line(one, _prefixes(story.decisions)) for one in story.decisions]
+        history.add(decision)
+    return [_line(entry, _prefixes(history.decisions)) for entry in history.decisions]
 
 
-class _Collapsed:
+class _CollapsedHistory:
     """
     Collect an object's history entries (events, reconciles and writes), dropping outdated "next reconcile" entries.
 
@@ -60,35 +60,35 @@ class _Collapsed:
         self._plans: dict[str, Decision] = {}
         self._last: dict[Hashable, tuple[Hashable, Decision | None]] = {}
 
-    def add(self, one: Decision) -> None:
+    def add(self, entry: Decision) -> None:
         """
         Append an entry to the object's history. If it repeats an earlier entry, count it instead of listing it again.
         """
-        if one["what"] in ("next", "run", "dropped") or one.get("type") == "DELETED":
-            self._drop(self._plans.pop(one["controller"], None))
-        if one["what"] == "next":
-            self._plans[one["controller"]] = one
-            self.decisions.append(one)
-        elif one["what"] == "event" and one["by"] != "write-echo":
+        if entry["what"] in ("next", "run", "dropped") or entry.get("type") == "DELETED":
+            self._drop(self._plans.pop(entry["controller"], None))
+        if entry["what"] == "next":
+            self._plans[entry["controller"]] = entry
+            self.decisions.append(entry)
+        elif entry["what"] == "event" and entry["by"] != "write-echo":
             self._last.clear()
-            self.decisions.append(one)
+            self.decisions.append(entry)
         else:
-            self._add_unless_repeated(one)
+            self._add_unless_repeated(entry)
 
-    def _add_unless_repeated(self, one: Decision) -> None:
-        same = _sameness(one)
+    def _add_unless_repeated(self, entry: Decision) -> None:
+        same = _repeat_key(entry)
         # Compare a run with the controller's previous run, and other decisions with any equal one.
-        place = ("run", one["controller"]) if one["what"] == "run" else same
+        place = ("run", entry["controller"]) if entry["what"] == "run" else same
         before, repetition = self._last.get(place, (None, None))
         if before != same:
             self._last[place] = same, None
-        elif one["what"] == "event" or (one["what"] == "write" and not one["sent"]):
+        elif entry["what"] == "event" or (entry["what"] == "write" and not entry["sent"]):
             return  # a repeated no-op is not worth a line
         else:
             self._drop(repetition)
-            one = {**one, "repeats": 1 + (repetition["repeats"] if repetition is not None else 0)}
-            self._last[place] = same, one
-        self.decisions.append(one)
+            entry = {**entry, "repeats": 1 + (repetition["repeats"] if repetition is not None else 0)}
+            self._last[place] = same, entry
+        self.decisions.append(entry)
 
     def _drop(self, decision: Decision | None) -> None:
         if decision is not None:
@@ -104,60 +104,62 @@ def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
     deleted: dict[str, float] = {}
     subjects: dict[str, str] = {}  # the kind of handler that each controller called last
     requests: list[Decision] = []
-    for one, following in itertools.pairwise([*decisions, {}]):
+    for entry, following in itertools.pairwise([*decisions, {}]):
         is_next_rejected = following.get("added") in ("refused", "discarded")
-        if one["what"] == "event" and is_next_rejected and following["controller"] == one["controller"]:
-            one = {**one, "queued": False}
-        if "source" in one:
-            requests.append(one)
-        elif one["what"] == "run" and "SECONDARY" in one["trigger"]:
+        if entry["what"] == "event" and is_next_rejected and following["controller"] == entry["controller"]:
+            entry = {**entry, "queued": False}
+        if "source" in entry:
+            requests.append(entry)
+        elif entry["what"] == "run" and "SECONDARY" in entry["trigger"]:
             # A request that arrived during this run belongs to the next one.
-            began = one["at"] - one["duration"] + _ROUNDING
-            causes = [other for other in requests if other["controller"] == one["controller"] and other["at"] <= began]
+            began = entry["at"] - entry["duration"] + _ROUNDING
+            causes = [
+                other for other in requests if other["controller"] == entry["controller"] and other["at"] <= began
+            ]
             requests = [other for other in requests if other not in causes]
-            one = {**one, "sources": tuple(dict.fromkeys(other["source"] for other in causes))}
-        if one["what"] == "request" and one["added"] in _AS_ASKED and not one["due_in"]:
+            entry = {**entry, "sources": tuple(dict.fromkeys(other["source"] for other in causes))}
+        if entry["what"] == "request" and entry["added"] in _AS_ASKED and not entry["due_in"]:
             continue  # the run itself is shown instead
-        if one["what"] == "event":
-            deleted[one["controller"]] = one["at"] if one["type"] == "DELETED" else math.inf
-        elif one["what"] == "run":
-            subject = "finalizer" if one.get("finalizing") else "reconcile"
-            if one["at"] - one["duration"] + _ROUNDING >= deleted.get(one["controller"], math.inf):
-                subject = "finalizer" if one.get("finalizing") else "delete handler"
-                one = {**one, "trigger": ["DELETED"]} if one["trigger"] == ["MODIFIED"] else one
-            one = {**one, "subject": subject}
-            subjects[one["controller"]] = subject
-        elif one["what"] == "next":
-            subject = subjects.get(one["controller"], "reconcile")
-            one = {**one, "subject": subject if subject == "reconcile" else f"{subject} call"}
-        yield one
+        if entry["what"] == "event":
+            deleted[entry["controller"]] = entry["at"] if entry["type"] == "DELETED" else math.inf
+        elif entry["what"] == "run":
+            subject = "finalizer" if entry.get("finalizing") else "reconcile"
+            if entry["at"] - entry["duration"] + _ROUNDING >= deleted.get(entry["controller"], math.inf):
+                subject = "finalizer" if entry.get("finalizing") else "delete handler"
+                entry = {**entry, "trigger": ["DELETED"]} if entry["trigger"] == ["MODIFIED"] else entry
+            entry = {**entry, "subject": subject}
+            subjects[entry["controller"]] = subject
+        elif entry["what"] == "next":
+            subject = subjects.get(entry["controller"], "reconcile")
+            entry = {**entry, "subject": subject if subject == "reconcile" else f"{subject} call"}
+        yield entry
 
 
-def _sameness(one: Decision) -> Hashable:
+def _repeat_key(entry: Decision) -> Hashable:
     """Return a key that is equal for two entries of an object's history if one merely repeats the other."""
     names = ("what", "controller", "type", "outcome", "message", "verb", "resource", "subresource", "sent", "why")
-    return tuple(one.get(name) for name in (*names, "sources"))
+    return tuple(entry.get(name) for name in (*names, "sources"))
 
 
 def _prefixes(decisions: Iterable[Decision]) -> dict[str, str]:
     """
     Return the "name: " prefix for each controller's lines of `opkit explain`, or "" if there is only one controller.
     """
-    found = {one["controller"] for one in decisions if "controller" in one}
+    found = {entry["controller"] for entry in decisions if "controller" in entry}
     return {name: f"{name}: " if len(found) > 1 else "" for name in found}
 
 
-def _line(one: Decision, prefixes: dict[str, str]) -> Line:
-    tone, sentence = _SENTENCES.get(one["what"], ("event", str))
-    text = sentence(one)
-    text = prefixes.get(one.get("controller", ""), "") + text[:1].upper() + text[1:]
-    if one["what"] == "next":
-        return Line(one["at_wall"], tone, text, _after(one["at_wall"], one["due_in"]))
-    if one["what"] == "run":
-        tone = one["outcome"]
-    elif one["what"] == "event" and not one["accepted"] and one["by"] != "write-echo":
+def _line(entry: Decision, prefixes: dict[str, str]) -> Line:
+    tone, sentence = _SENTENCES.get(entry["what"], ("event", str))
+    text = sentence(entry)
+    text = prefixes.get(entry.get("controller", ""), "") + text[:1].upper() + text[1:]
+    if entry["what"] == "next":
+        return Line(entry["at_wall"], tone, text, _after(entry["at_wall"], entry["due_in"]))
+    if entry["what"] == "run":
+        tone = entry["outcome"]
+    elif entry["what"] == "event" and not entry["accepted"] and entry["by"] != "write-echo":
         tone = "ignored"
-    return Line(one["at_wall"], tone, text)
+    return Line(entry["at_wall"], tone, text)
 
 
 def _after(moment: str, seconds: float) -> str:
@@ -167,73 +169,73 @@ def _after(moment: str, seconds: float) -> str:
 _EVENTS = {"ADDED": "object first seen", "UPDATED": "object updated", "DELETED": "object deleted"}
 
 
-def _event(one: Decision) -> str:
-    what: str = _EVENTS.get(one["type"]) or one["type"]
-    old, new = one.get("generations") or (None, None)
+def _event(entry: Decision) -> str:
+    what: str = _EVENTS.get(entry["type"]) or entry["type"]
+    old, new = entry.get("generations") or (None, None)
     if None not in (old, new) and old != new:
         what = f"generation {old} -> {new}"
-    if one["accepted"] and (one["type"] == "DELETED" or not one.get("queued", True)):
+    if entry["accepted"] and (entry["type"] == "DELETED" or not entry.get("queued", True)):
         return what  # the delete handler's run, or the reason why nothing was queued, has its own line
-    if one["accepted"]:
+    if entry["accepted"]:
         return f"{what}: reconcile queued"
-    if one["by"] == "write-echo":
+    if entry["by"] == "write-echo":
         return "update ignored: caused by this controller"
-    if one["by"] != "default":
-        return f"{what}: ignored by the filter {one['by']}"
-    if not (changed := one.get("changed")):
+    if entry["by"] != "default":
+        return f"{what}: ignored by the filter {entry['by']}"
+    if not (changed := entry.get("changed")):
         return f"{what}: ignored by the default filters, because no relevant field changed"
     return f"update ignored by the default filters: only {listed(changed)} changed, not the spec"
 
 
-def _request(one: Decision) -> str:
-    why = because(one["trigger"], [one["source"]] if "source" in one else ())
-    match one["added"]:
+def _request(entry: Decision) -> str:
+    why = because(entry["trigger"], [entry["source"]] if "source" in entry else ())
+    match entry["added"]:
         case "refused":
             text = f"request rejected ({why}): the operator is stopping or is not the leader"
         case "discarded":
             text = f"request dropped ({why}): the object was already being reconciled"
         case added if added in _AS_ASKED:
-            text = f"reconcile scheduled in {duration(one['due_in'])} because {why}"
+            text = f"reconcile scheduled in {duration(entry['due_in'])} because {why}"
         case _:
             text = f"request merged into one that was already queued ({why})"
-    return text + _times(one)
+    return text + _times(entry)
 
 
-def _run(one: Decision) -> str:
-    failed, why = one["outcome"] == "failure", because(one["trigger"], one.get("sources", ()))
-    how = f"failed: {one_line(one['message'])}" if failed else one["outcome"]
-    subject = one["subject"]
-    if (repeats := one.get("repeats")) is None:
-        attempt = f" (attempt {one['attempt']})" if one["attempt"] > 1 else ""
-        ran = f"{subject} ran for {duration(one['duration'])}{attempt} because {why}"
+def _run(entry: Decision) -> str:
+    failed, why = entry["outcome"] == "failure", because(entry["trigger"], entry.get("sources", ()))
+    how = f"failed: {one_line(entry['message'])}" if failed else entry["outcome"]
+    subject = entry["subject"]
+    if (repeats := entry.get("repeats")) is None:
+        attempt = f" (attempt {entry['attempt']})" if entry["attempt"] > 1 else ""
+        ran = f"{subject} ran for {duration(entry['duration'])}{attempt} because {why}"
         return f"{ran}, and {how}" if failed else f"{ran}: {how}"
     if failed:
         attempts = "1 more attempt" if repeats == 1 else f"{repeats} more attempts"
-        return f"{attempts} failed with the same error; the last was attempt {one['attempt']}"
+        return f"{attempts} failed with the same error; the last was attempt {entry['attempt']}"
     runs = "once more" if repeats == 1 else f"{repeats} more times, most recently"
     return f"{subject} ran {runs} because {why}: {how}"
 
 
-def _write(one: Decision) -> str:
-    what = f"{one['verb']} of {one['resource']}" + (f"/{one['subresource']}" if one["subresource"] else "")
-    return f"{what} was sent{_times(one)}" if one["sent"] else f"{what} was not sent: it {one['why']}"
+def _write(entry: Decision) -> str:
+    what = f"{entry['verb']} of {entry['resource']}" + (f"/{entry['subresource']}" if entry["subresource"] else "")
+    return f"{what} was sent{_times(entry)}" if entry["sent"] else f"{what} was not sent: it {entry['why']}"
 
 
-def _next(one: Decision) -> str:
-    attempt = f" (attempt {one['attempt']})" if one["attempt"] > 1 else ""
-    return f"next {one['subject']}{attempt}, because {because(one['trigger'])}, at"
+def _next(entry: Decision) -> str:
+    attempt = f" (attempt {entry['attempt']})" if entry["attempt"] > 1 else ""
+    return f"next {entry['subject']}{attempt}, because {because(entry['trigger'])}, at"
 
 
-def _dropped(one: Decision) -> str:
-    return f"reconcile skipped: {one['why']}{_times(one)}"
+def _dropped(entry: Decision) -> str:
+    return f"reconcile skipped: {entry['why']}{_times(entry)}"
 
 
-def _warning(one: Decision) -> str:
-    return f"warning: {one_line(one['message'])}{_times(one)}"
+def _warning(entry: Decision) -> str:
+    return f"warning: {one_line(entry['message'])}{_times(entry)}"
 
 
-def _times(one: Decision) -> str:
-    repeats = one.get("repeats")
+def _times(entry: Decision) -> str:
+    repeats = entry.get("repeats")
     return "" if repeats is None else " (once more)" if repeats == 1 else f" ({repeats} more times)"
 
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
 # The maximum number of namespaces or resources named in a message.
-_NAMED = 10
+_MAX_NAMES = 10
 
 # The number of names compared before yielding to the event loop.
 _SLICE = 5000
@@ -41,7 +41,7 @@ async def explained(operator: Operator, resource: str, namespace: str | None, na
     except TypeError as error:
         raise UnknownObject(str(error)) from error
     if served is None:
-        raise UnknownObject(_why_unserved(operator, resource))
+        raise UnknownObject(_why_not_watched(operator, resource))
     if not served.controllers:
         raise UnknownObject(
             f"{served.resource.kind_name} has no controller and is only watched for other objects; run `opkit "
@@ -60,19 +60,19 @@ async def explained(operator: Operator, resource: str, namespace: str | None, na
         "namespace": namespace,
         "name": name,
         "gone": raw is None,
-        "elsewhere": _elsewhere(operator, served, raw),
+        "elsewhere": _other_owner(operator, served, raw),
         "shared_queue": operator._internals.queue_client is not None,
-        **_of_body(raw or {}),
+        **_public_metadata(raw or {}),
         "controllers": [
             row(one, identity(raw), raw, clock)
             for one in snapshots_of(served, clock.now())
             if raw is not None and identity(raw) in one.controller.store and one.controller.view.matches(raw)
         ],
-        "decisions": [_shown(one, served) for one in decisions],
+        "decisions": [_with_display_name(one, served) for one in decisions],
     }
 
 
-def _elsewhere(operator: Operator, served: ServedResource, raw: Raw | None) -> str | None:
+def _other_owner(operator: Operator, served: ServedResource, raw: Raw | None) -> str | None:
     """
     Return the name of the other replica that reconciles an object.
 
@@ -83,7 +83,7 @@ def _elsewhere(operator: Operator, served: ServedResource, raw: Raw | None) -> s
     return operator.owner(served.resource.kind_name, metadata(raw)["name"], metadata(raw).get("namespace")) or ""
 
 
-def _shown(decision: dict[str, Any], served: ServedResource) -> dict[str, Any]:
+def _with_display_name(decision: dict[str, Any], served: ServedResource) -> dict[str, Any]:
     """
     Return an entry of an object's history with the controller renamed to the name that metrics and `opkit check` use.
     """
@@ -91,7 +91,7 @@ def _shown(decision: dict[str, Any], served: ServedResource) -> dict[str, Any]:
     return {key: names.get(value, value) if key == "controller" else value for key, value in decision.items()}
 
 
-def _of_body(raw: Raw) -> dict[str, Any]:
+def _public_metadata(raw: Raw) -> dict[str, Any]:
     """Return the fields of an object's metadata that the status API may expose. Labels and annotations are left out."""
     meta = metadata(raw)
     owners = meta.get("ownerReferences") or []
@@ -109,7 +109,9 @@ async def _only_namespace(served: ServedResource, name: str) -> str | None:
     """Return the namespace of the only object with this name, or `default` if there is none."""
     found = sorted(await _namespaces(served, name))
     if len(found) > 1:
-        raise UnknownObject(f"an object named {name} exists in several namespaces; choose one of {_few(found)}")
+        raise UnknownObject(
+            f"an object named {name} exists in several namespaces; choose one of {_join_truncated(found)}"
+        )
     return found[0] if found else "default"
 
 
@@ -125,14 +127,14 @@ async def _namespaces(served: ServedResource, name: str) -> set[str]:
     return found - {""}
 
 
-def _why_unserved(operator: Operator, resource: str) -> str:
+def _why_not_watched(operator: Operator, resource: str) -> str:
     missing = operator.unserved()
     if missing is None:
         return f"{resource} is not watched yet: the operator is waiting for API discovery"
     if planned := [one for one in missing if ResourceSelector.parse(resource).may_equal(ResourceSelector.parse(one))]:
         return f"{planned[0]} is not watched: {MISSING}"
     names = sorted({served.resource.kind_name for served in operator._internals.resources() if served.controllers})
-    return f"the operator has no handler for {resource}; it handles {_few(names) or 'nothing'}"
+    return f"the operator has no handler for {resource}; it handles {_join_truncated(names) or 'nothing'}"
 
 
 async def _why_unknown(operator: Operator, served: ServedResource, namespace: str | None, name: str) -> str:
@@ -152,18 +154,22 @@ def _reasons(operator: Operator, served: ServedResource, namespace: str | None, 
     if any(not stream.listed for stream in streams):
         yield "the cache is not synced yet"
     if elsewhere:
-        yield f"an object of that name exists in another namespace ({_few(elsewhere)})"
+        yield f"an object of that name exists in another namespace ({_join_truncated(elsewhere)})"
     if not operator.settings.leader_election.warm:
         yield "the object is assigned to another replica (see `opkit lease`)"
     watched = {stream.scope.namespace for stream in streams}
     if namespace is not None and None not in watched and namespace not in watched:
-        yield f"the operator watches only these namespaces: {_few(sorted(map(str, watched)))}" if watched else MISSING
+        yield (
+            f"the operator watches only these namespaces: {_join_truncated(sorted(map(str, watched)))}"
+            if watched
+            else MISSING
+        )
     selectors = {one.plan.label_selector or one.plan.field_selector for one in served.controllers}
     if None not in selectors:
         yield f"the object does not match the selector {' or '.join(sorted(map(str, selectors)))}"
     yield "the object does not exist, or was deleted long ago"
 
 
-def _few(names: list[str]) -> str:
-    more = f" and {len(names) - _NAMED} more" if len(names) > _NAMED else ""
-    return ", ".join(names[:_NAMED]) + more
+def _join_truncated(names: list[str]) -> str:
+    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    return ", ".join(names[:_MAX_NAMES]) + more

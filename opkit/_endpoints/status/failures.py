@@ -23,7 +23,7 @@ MAX_GROUPS = 50
 """The maximum number of distinct error messages reported, which bounds the work for the event loop and the web UI."""
 
 # The maximum number of objects examined per controller, since an outage can make all of them fail.
-_MOST = 5000
+_MAX_OBJECTS = 5000
 
 # The number of objects examined before yielding to the event loop.
 _SLICE = 500
@@ -36,23 +36,23 @@ async def failures(operator: Operator) -> list[dict[str, Any]]:
     A group's `id` can be passed to `/api/v1/objects?way=` to list its objects. Its `count` is a lower bound if the
     controller has over 5,000 failing objects.
     """
-    found = [(one, *group) for one in snapshots(operator) for group in (await _groups(one)).items()]
+    found = [(snapshot, *group) for snapshot in snapshots(operator) for group in (await _groups(snapshot)).items()]
     found.sort(key=lambda group: -len(group[2]))
     return [_group(*group, operator) for group in found[:MAX_GROUPS]]
 
 
-async def _groups(one: ControllerSnapshot) -> dict[str, list[str]]:
+async def _groups(snapshot: ControllerSnapshot) -> dict[str, list[str]]:
     """Return the UIDs of a controller's failing objects, grouped by the hash of their error message."""
-    failing, groups = one.controller.results.failing, dict[str, list[str]]()
-    for number, (uid, message) in enumerate(list(itertools.islice(failing.items(), _MOST))):
+    failing, groups = snapshot.controller.results.failing, dict[str, list[str]]()
+    for number, (uid, message) in enumerate(list(itertools.islice(failing.items(), _MAX_OBJECTS))):
         if number % _SLICE == _SLICE - 1:
             await asyncio.sleep(0)
         groups.setdefault(group_id(message), []).append(uid)
     return groups
 
 
-def _group(one: ControllerSnapshot, id: str, uids: list[str], operator: Operator) -> dict[str, Any]:
-    bodies = ((uid, one.body(uid)) for uid in uids)
-    rows = [row(one, uid, raw, operator.clock) for uid, raw in itertools.islice(bodies, NAMED) if raw is not None]
-    message = one.controller.results.failing.get(uids[0], "")
-    return {"controller": one.name, "id": id, "message": message, "count": len(uids), "objects": rows}
+def _group(snapshot: ControllerSnapshot, id: str, uids: list[str], operator: Operator) -> dict[str, Any]:
+    bodies = ((uid, snapshot.body(uid)) for uid in uids)
+    rows = [row(snapshot, uid, raw, operator.clock) for uid, raw in itertools.islice(bodies, NAMED) if raw is not None]
+    message = snapshot.controller.results.failing.get(uids[0], "")
+    return {"controller": snapshot.name, "id": id, "message": message, "count": len(uids), "objects": rows}

@@ -31,7 +31,7 @@ _HEARTBEAT = 5.0
 _WRITE_TIMEOUT = 10.0
 
 # Fields that change with time alone.
-_MOVING = frozenset({"time", "uptime", "lag", "silent_for", "due_in"})
+_VOLATILE_FIELDS = frozenset({"time", "uptime", "lag", "silent_for", "due_in"})
 
 
 _Event = tuple[str, dict[str, Any]]
@@ -44,7 +44,7 @@ class EventStreams:
         self._state = state
         self._open = 0
 
-    async def answer(self, request: aiohttp.web.Request, headers: dict[str, str]) -> aiohttp.web.StreamResponse:
+    async def handle(self, request: aiohttp.web.Request, headers: dict[str, str]) -> aiohttp.web.StreamResponse:
         """Stream server-sent events until the client disconnects or the HTTP server shuts down."""
         if self._open >= MOST:
             return aiohttp.web.json_response(
@@ -83,9 +83,9 @@ class EventStreams:
             except aiohttp.web.HTTPException:  # no child process responds, and the status line is already sent
                 yield None
                 continue
-            lasting = _lasting(now)
-            yield ("overview", now) if lasting != before else None
-            before = lasting
+            stable = _without_volatile_fields(now)
+            yield ("overview", now) if stable != before else None
+            before = stable
 
     async def _decisions(self, resource: str, namespace: str, name: str) -> AsyncGenerator[_Event | None, None]:
         before: list[Any] = []
@@ -98,13 +98,13 @@ class EventStreams:
 
 
 async def _send(
-    response: aiohttp.web.StreamResponse, looks: AsyncIterator[_Event | None], closing: asyncio.Event
+    response: aiohttp.web.StreamResponse, events: AsyncIterator[_Event | None], closing: asyncio.Event
 ) -> None:
     """
     Check for a new server-sent event once per second and write it to the client, until the HTTP server shuts down.
     """
     now, last = asyncio.get_running_loop().time, 0.0
-    async for event in looks:
+    async for event in events:
         if event is not None or now() - last >= _HEARTBEAT:
             text = f"event: {event[0]}\ndata: {json.dumps(event[1])}\n\n" if event is not None else ": nothing new\n\n"
             async with asyncio.timeout(_WRITE_TIMEOUT):
@@ -127,8 +127,8 @@ def appended(before: list[Any], now: list[Any]) -> list[Any]:
     return now
 
 
-def _lasting(data: Any) -> Any:
+def _without_volatile_fields(data: Any) -> Any:
     """Return status data without the fields that change all the time, such as `uptime`, so that it can be compared."""
     if isinstance(data, dict):
-        return {key: _lasting(value) for key, value in data.items() if key not in _MOVING}
-    return [_lasting(item) for item in data] if isinstance(data, list) else data
+        return {key: _without_volatile_fields(value) for key, value in data.items() if key not in _VOLATILE_FIELDS}
+    return [_without_volatile_fields(item) for item in data] if isinstance(data, list) else data

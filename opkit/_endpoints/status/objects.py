@@ -26,7 +26,7 @@ from opkit._workqueue.requests import Request
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
-LONGEST = 1000
+MAX_PAGE_SIZE = 1000
 """The maximum number of objects in one page of results."""
 
 NUMBER = re.compile(r"[0-9]{1,10}")
@@ -52,7 +52,7 @@ class Query:
     limit: int = 200
     after: str = ""
     """The paging cursor: the `next` value from the response with the previous page."""
-    way: str = ""
+    error_id: str = ""
     """
     The hash of an error message, from `/api/v1/failures`. If set, only objects that fail with that error are listed.
     """
@@ -63,8 +63,8 @@ class Query:
     def parse(cls, given: Mapping[str, str]) -> Query:
         """Parse query parameters. Raises `ValueError`."""
         limit, state = given.get("limit", "200"), given.get("state") or None
-        if not (NUMBER.fullmatch(limit) and 0 < int(limit) <= LONGEST):
-            raise ValueError(f"the query parameter limit must be a number from 1 to {LONGEST}, not {limit!r}")
+        if not (NUMBER.fullmatch(limit) and 0 < int(limit) <= MAX_PAGE_SIZE):
+            raise ValueError(f"the query parameter limit must be a number from 1 to {MAX_PAGE_SIZE}, not {limit!r}")
         if state is not None and state not in list(ObjectState):
             raise ValueError(f"the query parameter state must be one of {', '.join(ObjectState)}, not {state!r}")
         if unknown := given.keys() - {"controller", "state", "q", "limit", "after", "way", "ours"}:
@@ -75,7 +75,7 @@ class Query:
             text=given.get("q", ""),
             limit=int(limit),
             after=given.get("after", ""),
-            way=given.get("way", ""),
+            error_id=given.get("way", ""),
             is_ours=bool(given.get("ours")),
         )
 
@@ -87,7 +87,7 @@ class Query:
             "q": self.text,
             "limit": self.limit,
             "after": self.after,
-            "way": self.way,
+            "way": self.error_id,
             "ours": "1" if self.is_ours else "",
         }
         return urllib.parse.urlencode({name: value for name, value in given.items() if value})
@@ -106,22 +106,22 @@ async def page(operator: Operator, query: Query) -> dict[str, Any]:
     rows: list[dict[str, Any]] = []
     begin, position, uid = query.place
     last = ""
-    for one in snapshots(operator):
-        if one.name < begin or query.controller not in (None, one.name):
+    for snapshot in snapshots(operator):
+        if snapshot.name < begin or query.controller not in (None, snapshot.name):
             continue
-        uids = one.uids(query.state)
-        start = _after(uids, position, uid) if one.name == begin else 0
-        async for place, raw in _matching(one, query, uids, start):
+        uids = snapshot.uids(query.state)
+        start = _next_page_start(uids, position, uid) if snapshot.name == begin else 0
+        async for place, raw in _matching(snapshot, query, uids, start):
             if len(rows) == query.limit:
                 return {"objects": rows, "next": last}
-            rows.append(row(one, uids[place], raw, operator.clock))
+            rows.append(row(snapshot, uids[place], raw, operator.clock))
             if len(rows) % _ROWS == 0:
                 await asyncio.sleep(0)
-            last = f"{one.name} {place} {uids[place]}"
+            last = f"{snapshot.name} {place} {uids[place]}"
     return {"objects": rows, "next": None}
 
 
-def _after(uids: list[str], position: int, uid: str) -> int:
+def _next_page_start(uids: list[str], position: int, uid: str) -> int:
     """
     Return the index in `uids` at which the next page starts.
 
@@ -133,14 +133,14 @@ def _after(uids: list[str], position: int, uid: str) -> int:
 
 
 async def _matching(
-    one: ControllerSnapshot, query: Query, uids: list[str], start: int
+    snapshot: ControllerSnapshot, query: Query, uids: list[str], start: int
 ) -> AsyncIterator[tuple[int, Raw]]:
     """Yield the index in `uids` and the body of each object that matches the query."""
     for place in range(start, len(uids)):
         if place % _SLICE == _SLICE - 1:
             await asyncio.sleep(0)
-        raw = one.body(uids[place])
-        if raw is not None and _matches(one, query, uids[place], raw):
+        raw = snapshot.body(uids[place])
+        if raw is not None and _matches(snapshot, query, uids[place], raw):
             yield place, raw
 
 
@@ -154,46 +154,46 @@ def group_id(message: str) -> str:
     return hashlib.blake2s(normalize_message(message).encode("utf-8", "replace"), digest_size=6).hexdigest()
 
 
-def _matches(one: ControllerSnapshot, query: Query, uid: str, raw: Raw) -> bool:
+def _matches(snapshot: ControllerSnapshot, query: Query, uid: str, raw: Raw) -> bool:
     if query.text and not _has_words(reference(raw).lower(), query.text.lower().split()):
         return False
-    if query.way and group_id(one.controller.results.failing.get(uid, "")) != query.way:
+    if query.error_id and group_id(snapshot.controller.results.failing.get(uid, "")) != query.error_id:
         return False
-    if query.is_ours and one.request(uid) is None and not one.controller.is_ours(raw):
+    if query.is_ours and snapshot.request(uid) is None and not snapshot.controller.is_ours(raw):
         return False
     if query.state is ObjectState.TERMINATING and not is_deleting(raw):
         return False
     if query.state is ObjectState.SCHEDULED:
-        request = one.request(uid)
-        if request is None or one.state_of(request) is not ObjectState.SCHEDULED:
+        request = snapshot.request(uid)
+        if request is None or snapshot.state_of(request) is not ObjectState.SCHEDULED:
             return False
-    return one.controller.view.shows_all or one.controller.view.matches(raw)
+    return snapshot.controller.view.shows_all or snapshot.controller.view.matches(raw)
 
 
 def _has_words(text: str, words: Sequence[str]) -> bool:
     return all(word in text for word in words)
 
 
-def row(one: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[str, Any]:
+def row(snapshot: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[str, Any]:
     """Return an object's reconcile state in one controller, as an item of the `/api/v1/objects` response."""
-    request, results, meta = one.request(uid), one.controller.results, metadata(raw)
-    state = one.state_of(request) if request is not None else None
+    request, results, meta = snapshot.request(uid), snapshot.controller.results, metadata(raw)
+    state = snapshot.state_of(request) if request is not None else None
     began = request.started if request is not None and state is ObjectState.RUNNING else results.last_run.get(uid)
     return {
-        "controller": one.name,
-        "resource": one.served.resource.kind_name,
+        "controller": snapshot.name,
+        "resource": snapshot.served.resource.kind_name,
         "namespace": meta.get("namespace"),
         "name": meta.get("name"),
         "uid": uid,
         "state": state,
-        "due_in": _due_in(request, state, one.now),
+        "due_in": _due_in(request, state, snapshot.now),
         "attempt": request.attempt if request is not None else None,
         "triggers": sorted(request.triggers) if request is not None else [],
         "because": because(request.triggers) if request is not None else None,
         "since": time_of(clock, began) if began is not None else None,
         "failing": uid in results.failing,
         "message": results.failing.get(uid),
-        "terminating": is_deleting(raw) or uid not in one.controller.store,
+        "terminating": is_deleting(raw) or uid not in snapshot.controller.store,
     }
 
 

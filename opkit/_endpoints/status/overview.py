@@ -25,15 +25,23 @@ _SLICE = 5000
 
 async def overview(operator: Operator, recent: Recent, lag: float) -> dict[str, Any]:
     """Return the response of `/api/v1/overview`. `lag` is the event loop lag in seconds."""
-    if recent.began is None:
+    if recent.started_at is None:
         recent.note(operator.clock.now())
-    selected = {one.name: await _selected(one) for one in snapshots(operator) if not one.controller.view.shows_all}
+    selected = {
+        snapshot.name: await _selected(snapshot)
+        for snapshot in snapshots(operator)
+        if not snapshot.controller.view.shows_all
+    }
     # A resource that is no longer served keeps its controllers, in case it returns.
     watched = {stream.scope.resource for stream in operator.streams()}
     reads = operator.settings.queue.role is Role.WORK  # a queue worker has no watches
-    found = {id(one.controller.plan): one for one in snapshots(operator) if reads or one.served.resource in watched}
+    found = {
+        id(snapshot.controller.plan): snapshot
+        for snapshot in snapshots(operator)
+        if reads or snapshot.served.resource in watched
+    }
     return {
-        "operator": _operator(operator, recent.began or 0.0, lag),
+        "operator": _operator(operator, recent.started_at or 0.0, lag),
         "controllers": [
             _controller(plan, found.get(id(plan)), selected, operator, recent)
             for resource in operator.plan.resources
@@ -49,7 +57,7 @@ def _version() -> str:
     return importlib.metadata.version("opkit-k8s")
 
 
-def _operator(operator: Operator, began: float, lag: float) -> dict[str, Any]:
+def _operator(operator: Operator, started_at: float, lag: float) -> dict[str, Any]:
     now = readiness(operator)
     return {
         "name": operator.settings.name,
@@ -62,27 +70,33 @@ def _operator(operator: Operator, began: float, lag: float) -> dict[str, Any]:
         "leads": operator.leads,
         "leadership": dataclasses.asdict(operator.leadership()),
         "time": operator.clock.wall().isoformat(timespec="milliseconds"),
-        "uptime": round(operator.clock.now() - began, 3),
+        "uptime": round(operator.clock.now() - started_at, 3),
         "lag": round(lag, 4),
     }
 
 
 def _controller(
-    plan: ControllerPlan, one: ControllerSnapshot | None, selected: dict[str, int], operator: Operator, recent: Recent
+    plan: ControllerPlan,
+    snapshot: ControllerSnapshot | None,
+    selected: dict[str, int],
+    operator: Operator,
+    recent: Recent,
 ) -> dict[str, Any]:
     stats = operator._internals.counters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
     pace = recent.pace(stats, operator.clock.now())
-    due, scheduled = one.counts() if one is not None else (0, 0)
+    due, scheduled = snapshot.counts() if snapshot is not None else (0, 0)
     return {
         "controller": stats.name,
-        "resource": one.served.resource.kind_name if one is not None else str(plan.resource),
-        "served": one is not None,
-        "objects": selected.get(stats.name, len(one.controller.store)) if one is not None else 0,
-        "running": len(one.running) if one is not None else 0,
-        "limit": one.served.coordinator.statistics().limit if one is not None else operator.settings.parallel.limit,
+        "resource": snapshot.served.resource.kind_name if snapshot is not None else str(plan.resource),
+        "served": snapshot is not None,
+        "objects": selected.get(stats.name, len(snapshot.controller.store)) if snapshot is not None else 0,
+        "running": len(snapshot.running) if snapshot is not None else 0,
+        "limit": snapshot.served.coordinator.statistics().limit
+        if snapshot is not None
+        else operator.settings.parallel.limit,
         "due": due,
         "scheduled": scheduled,
-        "failing": len(one.controller.results.failing) if one is not None else 0,
+        "failing": len(snapshot.controller.results.failing) if snapshot is not None else 0,
         "runs_per_minute": round(pace.runs_per_minute, 3),
         "failures_per_minute": round(pace.failures_per_minute, 3),
         "p50": pace.p50,
@@ -91,9 +105,9 @@ def _controller(
     }
 
 
-async def _selected(one: ControllerSnapshot) -> int:
+async def _selected(snapshot: ControllerSnapshot) -> int:
     """Count the cached objects that match a controller's selectors, regularly yielding to the event loop."""
-    store, view, count = one.controller.store, one.controller.view, 0
+    store, view, count = snapshot.controller.store, snapshot.controller.view, 0
     uids = list(store)
     for start in range(0, len(uids), _SLICE):
         bodies = map(store.get, uids[start : start + _SLICE])

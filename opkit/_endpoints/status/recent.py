@@ -52,14 +52,14 @@ class Recent:
 
     def __init__(self, counters: Counters) -> None:
         self._counters = counters
-        self.began: float | None = None
+        self.started_at: float | None = None
         """The monotonic time of the first counter snapshot, which counts as the operator's start time."""
         self.running = SharedTask(self._run, "counter snapshots")
         """
         A context manager that takes periodic counter snapshots and measures the event loop's lag during its block.
         """
         kept = int(WINDOW / INTERVAL) + 1
-        self._notes: dict[str, collections.deque[_Snapshot]] = collections.defaultdict(
+        self._snapshots: dict[str, collections.deque[_Snapshot]] = collections.defaultdict(
             lambda: collections.deque(maxlen=kept)
         )
 
@@ -71,26 +71,26 @@ class Recent:
 
     def note(self, now: float) -> None:
         """Take a snapshot of every controller's reconcile counters."""
-        if self.began is None:
-            self.began = now
-        for name, one in self._counters.controllers.items():
-            self._notes[name].append(_Snapshot(now, one.errors, tuple(one.took.counts)))
+        if self.started_at is None:
+            self.started_at = now
+        for name, counters in self._counters.controllers.items():
+            self._snapshots[name].append(_Snapshot(now, counters.errors, tuple(counters.took.counts)))
 
-    def pace(self, one: ControllerCounters, now: float) -> RecentRates:
+    def pace(self, counters: ControllerCounters, now: float) -> RecentRates:
         """Return a controller's reconcile rates and duration percentiles over the last five minutes."""
-        began = self.began if self.began is not None else now
-        notes = self._notes.get(one.name, ())
+        started_at = self.started_at if self.started_at is not None else now
+        notes = self._snapshots.get(counters.name, ())
         before = next((note for note in notes if now - note.at <= WINDOW), None)
-        if before is None or now - began <= WINDOW:
-            before = _Snapshot(began, 0, (0,) * len(one.took.counts))
-        counts = one.took.counts
+        if before is None or now - started_at <= WINDOW:
+            before = _Snapshot(started_at, 0, (0,) * len(counters.took.counts))
+        counts = counters.took.counts
         took = [now - then for now, then in zip(counts, before.took, strict=True)]
         minutes = max(now - before.at, _SHORTEST) / 60
         return RecentRates(
             runs_per_minute=sum(took) / minutes,
-            failures_per_minute=(one.errors - before.errors) / minutes,
-            p50=quantile(0.5, one.took.bounds, took),
-            p99=quantile(0.99, one.took.bounds, took),
+            failures_per_minute=(counters.errors - before.errors) / minutes,
+            p50=quantile(0.5, counters.took.bounds, took),
+            p99=quantile(0.99, counters.took.bounds, took),
             history=_differences([sum(note.took) for note in notes if now - note.at <= WINDOW] + [sum(counts)]),
         )
 

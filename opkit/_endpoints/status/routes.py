@@ -61,7 +61,7 @@ def route_group(state: StatusSource, authenticator: Authenticator) -> RouteGroup
         api.objects,
         api.failures,
         api.object,
-        _while_allowed(api.stream, authenticator),
+        _rechecking_token(api.stream, authenticator),
         api.plan,
     )
     routes = [
@@ -71,7 +71,7 @@ def route_group(state: StatusSource, authenticator: Authenticator) -> RouteGroup
     return RouteGroup("the status API", tuple(routes), state.running)
 
 
-def addressed(handler: RouteHandler, authenticator: Authenticator) -> RouteHandler:
+def with_host_check(handler: RouteHandler, authenticator: Authenticator) -> RouteHandler:
     """
     Wrap an HTTP handler so that it checks the `Host` header but needs no token.
 
@@ -97,10 +97,10 @@ async def _refusal(request: aiohttp.web.Request, authenticator: Authenticator) -
     return await authenticator.refusal(request.headers, request.remote or "", LoopClock().now())
 
 
-def _while_allowed(handler: RouteHandler, authenticator: Authenticator) -> RouteHandler:
+def _rechecking_token(handler: RouteHandler, authenticator: Authenticator) -> RouteHandler:
     """Wrap a streaming handler, to disconnect the client once its token is no longer valid."""
 
-    async def look_again(request: aiohttp.web.Request) -> None:
+    async def recheck_token(request: aiohttp.web.Request) -> None:
         refused = None
         while refused is None or refused[0] not in (401, 403):  # other statuses say nothing about the token
             await asyncio.sleep(_RECHECK_INTERVAL)
@@ -109,12 +109,12 @@ def _while_allowed(handler: RouteHandler, authenticator: Authenticator) -> Route
             request.transport.close()
 
     async def allowed(request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
-        looking = asyncio.create_task(look_again(request), name="stream token check")
+        task = asyncio.create_task(recheck_token(request), name="stream token check")
         try:
             return await handler(request)
         finally:
-            looking.cancel()
-            await asyncio.wait({looking})
+            task.cancel()
+            await asyncio.wait({task})
 
     return allowed
 
@@ -139,7 +139,7 @@ def _response(text: str, status: int = 200) -> aiohttp.web.Response:
     return aiohttp.web.json_response(text=text, status=status, headers=HEADERS)
 
 
-async def _text_of_rows(rows: Sequence[object], rest: dict[str, object]) -> str:
+async def _serialize_page(rows: Sequence[object], rest: dict[str, object]) -> str:
     """Serialize a page of up to 1,000 objects as JSON, regularly yielding to the event loop."""
     parts = []
     for start in range(0, len(rows), _ROWS):
@@ -164,7 +164,7 @@ class _Api:
         except ValueError as error:
             return _json({"message": str(error)}, 400)
         found = await self._state.objects(query)
-        return _response(await _text_of_rows(found.pop("objects"), found))
+        return _response(await _serialize_page(found.pop("objects"), found))
 
     async def failures(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
         return _json(await self._state.failures())
@@ -177,7 +177,7 @@ class _Api:
             return _json({"message": str(error)}, 404)
 
     async def stream(self, request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
-        return await self._feed.answer(request, HEADERS)
+        return await self._feed.handle(request, HEADERS)
 
     async def plan(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
         return _json(await self._state.plan())

@@ -52,19 +52,19 @@ class StatusSource(Protocol):
         """Return the operator's controllers and handlers, as `opkit check` prints them."""
 
 
-class _Shared:
+class _CachedResponse:
     """Cache a status API response for half a second, so that many clients cost no more than one."""
 
-    def __init__(self, look: Callable[[], Awaitable[dict[str, Any]]]) -> None:
-        self._look = look
-        self._looking = asyncio.Lock()
+    def __init__(self, fetch: Callable[[], Awaitable[dict[str, Any]]]) -> None:
+        self._fetch = fetch
+        self._lock = asyncio.Lock()
         self._last: tuple[float, dict[str, Any]] | None = None
 
     async def __call__(self) -> dict[str, Any]:
-        async with self._looking:
+        async with self._lock:
             now = LoopClock().now()
             if self._last is None or now - self._last[0] > _FRESH:
-                self._last = now, await self._look()
+                self._last = now, await self._fetch()
             return self._last[1]
 
 
@@ -76,11 +76,11 @@ class OperatorStatus:
         self._operator = operator
         self._recent = recent or Recent(operator._internals.counters)
         self.running = self._recent.running
-        self.overview = _Shared(self._overview)
+        self.overview = _CachedResponse(self._overview)
         """
         An async function that returns a briefly cached summary of the controllers, watches and `@opkit.poll` handlers.
         """
-        self.failures = _Shared(self._failures)
+        self.failures = _CachedResponse(self._failures)
         """An async function that returns a briefly cached list of the failing objects, grouped by error message."""
 
     async def _overview(self) -> dict[str, Any]:
@@ -90,18 +90,20 @@ class OperatorStatus:
 
     async def _failures(self) -> dict[str, Any]:
         found = await failures(self._operator)
-        return {"failures": [{**self._with_texts(one), "objects": self._all_with_texts(one)} for one in found]}
+        return {
+            "failures": [{**self._with_shown_message(one), "objects": self._with_shown_messages(one)} for one in found]
+        }
 
     async def objects(self, query: Query) -> dict[str, Any]:
         """Return one page of the objects that match the query, with their reconcile states."""
         found = await page(self._operator, query)
-        return {**found, "objects": self._all_with_texts(found)}
+        return {**found, "objects": self._with_shown_messages(found)}
 
     async def explain(self, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
         """Return one object's state and its recent events, reconciles and writes. Raises `UnknownObject`."""
         found = await explained(self._operator, resource, namespace, name)
         for part in ("controllers", "decisions"):
-            found[part] = [self._with_texts(one) for one in found[part]]
+            found[part] = [self._with_shown_message(one) for one in found[part]]
         found["told"] = [line._asdict() for line in describe_decisions(found["decisions"])]
         return found
 
@@ -109,10 +111,10 @@ class OperatorStatus:
         """Return the operator's controllers and handlers, as `opkit check` prints them."""
         return self._operator.plan.as_dict()
 
-    def _all_with_texts(self, data: dict[str, Any]) -> list[dict[str, Any]]:
-        return [self._with_texts(one) for one in data["objects"]]
+    def _with_shown_messages(self, data: dict[str, Any]) -> list[dict[str, Any]]:
+        return [self._with_shown_message(one) for one in data["objects"]]
 
-    def _with_texts(self, data: dict[str, Any]) -> dict[str, Any]:
+    def _with_shown_message(self, data: dict[str, Any]) -> dict[str, Any]:
         if not data.get("message"):
             return data
         return {**data, "message": self._operator.settings.page.shown(data["message"])}

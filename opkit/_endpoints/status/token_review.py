@@ -21,7 +21,7 @@ import aiohttp.web
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._endpoints.server.routes import RouteGroup
-from opkit._endpoints.status.authentication import WRONG, Rejection
+from opkit._endpoints.status.authentication import INVALID_TOKEN, Rejection
 from opkit.errors import ApiError, NotFound
 
 if TYPE_CHECKING:
@@ -44,11 +44,11 @@ _TIMEOUT = 4.0
 _ALLOWED_TTL, _REJECTED_TTL = 60.0, 5.0
 
 # The maximum numbers of cached tokens and of concurrent reviews.
-_MOST = 1000
-_AT_ONCE = 8
+_MAX_CACHED = 1000
+_MAX_CONCURRENT = 8
 
 _UNCONNECTED: Rejection = 500, "the operator is not connected to the API server yet"
-_UNANSWERED: Rejection = 500, "cannot review the token with the API server; see the operator's log"
+_REVIEW_FAILED: Rejection = 500, "cannot review the token with the API server; see the operator's log"
 
 Review = Callable[[str], Awaitable[Rejection | None]]
 """
@@ -67,7 +67,7 @@ class Reviewer:
     async def __call__(self, token: str) -> Rejection | None:
         """Return the reason to reject a token, or `None` if it is valid. Call this in the operator's event loop."""
         if not token or not token.isascii():
-            return WRONG  # the API server would reject the review as malformed
+            return INVALID_TOKEN  # the API server would reject the review as malformed
         if (cluster := self._operator.cluster) is None:
             return _UNCONNECTED
         try:
@@ -84,7 +84,7 @@ class Reviewer:
         else:
             self._last_error = None
             return refused
-        return _UNANSWERED
+        return _REVIEW_FAILED
 
     def _log_failure(self, reason: str) -> None:
         """
@@ -99,7 +99,7 @@ class Reviewer:
 async def _reviewed(cluster: ClusterApi, token: str) -> Rejection | None:
     found = await _create_review(cluster, _TOKENS, {"token": token})
     if not found.get("authenticated"):
-        return WRONG
+        return INVALID_TOKEN
     user = found.get("user") or {}
     who = {"user": user.get("username", ""), **{key: user[key] for key in ("uid", "groups", "extra") if key in user}}
     if (await _create_review(cluster, _ACCESS, {**who, "nonResourceAttributes": _PERMISSION})).get("allowed"):
@@ -116,7 +116,7 @@ async def _create_review(cluster: ClusterApi, kind: Resource, spec: dict[str, An
 
 
 @dataclasses.dataclass(slots=True, eq=False)
-class _Known:
+class _CachedReview:
     """Store the cached TokenReview result for one token, and when it expires."""
 
     refusal: Rejection | None = None
@@ -129,16 +129,16 @@ class Reviews:
 
     def __init__(self, review: Review) -> None:
         self._review = review
-        self._slots = asyncio.Semaphore(_AT_ONCE)
-        self._known: collections.OrderedDict[bytes, _Known] = collections.OrderedDict()
+        self._slots = asyncio.Semaphore(_MAX_CONCURRENT)
+        self._known: collections.OrderedDict[bytes, _CachedReview] = collections.OrderedDict()
 
     async def __call__(self, token: str, now: float) -> Rejection | None:
         """Return the reason to reject a token, or `None` if it is valid. A recent result is reused."""
         # Keep only digests, because the tokens also grant access to the cluster.
         key = hashlib.sha256(token.encode("utf-8", "replace")).digest()
-        known = self._known.setdefault(key, _Known())
+        known = self._known.setdefault(key, _CachedReview())
         self._known.move_to_end(key)
-        if len(self._known) > _MOST:
+        if len(self._known) > _MAX_CACHED:
             self._known.popitem(last=False)
         async with known.lock:  # concurrent requests with the same token share one review
             if known.until is None or now >= known.until:
