@@ -22,8 +22,8 @@ from opkit._core.api.protocol import Propagation
 from opkit._core.api.resource import Resource
 from opkit._core.crd.objects import as_json
 from opkit._registry.plan.plan import Plan
-from opkit.testing._convergence import remembered
-from opkit.testing._guesses import Guesses
+from opkit.testing._convergence import recorded
+from opkit.testing._guesses import PlaceholderCrds
 from opkit.testing._recorder import Recorder
 from opkit.testing._references import Handle, NameResolver, Reference, ResourceName, Target, endpoint_of
 
@@ -38,10 +38,10 @@ class ClusterEdits:
         self.store = store
         self._faults = FaultPlan()
         self._recorder = recorder
-        self._guesses = Guesses(store, plan)
+        self._guesses = PlaceholderCrds(store, plan)
         self._names = NameResolver(store, plan, self._guesses)
 
-    @remembered
+    @recorded
     def add(
         self,
         resource: ResourceName,
@@ -75,7 +75,7 @@ class ClusterEdits:
             self.modify_status(handle, body["status"])
         return handle
 
-    @remembered
+    @recorded
     def apply(self, *paths: str | Path) -> None:
         """Create the objects in these YAML files: CRDs first, then namespaces, then the rest."""
         from opkit._apiserver.http.manifests import load
@@ -93,7 +93,7 @@ class ClusterEdits:
         if self.store.find(namespaces, name) is None:
             self.store.create(namespaces, {"metadata": {"name": name}}, None, _OTHER_CLIENT)
 
-    @remembered
+    @recorded
     def modify(self, ref: Reference, merge_patch: Mapping[str, Any]) -> None:
         """Update an object with a JSON merge patch."""
         target = self._target(ref)
@@ -103,7 +103,7 @@ class ClusterEdits:
             endpoint_of(self.store, target.resource), target.name, target.namespace, patch, "merge", _OTHER_CLIENT
         )
 
-    @remembered
+    @recorded
     def modify_status(self, ref: Reference, patch: Mapping[str, Any]) -> None:
         """Update an object's status with a JSON merge patch, given as the contents of `status`."""
         target = self._target(ref)
@@ -117,7 +117,7 @@ class ClusterEdits:
             endpoint_of(self.store, target.resource), target.name, target.namespace, clone(body), "merge", options
         )
 
-    @remembered
+    @recorded
     def delete(self, ref: Reference, propagation: Propagation = "background") -> None:
         """
         Delete an object as `kubectl delete` does. An object with finalizers only gets a deletion timestamp.

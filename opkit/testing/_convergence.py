@@ -121,7 +121,7 @@ class History:
         return result
 
 
-def remembered(method: M) -> M:
+def recorded(method: M) -> M:
     """Decorate a `FakeEventInjector` method so that `check_converges` can replay its calls."""
 
     @functools.wraps(method)
@@ -256,10 +256,11 @@ def _differences(wanted: Mapping[str, Raw], found: Mapping[str, Raw]) -> Iterato
             yield f"{where} should not exist"
         else:
             for path in differing_paths(wanted[where], found[where]):
-                yield f"{where}: {path} is {_at(found[where], path)!r} instead of {_at(wanted[where], path)!r}"
+                actual, expected = _value_at(found[where], path), _value_at(wanted[where], path)
+                yield f"{where}: {path} is {actual!r} instead of {expected!r}"
 
 
-def _at(body: Any, path: str) -> Any:
+def _value_at(body: Any, path: str) -> Any:
     """Return the value at a dotted path. Keys that contain dots are not supported."""
     for key in path.split("."):
         body = body.get(key) if isinstance(body, dict) else None

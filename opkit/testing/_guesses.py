@@ -21,7 +21,7 @@ from opkit.testing._crds import crds_of, permissive
 _GROUP = "example.com"
 
 
-class Guesses:
+class PlaceholderCrds:
     """Create placeholder CRDs for the resources that a test did not define, and correct their guessed names later."""
 
     def __init__(self, store: ClusterStore, plan: Plan) -> None:

@@ -18,7 +18,7 @@ from opkit.testing._failures import verify
 from opkit.testing._observations import Records
 from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
-from opkit.testing._sources import Code, Handlers
+from opkit.testing._sources import HandlerModules, Handlers
 from opkit.testing._virtual_time import VirtualLoop, no_real_sleep
 
 START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
@@ -33,7 +33,7 @@ class Harness(Records, abc.ABC):
 
     def __init__(
         self,
-        handlers: Handlers | Code,
+        handlers: Handlers | HandlerModules,
         settings: Settings | None,
         seed: int,
         start: datetime.datetime | None,
@@ -56,7 +56,7 @@ class Harness(Records, abc.ABC):
         self._task_errors: list[BaseException] = []
         self._raised: list[BaseException] = []
         self._closed = False
-        self._code = handlers if isinstance(handlers, Code) else Code.of(handlers)
+        self._code = handlers if isinstance(handlers, HandlerModules) else HandlerModules.of(handlers)
         self._owns_code = True
         with self._releasing_on_error():
             store = ClusterStore(self._wall, random.Random(seed), collect_garbage=collect_garbage)
@@ -130,7 +130,7 @@ class Harness(Records, abc.ABC):
         Wrap a block in which handlers run: forbid `time.sleep`, and afterwards raise any error from outside handler
         calls.
         """
-        with no_real_sleep(*self._loops), self._code.in_place():
+        with no_real_sleep(*self._loops), self._code.activated():
             yield
         self._raise_errors()
 
@@ -142,7 +142,7 @@ class Harness(Records, abc.ABC):
         Return the errors that must fail the test, such as operator crashes, that occurred since this was last called.
         """
         errors = [error for loop in self._loops for error in loop.errors]
-        errors += [*self._recorder.bugs, *self._recorder.take_mistakes()]
+        errors += [*self._recorder.bugs, *self._recorder.take_forgotten_awaits()]
         errors += [error for process in self._processes() if (error := process.error()) is not None]
         for loop in self._loops:
             loop.errors.clear()

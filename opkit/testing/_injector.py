@@ -14,14 +14,14 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.triggers import Trigger
 from opkit.testing._cluster_edits import as_received, describe
-from opkit.testing._convergence import check, remembered
+from opkit.testing._convergence import check, recorded
 from opkit.testing._failures import NotSettled
 from opkit.testing._gates import Gate, Gates
 from opkit.testing._harness import Harness
 from opkit.testing._observations import Observations
 from opkit.testing._process import Connection, Process
 from opkit.testing._references import Reference, ResourceName, UnknownResource
-from opkit.testing._sources import Code, Handlers
+from opkit.testing._sources import HandlerModules, Handlers
 from opkit.testing._virtual_time import VirtualLoop
 
 _RESYNC = frozenset({Trigger.RESYNC})
@@ -54,7 +54,7 @@ class FakeEventInjector(Harness, Observations):
 
     def __init__(
         self,
-        handlers: Handlers | Code,
+        handlers: Handlers | HandlerModules,
         settings: Settings | None = None,
         seed: int = 0,
         start: datetime.datetime | None = None,
@@ -119,7 +119,7 @@ class FakeEventInjector(Harness, Observations):
             clients=self._clients,
         )
 
-    @remembered
+    @recorded
     def restart(self, kill: bool = False) -> None:
         """
         Restart the operator against the same cluster, discarding its in-memory state.
@@ -136,7 +136,7 @@ class FakeEventInjector(Harness, Observations):
             self._code.restart()
             self._process = self._new_process()
 
-    @remembered
+    @recorded
     def drain(self) -> None:
         """
         Deliver pending watch events and run all reconciles that are due, without advancing virtual time.
@@ -146,7 +146,7 @@ class FakeEventInjector(Harness, Observations):
         with self._running():
             self._loop.run_now()
 
-    @remembered
+    @recorded
     def advance(self, seconds: float | datetime.timedelta) -> None:
         """Advance virtual time, running all work that becomes due."""
         if isinstance(seconds, datetime.timedelta):
@@ -154,7 +154,7 @@ class FakeEventInjector(Harness, Observations):
         with self._running():
             self._loop.run_until(self._loop.time() + seconds)
 
-    @remembered
+    @recorded
     def settle(self, within: float = 600) -> None:
         """
         Advance virtual time until the operator is idle, apart from periodic resyncs.
@@ -171,7 +171,7 @@ class FakeEventInjector(Harness, Observations):
                     raise NotSettled(self._outstanding_work(within, timer))
                 self._loop.run_until(timer)
                 self._raise_errors()
-            process.count_events()
+            process.flush_event_counts()
 
     def _is_busy(self, process: Process) -> bool:
         operator = process.operator
@@ -259,7 +259,7 @@ class FakeEventInjector(Harness, Observations):
         self._recorder.note("fault", f"watch of {plural}")
         return self._faults.watch(str(plural))
 
-    @remembered
+    @recorded
     def lose_leadership(self) -> None:
         """
         Simulate the loss of leadership: running reconciles are cancelled, no new ones are queued, and API writes stop.
@@ -270,7 +270,7 @@ class FakeEventInjector(Harness, Observations):
             process.operator.lose_lead()
             self._loop.run_now()
 
-    @remembered
+    @recorded
     def gain_leadership(self) -> None:
         """Simulate becoming the leader, after which the operator reconciles every cached object."""
         with self._running() as process:
@@ -278,7 +278,7 @@ class FakeEventInjector(Harness, Observations):
             process.operator.gain_lead()
             self._loop.run_now()
 
-    @remembered
+    @recorded
     def trigger(self, ref: Reference, after: float = 0, controller: str | None = None) -> bool:
         """Queue a reconcile of an object as `Operator.trigger` does, and return whether the operator accepted it."""
         target = self._target(ref)
@@ -344,7 +344,7 @@ class FakeEventInjector(Harness, Observations):
             injector._owns_code = False
             return injector
 
-        with self._code.tried():
+        with self._code.preserving_modules():
             check(self.history, self.store, fresh, ignore)
 
 

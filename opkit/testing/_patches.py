@@ -20,7 +20,7 @@ _Patches = dict[str, tuple[Any, Any]]
 _patches: weakref.WeakKeyDictionary[ModuleType, _Patches] = weakref.WeakKeyDictionary()
 
 
-class _Watched(ModuleType):
+class _PatchRecordingModule(ModuleType):
     """
     Record the attributes that a test monkeypatches on a module. The module's own `global` assignments are not recorded.
     """
@@ -28,7 +28,7 @@ class _Watched(ModuleType):
     def __setattr__(self, name: str, value: Any) -> None:
         setter = sys._getframe(1).f_globals.get("__name__", "")
         # Assignments by the import system or by other handler modules are not patches: a new process repeats them.
-        if not setter.startswith("importlib.") and not isinstance(sys.modules.get(setter), _Watched):
+        if not setter.startswith("importlib.") and not isinstance(sys.modules.get(setter), _PatchRecordingModule):
             patches = _patches[self]
             original, _ = patches.pop(name, (vars(self).get(name, _GONE), None))
             if value is not original:  # otherwise a patch is being undone
@@ -40,7 +40,7 @@ def watch(modules: Iterable[ModuleType]) -> None:
     """Start recording monkeypatches in these modules, except in those that have a custom module class."""
     for module in modules:
         if type(module) is ModuleType:
-            module.__class__ = _Watched
+            module.__class__ = _PatchRecordingModule
             _patches[module] = _changed_constants(module)
 
 
@@ -75,7 +75,7 @@ def _in_force(module: ModuleType) -> _Patches:
     return {name: patch for name, patch in patches.items() if vars(module).get(name, _GONE) is patch[1]}
 
 
-def hold(module: ModuleType, values: Mapping[str, Any]) -> None:
+def replace_attributes(module: ModuleType, values: Mapping[str, Any]) -> None:
     """Replace all of a module's attributes."""
     vars(module).clear()
     vars(module).update(values)
@@ -90,23 +90,27 @@ def carry_over(before: Mapping[str, Any], now: Any) -> None:
     """
     for name, old in before.items():
         new = getattr(now, "__dict__", {}).get(name, _GONE)
-        if _stands_in(old, new):
+        if _is_replacement(old, new):
             with contextlib.suppress(
                 AttributeError, TypeError
             ):  # a frozen object, which the test patched by other means
                 setattr(now, name, old)
-        elif old is not new and isinstance(now, ModuleType) and _kind(type(old)) == _kind(type(new)):
+        elif (
+            old is not new and isinstance(now, ModuleType) and _definition_key(type(old)) == _definition_key(type(new))
+        ):
             carry_over(dict(getattr(old, "__dict__", {})), new)
 
 
-def _stands_in(old: Any, new: Any) -> bool:
+def _is_replacement(old: Any, new: Any) -> bool:
     """Return whether the attribute value `old` is a test's mock, or its replacement for the function or class `new`."""
     # `autospec` and spies create a function with a `mock` attribute.
     mock = getattr(old, "mock", None) if isinstance(old, FunctionType) else old
-    return isinstance(mock, NonCallableMock) or (isinstance(new, (FunctionType, type)) and _kind(old) != _kind(new))
+    return isinstance(mock, NonCallableMock) or (
+        isinstance(new, (FunctionType, type)) and _definition_key(old) != _definition_key(new)
+    )
 
 
-def _kind(value: Any) -> tuple[Any, ...]:
+def _definition_key(value: Any) -> tuple[Any, ...]:
     """
     Return a key that identifies a function or class by name, so that it still matches after its module is re-executed.
     """

@@ -23,7 +23,7 @@ from opkit._runtime.operator import Operator
 from opkit.errors import ApiError
 from opkit.testing._collectors import process_context
 from opkit.testing._gates import Gates
-from opkit.testing._guesses import Guesses
+from opkit.testing._guesses import PlaceholderCrds
 from opkit.testing._usage import REQUESTS
 from opkit.testing._virtual_time import VirtualLoop
 
@@ -49,10 +49,10 @@ class Connection(SimulatedCluster):
 
     is_cut = False
 
-    beginning = 0
+    pending_watches = 0
     """The number of watch requests that are still awaiting their response."""
 
-    def __init__(self, store: ClusterStore, guesses: Guesses | None = None, **options: Any) -> None:
+    def __init__(self, store: ClusterStore, guesses: PlaceholderCrds | None = None, **options: Any) -> None:
         super().__init__(store, **options)
         self._guesses = guesses
 
@@ -153,7 +153,7 @@ class Process:
         while not self._task.done() and (timer := self._loop.next_timer()) is not None and timer <= deadline:
             self._loop.run_until(timer)
 
-    def count_events(self) -> None:
+    def flush_event_counts(self) -> None:
         """Write the pending count updates of repeated Kubernetes Events now, instead of after the usual minute."""
         manager = self.operator._internals.manager
         if manager is not None and manager.runtime is not None:

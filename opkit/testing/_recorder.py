@@ -12,13 +12,13 @@ from opkit.errors import ForgottenAwait
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Moment:
+class TimelineEntry:
     """Represent one line of a test's timeline: the virtual time in seconds, what happened, and in which replica."""
 
     at: float
     kind: str
     what: object
-    who: str = ""
+    replica: str = ""
 
 
 class Recorder(Observer):
@@ -28,9 +28,9 @@ class Recorder(Observer):
 
     def __init__(self, now: Callable[[], float]) -> None:
         self.now = now
-        self.who = ""
+        self.replica = ""
         """The name of the replica whose code is running, or "" in a test with a single operator."""
-        self.moments: list[Moment] = []
+        self.moments: list[TimelineEntry] = []
         self.calls: list[Call] = []
         self.refusals: list[Refusal] = []
         self.writes: list[Write] = []
@@ -39,14 +39,14 @@ class Recorder(Observer):
         self._open: list[Call] = []
 
     def note(self, kind: str, what: object) -> None:
-        self.moments.append(Moment(self.now(), kind, what, self.who))
+        self.moments.append(TimelineEntry(self.now(), kind, what, self.replica))
 
     def on_call(self, call: Call) -> None:
         self.calls.append(call)
         self._open.append(call)
         self.note("call", call)
 
-    def take_mistakes(self) -> list[BaseException]:
+    def take_forgotten_awaits(self) -> list[BaseException]:
         """
         Return the `ForgottenAwait` errors of the handler calls that ended since this was last called, to fail the test
         with.
@@ -75,12 +75,12 @@ class Recorder(Observer):
         """Format the timeline with one line per entry, optionally only the `last` entries."""
         moments = self.moments if last is None else self.moments[-last:]
         left_out = len(self.moments) - len(moments)
-        width = max((len(moment.who) + 2 for moment in moments if moment.who), default=0)
-        lines = [f"{moment.at:10.3f}  {moment.who:{width}}{line}" for moment in moments for line in _lines(moment)]
+        width = max((len(moment.replica) + 2 for moment in moments if moment.replica), default=0)
+        lines = [f"{moment.at:10.3f}  {moment.replica:{width}}{line}" for moment in moments for line in _lines(moment)]
         return "\n".join([f"({left_out} earlier entries are left out)", *lines] if left_out else lines)
 
 
-def _lines(moment: Moment) -> Iterator[str]:
+def _lines(moment: TimelineEntry) -> Iterator[str]:
     what = moment.what
     if isinstance(what, Call):
         yield _call(what)

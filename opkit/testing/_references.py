@@ -13,7 +13,7 @@ from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.crd.objects import Object, resource_args_of
 from opkit._registry.plan.plan import Plan
 from opkit.errors import NotFound, OpkitError
-from opkit.testing._guesses import Guesses
+from opkit.testing._guesses import PlaceholderCrds
 
 
 class UnknownResource(OpkitError):
@@ -60,7 +60,7 @@ class Target:
 class NameResolver:
     """Resolve names to resources. For an ambiguous name, prefer the resources that the handlers declare."""
 
-    def __init__(self, store: ClusterStore, plan: Plan, guesses: Guesses) -> None:
+    def __init__(self, store: ClusterStore, plan: Plan, guesses: PlaceholderCrds) -> None:
         self._guesses = guesses
         self._store = store
         self._planned = tuple(plan.named_resources())

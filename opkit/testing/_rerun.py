@@ -37,7 +37,7 @@ def run_again(modules: Mapping[str, ModuleType]) -> Registry:
     try:
         with Registry().as_default() as registry:
             for name in modules:
-                with as_load_error(name), _beside(name, modules[name]):
+                with as_load_error(name), _importable_directory(name, modules[name]):
                     importlib.import_module(name)
     finally:
         sys.meta_path.remove(finder)
@@ -48,7 +48,7 @@ def run_again(modules: Mapping[str, ModuleType]) -> Registry:
 
 
 @contextlib.contextmanager
-def _beside(name: str, module: ModuleType) -> Iterator[None]:
+def _importable_directory(name: str, module: ModuleType) -> Iterator[None]:
     """Make a top-level module's directory importable during the block, as it was when the module was loaded."""
     if "." in name or hasattr(module, "__path__"):
         yield
@@ -83,12 +83,12 @@ class _Finder(MetaPathFinder):
             return None
         file = str(file_of(module))
         usual = PathFinder.find_spec(name, path)
-        if usual is not None and usual.origin is not None and _is_neighbour(usual.origin, file):
+        if usual is not None and usual.origin is not None and _is_other_file_with_same_name(usual.origin, file):
             return None  # the import refers to a file of the same name beside another handler file
         return spec_from_file_location(name, file, loader=_Loader(name, file, module))
 
 
-def _is_neighbour(one: str, other: str) -> bool:
+def _is_other_file_with_same_name(one: str, other: str) -> bool:
     """Return whether two paths have the same base name but are different files."""
     return os.path.basename(one) == os.path.basename(other) and os.path.realpath(one) != os.path.realpath(other)
 

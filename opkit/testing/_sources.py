@@ -22,14 +22,14 @@ from opkit._registry.loader.isolation import Load
 from opkit._registry.loader.source_files import file_of, files_of
 from opkit._registry.registry import Registry
 from opkit.testing._collectors import Collectors
-from opkit.testing._patches import hold, patches_of, watch, without_patches
+from opkit.testing._patches import patches_of, replace_attributes, watch, without_patches
 from opkit.testing._rerun import run_again
 
 Source = str | Path | ModuleType
 Handlers = Source | Registry | Sequence[Source]
 
 
-class Code:
+class HandlerModules:
     """Load, re-execute and unload a test's handler modules, and keep the registry of the handlers that they declare."""
 
     def __init__(
@@ -48,7 +48,7 @@ class Code:
         watch(self._modules().values())
 
     @classmethod
-    def of(cls, handlers: Handlers, beside: Sequence[Path] = ()) -> Code:
+    def of(cls, handlers: Handlers, beside: Sequence[Path] = ()) -> HandlerModules:
         """
         Load the handlers. A relative path is tried in `beside`, the calling file's directory and the working directory.
 
@@ -60,14 +60,16 @@ class Code:
         folders, collectors, load = [*beside, *_folder_of_caller()], Collectors(), Load()
         try:
             with load.alone(), collectors.tracking():
-                return cls._found([one for source in sources for one in _looked_up(source, folders)], load, collectors)
+                return cls._found(
+                    [one for source in sources for one in _resolve_source(source, folders)], load, collectors
+                )
         except BaseException:
             load.drop()
             collectors.undo()
             raise
 
     @classmethod
-    def _found(cls, wanted: Sequence[Path | str | ModuleType], load: Load, collectors: Collectors) -> Code:
+    def _found(cls, wanted: Sequence[Path | str | ModuleType], load: Load, collectors: Collectors) -> HandlerModules:
         known = [_imported(one) for one in wanted]
         missing = [one for one, name in zip(wanted, known, strict=True) if name is None]
         fresh, names = run([one for one in missing if not isinstance(one, ModuleType)], load)
@@ -91,7 +93,7 @@ class Code:
     def restart(self) -> None:
         """Execute the handler modules again, discarding their global state except for the test's monkeypatches."""
         self._collectors.restart()
-        with self.in_place():
+        with self.activated():
             modules = self._modules()
             watch(modules.values())
             for module in modules.values():
@@ -100,7 +102,7 @@ class Code:
                 self.registry = run_again(modules)
 
     @contextlib.contextmanager
-    def tried(self) -> Iterator[None]:
+    def preserving_modules(self) -> Iterator[None]:
         """
         Save the handler modules' attributes, and restore them after a `with` block that may re-execute the modules.
         """
@@ -111,10 +113,10 @@ class Code:
         finally:
             self.registry = registry
             for module, values in before:
-                hold(module, values)
+                replace_attributes(module, values)
 
     @contextlib.contextmanager
-    def in_place(self) -> Iterator[None]:
+    def activated(self) -> Iterator[None]:
         """
         Put this test's handler modules into `sys.modules` during a `with` block, hiding those loaded for other tests.
         """
@@ -124,7 +126,9 @@ class Code:
     def close(self) -> None:
         """Unload the handler modules that were loaded for the test, and restore those that the test imported itself."""
         for module, own in self._before.items():
-            hold(module, {**own, **patches_of(module)})  # the test's fixtures undo the remaining patches later
+            replace_attributes(
+                module, {**own, **patches_of(module)}
+            )  # the test's fixtures undo the remaining patches later
         self._before.clear()
         if self._load is not None:
             self._load.drop()
@@ -140,7 +144,7 @@ class Code:
         return {**reached(roots), **self._load.modules}
 
 
-def _looked_up(source: Source, folders: Sequence[Path]) -> Sequence[Path | str | ModuleType]:
+def _resolve_source(source: Source, folders: Sequence[Path]) -> Sequence[Path | str | ModuleType]:
     """Resolve the handlers argument of a test to a module, a list of files or a module name."""
     if isinstance(source, ModuleType):
         return [source]
@@ -153,7 +157,7 @@ def _looked_up(source: Source, folders: Sequence[Path]) -> Sequence[Path | str |
 
 def _imported(wanted: Path | str | ModuleType) -> str | None:
     """Return the module's name if the test has already imported it, otherwise `None`."""
-    names = [name for name, module in list(sys.modules.items()) if _is_meant(wanted, name, module)]
+    names = [name for name, module in list(sys.modules.items()) if _matches_module(wanted, name, module)]
     for name in names:
         if declared_by(reached([name]).values()).declarations:
             return name
@@ -167,7 +171,7 @@ def _imported(wanted: Path | str | ModuleType) -> str | None:
     return None
 
 
-def _is_meant(wanted: Path | str | ModuleType, name: str, module: ModuleType) -> bool:
+def _matches_module(wanted: Path | str | ModuleType, name: str, module: ModuleType) -> bool:
     if not isinstance(wanted, Path):
         return module is wanted or name == wanted
     file = file_of(module) or ""

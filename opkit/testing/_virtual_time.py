@@ -87,7 +87,7 @@ class _Job:
         self._answer: concurrent.futures.Future[Any] | None = None
         self._thread: _Thread | None = None
 
-    def turn(self) -> None:
+    def resume_thread(self) -> None:
         """Block the event loop and let the job's thread run, until the thread finishes or waits for a coroutine."""
         if self._thread is None:
             self._thread = self._loop.idle_threads.pop() if self._loop.idle_threads else _Thread()
@@ -120,7 +120,7 @@ class _Job:
             answer.set_exception(error)
         else:
             answer.set_result(task.result())
-        self.turn()
+        self.resume_thread()
 
     def work(self) -> None:
         """Call the job's function in the worker thread, and pass its result or exception to the event loop."""
@@ -189,7 +189,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         job = _Job(self, func, args)
         self._jobs.add(job)
         job.future.add_done_callback(lambda _: self._jobs.discard(job))
-        self.call_soon(job.turn)
+        self.call_soon(job.resume_thread)
         return job.future
 
     def close(self) -> None:
@@ -280,7 +280,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._limit = when
         self._calls.clear()
         self._rounds = 0
-        apart_from_running_loop(self.run_forever)
+        call_outside_running_loop(self.run_forever)
         self._now = max(self._now, when)
 
     def run_now(self) -> None:
@@ -352,7 +352,7 @@ def _in_running_loop() -> bool:
     return True
 
 
-def apart_from_running_loop(run: Callable[[], None]) -> None:
+def call_outside_running_loop(run: Callable[[], None]) -> None:
     """Call `run`, which runs an event loop. Use a temporary thread if this thread already has a running loop."""
     if not _in_running_loop():
         run()  # outside any except block, whose exception would become the context of user errors

@@ -150,7 +150,7 @@ def event_injector(request: pytest.FixtureRequest) -> Iterator[Callable[..., Fak
     """
     from opkit.testing._injector import FakeEventInjector
 
-    with _maker(request, FakeEventInjector) as make:
+    with _factory(request, FakeEventInjector) as make:
         yield make
 
 
@@ -163,17 +163,17 @@ def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., ReplicaGr
     """
     from opkit.testing._replicas.group import ReplicaGroup
 
-    with _maker(request, ReplicaGroup) as make:
+    with _factory(request, ReplicaGroup) as make:
         yield make
 
 
 @contextlib.contextmanager
-def _maker(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
+def _factory(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
     """
     Yield a factory of `kind` objects that looks for handler files in the test's directory and uses the test's random
     seed.
     """
-    from opkit.testing._sources import Code
+    from opkit.testing._sources import HandlerModules
 
     callspec = getattr(request.node, "callspec", None)
     seed = callspec.params.get(_SEED, 0) if callspec is not None else 0
@@ -182,7 +182,7 @@ def _maker(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[C
 
     def make(handlers: Any, *args: Any, **options: Any) -> T:
         options.setdefault("seed", seed)
-        one = kind(Code.of(handlers, beside=[request.path.parent]), *args, **options)
+        one = kind(HandlerModules.of(handlers, beside=[request.path.parent]), *args, **options)
         made.append(one)
         shown.append(one)
         return one

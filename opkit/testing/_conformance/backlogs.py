@@ -122,11 +122,11 @@ async def take(
     return list((await backlog.take(resource, controller, limit, holder="tests", hold=hold)).holds)
 
 
-async def eventually(ask: Callable[[], Awaitable[Sequence[Any]]]) -> Sequence[Any]:
+async def eventually(fetch: Callable[[], Awaitable[Sequence[Any]]]) -> Sequence[Any]:
     """Call an async function repeatedly until it returns a non-empty result, and return that result."""
     async with asyncio.timeout(30):
         while True:
-            if found := await ask():
+            if found := await fetch():
                 return found
             await asyncio.sleep(0.01)
 
@@ -143,7 +143,7 @@ def uids_of(holds: Sequence[Hold]) -> list[str]:
     return [hold.entry.request.key for hold in holds]
 
 
-def _facts(entry: Entry) -> dict[str, Any]:
+def _comparable_fields(entry: Entry) -> dict[str, Any]:
     """Return the fields of a queue item to compare in assertions, leaving out its due times."""
     request = entry.request
     names = ("triggers", "attempt", "generation", "overtaken", "conflicts", "afresh", "listed")
@@ -157,7 +157,7 @@ def check_same(found: Entry, expected: Entry, since: float) -> None:
 
     Due times are relative, so those of `found` may have decreased by the time elapsed since the monotonic time `since`.
     """
-    assert _facts(found) == _facts(expected)
+    assert _comparable_fields(found) == _comparable_fields(expected)
     passed = time.monotonic() - since
     for name in ("due", "retry_due"):
         left, wanted = getattr(found.request, name), getattr(expected.request, name)
@@ -182,32 +182,34 @@ class HistoryConformance(BacklogSuite):
     @two_clients
     async def test_nothing_is_lost_or_doubled(self, one: Backlog, other: Backlog) -> None:
         """Check that every change is reconciled, and no object by two workers at once, even when workers die."""
-        crowd = _Crowd(random.Random(1))
+        simulation = _ConcurrentClients(random.Random(1))
         async with asyncio.TaskGroup() as group:
-            workers = [group.create_task(crowd.work(client, what)) for client in (one, other) for what in (WEB, AUDIT)]
-            await asyncio.gather(*(crowd.change(client) for client in (one, other, one)))
-            await eventually(lambda: crowd.is_quiet(one))
+            workers = [
+                group.create_task(simulation.work(client, what)) for client in (one, other) for what in (WEB, AUDIT)
+            ]
+            await asyncio.gather(*(simulation.change(client) for client in (one, other, one)))
+            await eventually(lambda: simulation.is_drained(one))
             for worker in workers:
                 worker.cancel()
-        assert crowd.seen == crowd.changes
+        assert simulation.seen == simulation.changes
 
 
 class _Model:
     """Apply random operations both to the queue under test and to an in-memory model of its expected contents."""
 
-    def __init__(self, chance: random.Random, clients: tuple[Backlog, Backlog], resource: str) -> None:
-        self._chance, self._clients, self._resource = chance, clients, resource
+    def __init__(self, rng: random.Random, clients: tuple[Backlog, Backlog], resource: str) -> None:
+        self._rng, self._clients, self._resource = rng, clients, resource
         self._is_due: dict[Place, bool] = {}
         self._holds: dict[str, Hold] = {}
 
     async def step(self) -> None:
         """Perform one random queue operation, and check its result against the model."""
-        chance = self._chance
-        client = chance.choice(self._clients)
-        uid, controller = f"u{chance.randrange(5)}", chance.choice((WEB, AUDIT))
-        due = chance.choice((0.0, 0.0, HOUR))
+        rng = self._rng
+        client = rng.choice(self._clients)
+        uid, controller = f"u{rng.randrange(5)}", rng.choice((WEB, AUDIT))
+        due = rng.choice((0.0, 0.0, HOUR))
         wanted = entry(uid, due, resource=self._resource, controller=controller)
-        what = chance.choice(("put", "put", "take", "take", "done", "again", "lose", "cancel"))
+        what = rng.choice(("put", "put", "take", "take", "done", "again", "lose", "cancel"))
         if what == "put":
             await client.put([wanted])
             self._wait_for(wanted.place, due == 0)
@@ -249,18 +251,18 @@ class _Model:
 
     async def check(self) -> None:
         """Check that the queue under test has the same waiting and in-progress items as the model."""
-        found = await self._chance.choice(self._clients).waiting(self._resource)
+        found = await self._rng.choice(self._clients).waiting(self._resource)
         held = {one.entry.place for one in found if one.holder is not None}
         assert held == {hold.entry.place for hold in self._holds.values()}
         waiting = {one.entry.place: one.entry.request.due <= LONG for one in found if one.holder is None}
         assert waiting == self._is_due
 
 
-class _Crowd:
+class _ConcurrentClients:
     """Simulate concurrent queue clients: producers that change objects, and workers that reconcile them."""
 
-    def __init__(self, chance: random.Random) -> None:
-        self._chance = chance
+    def __init__(self, rng: random.Random) -> None:
+        self._rng = rng
         self.changes: Counter[Place] = Counter()
         """The number of changes of each object, per controller."""
         self.seen: dict[Place, int] = {}
@@ -270,7 +272,7 @@ class _Crowd:
     async def change(self, client: Backlog) -> None:
         """Simulate 100 changes to random objects, and enqueue a reconcile for each controller after each change."""
         for _ in range(100):
-            uid, due = f"u{self._chance.randrange(8)}", self._chance.choice((0.0, 0.0, 0.02))
+            uid, due = f"u{self._rng.randrange(8)}", self._rng.choice((0.0, 0.0, 0.02))
             entries = [entry(uid, due, controller=controller) for controller in (WEB, AUDIT)]
             self.changes.update(entry.place for entry in entries)
             await client.put(entries)
@@ -278,7 +280,7 @@ class _Crowd:
     async def work(self, client: Backlog, controller: str) -> None:
         """Act as a worker: dequeue and process items until cancelled."""
         while True:
-            for hold in await take(client, self._chance.randrange(1, 5), controller=controller):
+            for hold in await take(client, self._rng.randrange(1, 5), controller=controller):
                 await self._run(client, hold)
             await client.wait(KIND, controller, 0.02)
             await asyncio.sleep(0)  # yield, in case `wait` returns without blocking
@@ -289,9 +291,9 @@ class _Crowd:
         assert place.uid not in self._running
         self._running.add(place.uid)
         saw = self.changes[place]
-        await asyncio.sleep(self._chance.choice((0.0, 0.001, 0.003)))
+        await asyncio.sleep(self._rng.choice((0.0, 0.001, 0.003)))
         self._running.remove(place.uid)
-        fate = self._chance.random()
+        fate = self._rng.random()
         if fate < 0.1:
             await client.extend([hold], 0.0)  # the worker dies, and its claim expires
             return
@@ -299,7 +301,7 @@ class _Crowd:
         self.seen[place] = saw
         assert list(await client.done([End(hold, again)])) == []
 
-    async def is_quiet(self, client: Backlog) -> list[bool]:
+    async def is_drained(self, client: Backlog) -> list[bool]:
         """Return `[True]` if the queue has no waiting or in-progress items, otherwise `[]`, as `eventually` expects."""
         return [] if await client.waiting() else [True]
 
@@ -600,16 +602,16 @@ class BacklogConformance(HoldConformance, HistoryConformance):
                     await other.put([entry("a")])
                 assert await take(one) == []
                 if is_waiting:
-                    hearing = asyncio.create_task(self._hear(one))
+                    hearing = asyncio.create_task(self._wait_and_take(one))
                     await asyncio.sleep(0.05)
                     await change(held)
                     (hold,) = await hearing
                 else:
                     await change(held)
-                    (hold,) = await self._hear(one)
+                    (hold,) = await self._wait_and_take(one)
                 await one.done([End(hold)])
 
-    async def _hear(self, backlog: Backlog) -> list[Hold]:
+    async def _wait_and_take(self, backlog: Backlog) -> list[Hold]:
         async with asyncio.timeout(20):
             while True:
                 await backlog.wait(KIND, WEB, HOUR)

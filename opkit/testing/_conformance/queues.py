@@ -164,15 +164,15 @@ class QueueConformance:
         for seed in range(20):
             self._check_history(random.Random(seed))
 
-    def _check_history(self, chance: random.Random) -> None:
+    def _check_history(self, rng: random.Random) -> None:
         queue = self.make_queue()
         waiting: set[str] = set()
         held: set[str] = set()
         for step in range(300):
-            key = f"k{chance.randrange(12)}"
-            what = chance.choice(("add", "add", "add", "hold", "release", "cancel", "take", "take"))
+            key = f"k{rng.randrange(12)}"
+            what = rng.choice(("add", "add", "add", "hold", "release", "cancel", "take", "take"))
             if what == "add":
-                queue.add(request(key, step + chance.randrange(10)))
+                queue.add(request(key, step + rng.randrange(10)))
                 waiting.add(key)
             elif what == "hold":
                 queue.hold(key)

@@ -38,10 +38,10 @@ from opkit.testing._harness import Harness
 from opkit.testing._process import Process
 from opkit.testing._references import endpoint_of
 from opkit.testing._replicas.leases import Lease
-from opkit.testing._replicas.network import ApiServer, Network, NetworkConnection, Timeline
+from opkit.testing._replicas.network import Network, NetworkConnection, SimulatedApiServer, Timeline
 from opkit.testing._replicas.replica import Replica
-from opkit.testing._sources import Code, Handlers
-from opkit.testing._virtual_time import apart_from_running_loop
+from opkit.testing._sources import HandlerModules, Handlers
+from opkit.testing._virtual_time import call_outside_running_loop
 
 # Resources that any replica may write at any time: those of leader election, and Events.
 _FREE = frozenset({"leases", "selfsubjectaccessreviews", "events"})
@@ -109,7 +109,7 @@ class OverlapObserver(Observer):
         where = f"{call.namespace}/{call.name}" if call.namespace else call.name
         self._check(call.uid, f"runs {call.handler} for {where}")
 
-    def see_write(self, verb: str, plural: str, sent_for: str | None, answer: Any) -> None:
+    def check_write(self, verb: str, plural: str, sent_for: str | None, answer: Any) -> None:
         """
         Check a completed API write for overlap with other replicas.
 
@@ -121,7 +121,7 @@ class OverlapObserver(Observer):
 
 
 # These filters drop irrelevant changes; they do not exclude the object.
-_NO_NEWS = frozenset({"default", "write-echo"})
+_CHANGE_FILTERS = frozenset({"default", "write-echo"})
 
 
 class ReconcileTracker(Observer):
@@ -136,7 +136,7 @@ class ReconcileTracker(Observer):
             self._note(uid, controller, report.subject.body)
 
     def on_refusal(self, refusal: Refusal) -> None:
-        if refusal.by not in _NO_NEWS:
+        if refusal.by not in _CHANGE_FILTERS:
             self._note(refusal.uid, refusal.controller, refusal.body)
 
     def _note(self, uid: str, controller: str, body: Raw) -> None:
@@ -244,7 +244,7 @@ class ReplicaGroup(Harness):
 
     def __init__(
         self,
-        handlers: Handlers | Code,
+        handlers: Handlers | HandlerModules,
         n: int = 3,
         settings: Settings | None = None,
         seed: int = 0,
@@ -268,9 +268,9 @@ class ReplicaGroup(Harness):
         self._elects = settings is None and n > 1
         self._replicas: list[Replica] = []
         self._overlaps, self._served = OverlapChecker(self._replicas), ReconcileTracker()
-        chance = random.Random(seed) if seed else None
-        self._network = Network(timeline, chance)
-        self.api = ApiServer(timeline, self._faults, chance)
+        rng = random.Random(seed) if seed else None
+        self._network = Network(timeline, rng)
+        self.api = SimulatedApiServer(timeline, self._faults, rng)
         with self._releasing_on_error():
             for _ in range(n):
                 self.join()
@@ -294,7 +294,7 @@ class ReplicaGroup(Harness):
         registry = _with_election(self._code.registry) if self._elects else self._code.registry
         process = Process(
             loop=replica.loop,
-            cluster=NetworkConnection(self.store, self._guesses, self.api, replica, observer.see_write),
+            cluster=NetworkConnection(self.store, self._guesses, self.api, replica, observer.check_write),
             registry=registry,
             settings=self._settings,
             observers=[self._recorder, self._served, observer],
@@ -307,10 +307,10 @@ class ReplicaGroup(Harness):
             give_up=replica.give_up,
         )
         for method in ("gain_lead", "lose_lead") if self._elects else ():
-            setattr(process.operator, method, functools.partial(self._lead_by_hand, replica, method))
+            setattr(process.operator, method, functools.partial(self._set_leadership_manually, replica, method))
         return process
 
-    def _lead_by_hand(self, replica: Replica, method: str) -> None:
+    def _set_leadership_manually(self, replica: Replica, method: str) -> None:
         """
         Call `gain_lead` or `lose_lead` on a replica, for a test that chooses the leader itself.
 
@@ -346,7 +346,7 @@ class ReplicaGroup(Harness):
     def drain(self) -> None:
         """Deliver all network messages in flight and run the reconciles that they cause, without waiting for timers."""
         with self._running():
-            self._run_until(self.now + _LONGEST_DRAIN, lambda: not self._network.under_way and self._next() > self.now)
+            self._run_until(self.now + _LONGEST_DRAIN, lambda: not self._network.in_flight and self._next() > self.now)
 
     def advance(self, seconds: float | datetime.timedelta) -> None:
         """Advance virtual time, running all work that becomes due."""
@@ -364,37 +364,39 @@ class ReplicaGroup(Harness):
         """
         deadline = self.now + within
         with self._running():
-            self._run_until(deadline, lambda: not self._unrest())
-            if unrest := self._unrest():
+            self._run_until(deadline, lambda: not self._pending_work())
+            if pending_work := self._pending_work():
                 self._raise_errors()  # such as a failed startup, which is the better explanation
-                raise NotSettled(f"the replicas did not become idle within {within:g} s of virtual time: {unrest}")
+                raise NotSettled(
+                    f"the replicas did not become idle within {within:g} s of virtual time: {pending_work}"
+                )
             for replica in self._replicas:
                 if replica.is_running and not replica.is_paused:
-                    replica.process.count_events()
+                    replica.process.flush_event_counts()
         self.drain()
 
-    def _unrest(self) -> str:
+    def _pending_work(self) -> str:
         """Describe what keeps the replicas from being idle, or return "" if they are idle."""
-        if self._network.under_way or self._next() <= self.now:
+        if self._network.in_flight or self._next() <= self.now:
             return "network messages are still in flight, or a replica has tasks that are ready to run"
         if self.api.is_down:
             return "the API server is down"
         if not any(replica.leads for replica in self._replicas):
             return "there is no leader"
-        if self._has_gap():
+        if self._has_unowned_shards():
             return "some shards are not owned by any replica"
-        return next((unrest for one in self._replicas if (unrest := one.unrest())), "")
+        return next((pending_work for one in self._replicas if (pending_work := one.pending_work())), "")
 
-    def _has_gap(self) -> bool:
+    def _has_unowned_shards(self) -> bool:
         """Return whether any shard has no replica that owns it."""
         shares = [slots for one in self._replicas if one.leads and (slots := one.operator.slots()) is not None]
         held: collections.Counter[str] = collections.Counter()
         for slots in shares:
             held.update(slots)
-        return bool(shares) and (not held or min(held.values()) < self._slots)
+        return bool(shares) and (not held or min(held.values()) < self._shard_count)
 
     @property
-    def _slots(self) -> int:
+    def _shard_count(self) -> int:
         """Return the total number of shards."""
         scope = self._replicas[0].operator.settings.leader_election.scope or Shards()
         return scope.slots if isinstance(scope, Shards) else 0
@@ -403,26 +405,26 @@ class ReplicaGroup(Harness):
         """Return the time of the next event in the network or in any replica."""
         return min(self._timeline.next(), *(replica.due() for replica in self._replicas))
 
-    def _run_until(self, when: float, is_enough: Callable[[], bool] = lambda: False) -> None:
+    def _run_until(self, when: float, should_stop: Callable[[], bool] = lambda: False) -> None:
         """
-        Process network messages and replica tasks in time order, until the virtual time `when` or until `is_enough()`.
+        Process network messages and replica tasks in time order, until virtual time `when` or until `should_stop()`.
         """
 
         def run() -> None:
             timeline, replicas = self._timeline, self._replicas
-            while self._overlaps.overlap is None and not is_enough():
+            while self._overlaps.overlap is None and not should_stop():
                 first = min(replicas, key=Replica.due)
                 moment = min(timeline.next(), first.due())
                 if moment > when:
                     timeline.now = when
                     break
                 if moment == timeline.next():
-                    timeline.go_on()
+                    timeline.run_next()
                 else:
                     timeline.now = max(timeline.now, moment)
-                    first.go_on()
+                    first.run_due_work()
 
-        apart_from_running_loop(run)
+        call_outside_running_loop(run)
         overlap, self._overlaps.overlap = self._overlaps.overlap, None
         if overlap is not None:
             is_off = self[0].operator.settings.leader_election.mode is LeaderElectionMode.NONE
@@ -474,7 +476,7 @@ class ReplicaGroup(Harness):
         calls.
         """
         for replica in self._replicas:
-            replica.reconsider()
+            replica.invalidate_due()
         with self._guarded():
             yield
 

@@ -31,7 +31,7 @@ from opkit._core.api.protocol import Batch, Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.handlers.run import current_run
 from opkit.errors import ApiError
-from opkit.testing._guesses import Guesses
+from opkit.testing._guesses import PlaceholderCrds
 from opkit.testing._process import Connection
 from opkit.testing._usage import REQUESTS
 
@@ -54,7 +54,7 @@ class Timeline:
         """Return the virtual time at which the next scheduled callback is due, or `math.inf` if there is none."""
         return self._due[0][0] if self._due else math.inf
 
-    def go_on(self) -> None:
+    def run_next(self) -> None:
         """Advance the virtual clock to the next scheduled callback, and run that callback."""
         when, _, callback = heapq.heappop(self._due)
         self.now = max(self.now, when)
@@ -77,27 +77,27 @@ class Network:
     latency is constant.
     """
 
-    def __init__(self, timeline: Timeline, chance: random.Random | None) -> None:
+    def __init__(self, timeline: Timeline, rng: random.Random | None) -> None:
         self.timeline = timeline
-        self.under_way = 0
-        self._chance = chance
+        self.in_flight = 0
+        self._rng = rng
 
     def latency(self) -> float:
         """Return the latency of the next message, in seconds."""
-        if self._chance is None:
+        if self._rng is None:
             return _USUAL
-        if self._chance.random() < _SLOW:
-            return self._chance.uniform(_LONGEST, _SLOWEST)
-        return self._chance.uniform(_SHORTEST, _LONGEST)
+        if self._rng.random() < _SLOW:
+            return self._rng.uniform(_LONGEST, _SLOWEST)
+        return self._rng.uniform(_SHORTEST, _LONGEST)
 
-    def wait_for_retry(self, cut: float) -> float:
+    def retransmit_delay(self, cut: float) -> float:
         """
         Return the seconds from the end of a network partition until a message that was blocked for `cut` seconds is
         resent.
 
         TCP retransmits with exponential backoff, so this delay can be as long as the time that the message was blocked.
         """
-        return 0.0 if self._chance is None else self._chance.uniform(0.0, cut)
+        return 0.0 if self._rng is None else self._rng.uniform(0.0, cut)
 
 
 @dataclasses.dataclass(slots=True)
@@ -119,7 +119,7 @@ class Channel:
         self._timeline = network.timeline
         self._held: list[_Held] = []
         self.is_cut = False
-        self.sends_again = True
+        self.retransmits = True
 
     def send(self, arrive: Callable[[], None]) -> None:
         """Send a message, and call `arrive` when it is delivered."""
@@ -127,21 +127,21 @@ class Channel:
 
     def _travel(self, arrive: Callable[[], None], seconds: float) -> None:
         def end() -> None:
-            self._network.under_way -= 1
+            self._network.in_flight -= 1
             if not self.is_cut:
                 arrive()
-            elif self.sends_again:
+            elif self.retransmits:
                 self._held.append(_Held(arrive, self._timeline.now))
 
-        self._network.under_way += 1
+        self._network.in_flight += 1
         self._timeline.after(seconds, end)
 
-    def forget(self) -> None:
+    def drop_blocked(self) -> None:
         """
         Drop the messages blocked by a network partition instead of resending them, because the sender was paused or
         killed.
         """
-        self.sends_again = False
+        self.retransmits = False
         self._held.clear()
 
     def heal(self) -> None:
@@ -150,7 +150,7 @@ class Channel:
         held, self._held = self._held, []
         for message in held:
             cut = self._timeline.now - message.since
-            self._travel(message.arrive, self._network.latency() + self._network.wait_for_retry(cut))
+            self._travel(message.arrive, self._network.latency() + self._network.retransmit_delay(cut))
 
 
 # Seconds between two bookmarks of a watch.
@@ -167,7 +167,7 @@ class NetworkRequest:
     verb: str
     resource: Resource
     subresource: str | None
-    carry_out: Callable[[Fault], Any]
+    execute: Callable[[Fault], Any]
     """The callback that executes the request in the API server. It returns the response or raises `ApiError`."""
     reply: Callable[[Any], None]
     """The callback that sends the response, or an `ApiError`, back to the client."""
@@ -178,16 +178,16 @@ class NetworkRequest:
     """
 
 
-class ApiServer:
+class SimulatedApiServer:
     """
     Simulate an API server that can be down. With a random generator, some requests hang during an outage instead of
     failing.
     """
 
-    def __init__(self, timeline: Timeline, faults: FaultPlan, chance: random.Random | None) -> None:
+    def __init__(self, timeline: Timeline, faults: FaultPlan, rng: random.Random | None) -> None:
         self._timeline = timeline
         self._faults = faults
-        self._chance = chance
+        self._rng = rng
         self._feeds: dict[WatchFeed, None] = {}
         self._hanging: list[NetworkRequest] = []
         self.is_down = False
@@ -217,20 +217,20 @@ class ApiServer:
         if request.closed + RESET <= self._timeline.now:
             return
         if self.is_down:
-            if self._chance is not None and self._chance.random() < 0.5:
+            if self._rng is not None and self._rng.random() < 0.5:
                 self._hanging.append(request)
             else:
                 request.reply(ApiError.of(0, message="the connection was refused"))
             return
         fault = self._faults.take(request.verb, request.resource.plural, request.subresource)
         if fault.delay:
-            self._timeline.after(fault.delay, functools.partial(self._carry_out, request, fault))
+            self._timeline.after(fault.delay, functools.partial(self._execute_and_reply, request, fault))
         else:
-            self._carry_out(request, fault)
+            self._execute_and_reply(request, fault)
 
-    def _carry_out(self, request: NetworkRequest, fault: Fault) -> None:
+    def _execute_and_reply(self, request: NetworkRequest, fault: Fault) -> None:
         try:
-            response = request.carry_out(fault)
+            response = request.execute(fault)
         except ApiError as error:
             response = error
         request.reply(response)
@@ -244,12 +244,12 @@ class ApiServer:
     def keep_alive(self, feed: WatchFeed, bookmark: Pump) -> None:
         """Send a watch bookmark every minute for as long as the watch is open."""
 
-        def go_on() -> None:
+        def send_bookmark() -> None:
             if not feed.is_closed:
                 bookmark()
-                self._timeline.after(_BOOKMARKS, go_on)
+                self._timeline.after(_BOOKMARKS, send_bookmark)
 
-        self._timeline.after(_BOOKMARKS, go_on)
+        self._timeline.after(_BOOKMARKS, send_bookmark)
 
 
 class WatchFeed:
@@ -320,7 +320,9 @@ class Pod(Protocol):
 class NetworkConnection(Connection):
     """Act as a replica's API client over the simulated network. A cancelled request may never reach the server."""
 
-    def __init__(self, store: ClusterStore, guesses: Guesses, server: ApiServer, pod: Pod, on_write: OnWrite) -> None:
+    def __init__(
+        self, store: ClusterStore, guesses: PlaceholderCrds, server: SimulatedApiServer, pod: Pod, on_write: OnWrite
+    ) -> None:
         """Connect a pod to the server. `on_write` is called after the server has executed each write."""
         super().__init__(store, guesses)
         self._server = server
@@ -349,12 +351,12 @@ class NetworkConnection(Connection):
         loop = asyncio.get_running_loop()
         response: asyncio.Future[_T] = loop.create_future()
         if verb not in _READS:
-            request = self._reported(verb, request)
+            request = self._with_write_callback(verb, request)
         sent = NetworkRequest(
             verb,
             resource,
             subresource,
-            carry_out=lambda fault: self._execute(fault, resource, request),
+            execute=lambda fault: self._execute(fault, resource, request),
             reply=lambda result: self._reply(functools.partial(_settle, response, result)),
         )
         self._pod.requests.send(functools.partial(self._server.receive, sent))
@@ -366,17 +368,17 @@ class NetworkConnection(Connection):
             if not self.is_cut:  # a killed process cannot withdraw its requests
                 sent.closed = self._server.now
 
-    def _reported(self, verb: str, request: Callable[[Endpoint], _T]) -> Callable[[Endpoint], _T]:
+    def _with_write_callback(self, verb: str, request: Callable[[Endpoint], _T]) -> Callable[[Endpoint], _T]:
         """Wrap an API write so that it is reported to `on_write` at the moment when the server executes it."""
         run = current_run.get()
         sent_for = identity(run.raw) if run is not None else None
 
-        def carry_out(endpoint: Endpoint) -> _T:
+        def execute(endpoint: Endpoint) -> _T:
             response = request(endpoint)
             self._on_write(verb, endpoint.kind.plural, sent_for, response)
             return response
 
-        return carry_out
+        return execute
 
     async def _changes(
         self, resource: Resource, selection: Selection, version: int, timeout: float | None
@@ -396,11 +398,11 @@ class NetworkConnection(Connection):
                 self._server.keep_alive(feed, lambda: feed.send(self.store.version))
                 return endpoint
 
-            self.beginning += 1
+            self.pending_watches += 1
             try:
                 endpoint = await self._request("watch", resource, None, request, timeout or _TIMEOUT)
             finally:
-                self.beginning -= 1
+                self.pending_watches -= 1
             while (item := await inbox.next(timeout)) is not None:
                 if isinstance(item, int):
                     yield [bookmark(endpoint, item)]

@@ -62,16 +62,16 @@ def disturb(
     )
     end = town.now + seconds
     while town.now < end:
-        town.advance(min(faults.chance.expovariate(1 / _PAUSE), end - town.now))
-        faults.chance.choice([change, change, *faults.kinds])()
+        town.advance(min(faults.rng.expovariate(1 / _PAUSE), end - town.now))
+        faults.rng.choice([change, change, *faults.kinds])()
     faults.end()
 
 
 class _RandomFaults:
     """Inject randomly chosen faults, such as partitions, pauses and kills, into a group of simulated replicas."""
 
-    def __init__(self, group: ReplicaGroup, chance: random.Random, most: int) -> None:
-        self.chance = chance
+    def __init__(self, group: ReplicaGroup, rng: random.Random, most: int) -> None:
+        self.rng = rng
         self._replica_group = group
         self._most = most
         self.kinds = [
@@ -92,27 +92,27 @@ class _RandomFaults:
         ]
 
     def _one(self) -> Replica:
-        return self.chance.choice(list(self._replica_group))
+        return self.rng.choice(list(self._replica_group))
 
     def _cut(self) -> None:
-        requests, replies = self.chance.choice([(True, True), (True, False), (False, True)])
-        self._one().cut(self.chance.uniform(0.0, _CUT), requests=requests, replies=replies)
+        requests, replies = self.rng.choice([(True, True), (True, False), (False, True)])
+        self._one().cut(self.rng.uniform(0.0, _CUT), requests=requests, replies=replies)
 
     def _pause(self) -> None:
-        self._one().pause(self.chance.uniform(0.0, _PAUSED))
+        self._one().pause(self.rng.uniform(0.0, _PAUSED))
 
     def _drift(self) -> None:
-        self._one().drift(self.chance.uniform(*_RATES))
+        self._one().drift(self.rng.uniform(*_RATES))
 
     def _set_clock(self) -> None:
-        self._one().set_clock(self.chance.uniform(-_WRONG, _WRONG))
+        self._one().set_clock(self.rng.uniform(-_WRONG, _WRONG))
 
     def _kill(self) -> None:
         self._one().kill()
 
     def _restart(self) -> None:
         dead = [replica for replica in self._replica_group if not replica.is_running]
-        self.chance.choice(dead or list(self._replica_group)).restart()
+        self.rng.choice(dead or list(self._replica_group)).restart()
 
     def _stop(self) -> None:
         self._one().stop()
@@ -122,15 +122,15 @@ class _RandomFaults:
             self._replica_group.join()
 
     def _down(self) -> None:
-        self._replica_group.api.down(self.chance.uniform(0.0, _DOWN))
+        self._replica_group.api.down(self.rng.uniform(0.0, _DOWN))
 
     def _edit_lease(self) -> None:
         if leases := self._leases():
-            self.chance.choice(leases).edit(holderIdentity="another-holder")
+            self.rng.choice(leases).edit(holderIdentity="another-holder")
 
     def _delete_lease(self) -> None:
         if leases := self._leases():
-            self.chance.choice(leases).delete()
+            self.rng.choice(leases).delete()
 
     def _leases(self) -> list[Lease]:
         found = [one.metadata for one in self._replica_group.list("leases")]

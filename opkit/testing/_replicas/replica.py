@@ -53,8 +53,8 @@ class Replica:
         """The amount by which a test has set this pod's wall clock ahead, on top of any clock drift."""
         self._rate = 1.0
         # A reference time, on this pod's clock and on the group's.
-        self._here = self._there = self._timeline.now
-        loop.sleep_until(self._here)
+        self._local_base = self._shared_base = self._timeline.now
+        loop.sleep_until(self._local_base)
         self._arrived: list[Callable[[], None]] = []
         self._pauses = 0
         self._recoveries = 0
@@ -88,7 +88,7 @@ class Replica:
         """Return whether the replica is paused or cut off by a network partition."""
         return self.is_paused or self.requests.is_cut or self.replies.is_cut
 
-    def unrest(self) -> str:
+    def pending_work(self) -> str:
         """
         Describe what keeps the replica from being idle.
 
@@ -102,7 +102,7 @@ class Replica:
             return f"replica {self.name} has not synced its caches, or is stopping"
         if any(stream.pausing for stream in self.operator.streams()):
             return f"replica {self.name} is waiting to reconnect a watch"
-        if self.process.cluster.beginning:
+        if self.process.cluster.pending_watches:
             return f"replica {self.name} is waiting for a watch to start"
         if self.operator.statistics().running:
             return f"replica {self.name} is running a handler"
@@ -111,7 +111,7 @@ class Replica:
 
     def calls(self, handler: str | None = None) -> Sequence[Call]:
         """Return this replica's handler calls, in order."""
-        moments = [moment for moment in self._recorder.moments if moment.who == self.name]
+        moments = [moment for moment in self._recorder.moments if moment.replica == self.name]
         return [one.what for one in moments if isinstance(one.what, Call) and handler in (None, one.what.handler)]
 
     def may_work_on(self, uid: str) -> bool:
@@ -155,8 +155,8 @@ class Replica:
         self._note("paused")
         self.is_paused = True
         self._pauses += 1
-        self.requests.forget()
-        self.reconsider()
+        self.requests.drop_blocked()
+        self.invalidate_due()
         if seconds is not None:
             self._recover(seconds, functools.partial(self._end_pause, self._pauses))
 
@@ -179,19 +179,19 @@ class Replica:
         if not self.is_paused:
             return
         self._note("resumed")
-        self.is_paused, self.requests.sends_again = False, True
+        self.is_paused, self.requests.retransmits = False, True
         self.loop.sleep_until(self._now())
         arrived, self._arrived = self._arrived, []
         for callback in arrived:
             self.loop.call_soon(callback)
-        self.reconsider()
+        self.invalidate_due()
 
     def drift(self, rate: float) -> None:
         """Set the rate of the replica's clock: 1.2 gains 12 seconds per minute."""
         self._note(f"clock rate {rate:g}")
-        self._here, self._there = self._now(), self._timeline.now
+        self._local_base, self._shared_base = self._now(), self._timeline.now
         self._rate = rate
-        self.reconsider()
+        self.invalidate_due()
 
     def set_clock(self, ahead: float) -> None:
         """Set the replica's wall clock `ahead` seconds ahead, or behind if negative. Durations are unaffected."""
@@ -203,7 +203,7 @@ class Replica:
         """Start a graceful shutdown, as with SIGTERM."""
         self._note("asked to stop")
         self.operator.stop()
-        self.reconsider()
+        self.invalidate_due()
 
     def kill(self) -> None:
         """Kill the process, as with SIGKILL."""
@@ -213,13 +213,13 @@ class Replica:
                 self._end()
 
     def _end(self) -> None:
-        self.requests.forget()
+        self.requests.drop_blocked()
         self._arrived.clear()
         self.is_paused = False
         self._pauses += 1
         self.loop.sleep_until(self._now())
         self.process.kill()
-        self.reconsider()
+        self.invalidate_due()
 
     def give_up(self, names: Sequence[str]) -> None:
         """
@@ -246,21 +246,21 @@ class Replica:
         """Restart the container in the same pod, killing the process if it is still running."""
         self.kill()
         self._note("restarted")
-        self.requests.sends_again = True
+        self.requests.retransmits = True
         self.process = self._make_process(self)
         self.process.clock.ahead = self.ahead
-        self.reconsider()
+        self.invalidate_due()
 
     def _note(self, what: str) -> None:
-        self._recorder.who = self.name
+        self._recorder.replica = self.name
         self._recorder.note("fault", what)
-        self._recorder.who = ""
+        self._recorder.replica = ""
 
     def _now(self) -> float:
         """Return the time on the replica's clock."""
-        return self._here + (self._timeline.now - self._there) * self._rate
+        return self._local_base + (self._timeline.now - self._shared_base) * self._rate
 
-    def reconsider(self) -> None:
+    def invalidate_due(self) -> None:
         """
         Discard the cached result of `due`, because a fault or a test action may have changed when the replica next has
         work.
@@ -283,20 +283,20 @@ class Replica:
         if self.loop.has_work:
             return self._timeline.now
         timer = self.loop.next_timer()
-        return math.inf if timer is None else self._moment_of(timer)
+        return math.inf if timer is None else self._to_shared_time(timer)
 
-    def _moment_of(self, time: float) -> float:
+    def _to_shared_time(self, time: float) -> float:
         """Convert a time on this replica's own, possibly drifting clock to the clock that all replicas share."""
-        return self._there + (time - self._here) / self._rate
+        return self._shared_base + (time - self._local_base) / self._rate
 
-    def go_on(self) -> None:
+    def run_due_work(self) -> None:
         """Run the tasks and timers that are due in the replica's event loop."""
         until, timer = self._now(), self.loop.next_timer()
-        if timer is not None and self._moment_of(timer) <= self._timeline.now:
+        if timer is not None and self._to_shared_time(timer) <= self._timeline.now:
             until = max(until, timer)  # run the timer despite rounding between the two clocks
-        self._recorder.who = self.name
+        self._recorder.replica = self.name
         self.loop.run_until(until)
-        self._recorder.who = ""
+        self._recorder.replica = ""
         self._due = None
 
     def receive(self, callback: Callable[[], None]) -> None:
