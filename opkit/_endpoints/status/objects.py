@@ -111,13 +111,13 @@ async def page(operator: Operator, query: Query) -> dict[str, Any]:
             continue
         uids = snapshot.uids(query.state)
         start = _next_page_start(uids, position, uid) if snapshot.name == begin else 0
-        async for place, raw in _matching(snapshot, query, uids, start):
+        async for index, raw in _matching(snapshot, query, uids, start):
             if len(rows) == query.limit:
                 return {"objects": rows, "next": last}
-            rows.append(row(snapshot, uids[place], raw, operator.clock))
+            rows.append(row(snapshot, uids[index], raw, operator.clock))
             if len(rows) % _ROWS == 0:
                 await asyncio.sleep(0)
-            last = f"{snapshot.name} {place} {uids[place]}"
+            last = f"{snapshot.name} {index} {uids[index]}"
     return {"objects": rows, "next": None}
 
 
@@ -136,12 +136,12 @@ async def _matching(
     snapshot: ControllerSnapshot, query: Query, uids: list[str], start: int
 ) -> AsyncIterator[tuple[int, Raw]]:
     """Yield the index in `uids` and the body of each object that matches the query."""
-    for place in range(start, len(uids)):
-        if place % _SLICE == _SLICE - 1:
+    for index in range(start, len(uids)):
+        if index % _SLICE == _SLICE - 1:
             await asyncio.sleep(0)
-        raw = snapshot.body(uids[place])
-        if raw is not None and _matches(snapshot, query, uids[place], raw):
-            yield place, raw
+        raw = snapshot.body(uids[index])
+        if raw is not None and _matches(snapshot, query, uids[index], raw):
+            yield index, raw
 
 
 @functools.lru_cache(maxsize=10_000)  # the same messages recur in every query

@@ -79,8 +79,8 @@ class Recent:
     def pace(self, counters: ControllerCounters, now: float) -> RecentRates:
         """Return a controller's reconcile rates and duration percentiles over the last five minutes."""
         started_at = self.started_at if self.started_at is not None else now
-        notes = self._snapshots.get(counters.name, ())
-        before = next((note for note in notes if now - note.at <= WINDOW), None)
+        snapshots = self._snapshots.get(counters.name, ())
+        before = next((snapshot for snapshot in snapshots if now - snapshot.at <= WINDOW), None)
         if before is None or now - started_at <= WINDOW:
             before = _Snapshot(started_at, 0, (0,) * len(counters.took.counts))
         counts = counters.took.counts
@@ -91,7 +91,9 @@ class Recent:
             failures_per_minute=(counters.errors - before.errors) / minutes,
             p50=quantile(0.5, counters.took.bounds, took),
             p99=quantile(0.99, counters.took.bounds, took),
-            history=_differences([sum(note.took) for note in notes if now - note.at <= WINDOW] + [sum(counts)]),
+            history=_differences(
+                [sum(snapshot.took) for snapshot in snapshots if now - snapshot.at <= WINDOW] + [sum(counts)]
+            ),
         )
 
 

@@ -127,8 +127,8 @@ def _signing_in(authenticator: Authenticator) -> RouteHandler:
     return sign_in
 
 
-def _refused(refusal: Rejection) -> aiohttp.web.Response:
-    return _json({"message": refusal[1]}, refusal[0])
+def _refused(rejection: Rejection) -> aiohttp.web.Response:
+    return _json({"message": rejection[1]}, rejection[0])
 
 
 def _json(data: object, status: int = 200) -> aiohttp.web.Response:
