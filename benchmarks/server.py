@@ -17,7 +17,7 @@ from typing import Any
 
 import aiohttp
 
-from opkit.testing._crds import permissive
+from opkit.testing._crds import permissive_crd
 from opkit.testing._embedded import EmbeddedCluster
 from opkit.testing._kube import KubeServer, assets_from_environment
 
@@ -71,7 +71,7 @@ class Server:
 
     async def define(self) -> None:
         """Create the CRD, and wait until it is served."""
-        await self._send("POST", _DEFINITIONS, permissive("widgets", "Widget", "example.com"))
+        await self._send("POST", _DEFINITIONS, permissive_crd("widgets", "Widget", "example.com"))
         async with asyncio.timeout(30):
             while True:
                 with contextlib.suppress(RuntimeError, aiohttp.ContentTypeError):

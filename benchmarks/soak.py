@@ -38,7 +38,7 @@ from opkit._core.api.resource import ResourceSelector
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.observers.observer import Observer
 from opkit.errors import ApiError
-from opkit.testing._crds import permissive
+from opkit.testing._crds import permissive_crd
 from opkit.testing._kube import KubeServer
 
 GROUP = "soak.opkit.dev"
@@ -299,7 +299,7 @@ class Chaos:
         crds = await self._cluster.resolve(ResourceSelector.parse("apiextensions.k8s.io", "customresourcedefinitions"))
         what = self._chance.random()
         if what < 0.3:
-            await self._cluster.create(crds, permissive("visitors", "Visitor", GROUP))
+            await self._cluster.create(crds, permissive_crd("visitors", "Visitor", GROUP))
         elif what < 0.5:
             await self._cluster.delete(crds, f"visitors.{GROUP}")
         else:
@@ -328,7 +328,7 @@ class Chaos:
         """Add or remove a version or the status subresource of the CRD."""
         crds = await self._cluster.resolve(ResourceSelector.parse("apiextensions.k8s.io", "customresourcedefinitions"))
         status = {"status": {}} if self._chance.random() < 0.7 else None
-        (first,) = permissive("changelings", "Changeling", GROUP)["spec"]["versions"]
+        (first,) = permissive_crd("changelings", "Changeling", GROUP)["spec"]["versions"]
         versions = [{**first, "subresources": status}]
         if self._chance.random() < 0.5:
             versions.append({**first, "name": "v2", "storage": False, "subresources": status})
@@ -440,8 +440,8 @@ def _through(proxy: Proxy, server: KubeServer) -> Path:
 async def _prepare(cluster: RemoteCluster) -> None:
     crds = await cluster.resolve(ResourceSelector.parse("apiextensions.k8s.io", "customresourcedefinitions"))
     namespaces = await cluster.resolve(ResourceSelector.parse("v1", "namespaces"))
-    await cluster.create(crds, permissive("things", "Thing", GROUP))
-    await cluster.create(crds, permissive("changelings", "Changeling", GROUP))
+    await cluster.create(crds, permissive_crd("things", "Thing", GROUP))
+    await cluster.create(crds, permissive_crd("changelings", "Changeling", GROUP))
     for name in NAMESPACES:
         await cluster.create(namespaces, {"metadata": {"name": name}})
     await asyncio.sleep(1)

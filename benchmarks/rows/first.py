@@ -14,7 +14,7 @@ from benchmarks.options import Options
 from benchmarks.process import environment, running
 from opkit._apiserver.faults import Fault, FaultPlan
 from opkit._apiserver.http.embedded import embedded_server
-from opkit.testing._crds import permissive
+from opkit.testing._crds import permissive_crd
 
 _GOALS = (Goal("check", 0.25),)
 
@@ -50,7 +50,7 @@ async def _until_first_list(peer: str) -> float:
     listed: asyncio.Future[float] = asyncio.get_running_loop().create_future()
     # Read before the response is sent, so that processing the list is not included.
     requests = Requests("widgets", lambda: listed.set_result(process.cpu()))
-    definition = permissive("widgets", "Widget", "example.com")
+    definition = permissive_crd("widgets", "Widget", "example.com")
     async with (
         embedded_server(definitions=[definition], faults=requests) as embedded,
         running(peer, embedded.kubeconfig, "each") as process,

@@ -16,7 +16,7 @@ from benchmarks.options import Options
 from opkit._cli import collect_rarely
 from opkit._endpoints.dashboard.routes import route_group
 from opkit._endpoints.server.address import LOOPBACK, Address
-from opkit._endpoints.server.listeners import arrange, opened
+from opkit._endpoints.server.listeners import group_by_address, opened
 from opkit._endpoints.server.routes import HttpEndpoint
 from opkit._endpoints.status.authentication import Authenticator
 from opkit._endpoints.status.state import OperatorStatus
@@ -47,7 +47,7 @@ async def measure(options: Options) -> Row:
             cluster.add("widgets", f"w{number}")
         endpoint = HttpEndpoint("--page", Address(LOOPBACK, 0), route_group(OperatorStatus(operator), Authenticator()))
         async with (
-            opened(arrange([endpoint])) as (address,),
+            opened(group_by_address([endpoint])) as (address,),
             aiohttp.ClientSession(f"http://{address}/api/v1/") as session,
         ):
             await _settled(session, count)

@@ -73,9 +73,9 @@ class OperatorRoutes:
         return trigger_server.route_group(self._operator, token)
 
     def token_reviewer(self) -> TokenCheck:
-        from opkit._endpoints.status.token_review import Reviewer, Reviews
+        from opkit._endpoints.status.token_review import ReviewCache, Reviewer
 
-        return Reviews(Reviewer(self._operator))
+        return ReviewCache(Reviewer(self._operator))
 
     def state(self, authenticator: Authenticator) -> RouteGroup:
         from opkit._endpoints.dashboard import routes
@@ -110,11 +110,11 @@ class EndpointOptions:
         """
         if not self.requested:
             return []
-        from opkit._endpoints.server.listeners import arrange
+        from opkit._endpoints.server.listeners import group_by_address
         from opkit._endpoints.server.routes import HttpEndpoint
 
         with _as_usage_error():
-            return arrange(
+            return group_by_address(
                 HttpEndpoint(one.option, one.address, one.group(provider), one.certificates) for one in self.requested
             )
 

@@ -14,7 +14,7 @@ from opkit._cli.namespaces import one_namespace
 from opkit._cli.output import echo_lines
 from opkit._cli.status_client import StatusClient, status_client_options
 from opkit._endpoints.status.decisions import describe_decisions
-from opkit._endpoints.status.formatting import because, duration, moment, one_line
+from opkit._endpoints.status.formatting import describe_triggers, duration, format_time, one_line
 
 
 @click.command()
@@ -89,7 +89,7 @@ def _decision_lines(decisions: list[dict[str, Any]]) -> Iterator[str]:
 
 
 def _local_time(text: str) -> str:
-    return moment(datetime.datetime.fromisoformat(text))
+    return format_time(datetime.datetime.fromisoformat(text))
 
 
 def _controller_state(one: dict[str, Any], is_shared: bool) -> str:
@@ -104,7 +104,7 @@ def _controller_state(one: dict[str, Any], is_shared: bool) -> str:
         case "due":
             now = f"{one['controller']} has queued this object, and is waiting for other reconciles to finish"
         case "scheduled":
-            why = because(one["triggers"])
+            why = describe_triggers(one["triggers"])
             now = f"{one['controller']} will reconcile this object in {duration(one['due_in'])}, because {why}"
         case _ if is_shared:
             now = (

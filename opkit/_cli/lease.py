@@ -21,7 +21,7 @@ from opkit._core.api.body import Raw, reference
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.sharding import InvalidShardMap
 from opkit._core.timing.clock import time_of_day
-from opkit._endpoints.status.formatting import duration, moment, one_line, table
+from opkit._endpoints.status.formatting import duration, format_time, one_line, table
 from opkit._leaderelection import lease_metadata
 from opkit._leaderelection.fence_check import LEASES
 from opkit._leaderelection.overview import overview, owner
@@ -40,7 +40,7 @@ def _leader_lines(where: str, found: dict[str, Any]) -> Iterator[str]:
     if found["holder"] is None:
         yield f"The Lease {where} has no holder: no replica is the leader."
     else:
-        since = f" since {moment(datetime.datetime.fromisoformat(found['since']))}" if found["since"] else ""
+        since = f" since {format_time(datetime.datetime.fromisoformat(found['since']))}" if found["since"] else ""
         yield f"{one_line(found['holder'])} holds the Lease {where}{since}."
     if found["silent"]:
         yield (

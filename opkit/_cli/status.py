@@ -11,7 +11,7 @@ import click
 
 from opkit._cli.output import echo
 from opkit._cli.status_client import StatusClient, status_client_options
-from opkit._endpoints.status.formatting import because, duration, one_line, table
+from opkit._endpoints.status.formatting import describe_triggers, duration, one_line, table
 
 # The maximum rows per list; `opkit status -o json` returns more.
 _SHOWN = 10
@@ -111,7 +111,7 @@ def _run(one: dict[str, Any], now: datetime.datetime) -> Sequence[str]:
         one["controller"],
         _name(one),
         str(one["attempt"]),
-        because(one["triggers"]),
+        describe_triggers(one["triggers"]),
     )
 
 

@@ -52,23 +52,23 @@ class Leadership:
     """The reason why this replica can't take part in the election, such as a missing Lease namespace."""
 
     @classmethod
-    def of(cls, mode: LeaderElectionMode, status: ElectionStatus | None, now: float, since: float) -> Leadership:
+    def of(cls, mode: LeaderElectionMode, standing: ElectionStatus | None, now: float, since: float) -> Leadership:
         """Build a `Leadership` snapshot from the election status at the monotonic time `now`."""
-        if status is None:
+        if standing is None:
             return cls(mode, ElectionState.STANDBY if mode is not LeaderElectionMode.NONE else ElectionState.LEADING)
-        state, left = status.state, status.valid_until - now
+        state, left = standing.state, standing.valid_until - now
         if state is ElectionState.LEADING and left <= 0:
             state = ElectionState.SUSPECT
         return cls(
             mode=mode,
             state=state,
-            identity=status.identity or None,
-            holder=status.holder or None,
-            term=status.term if state in (ElectionState.LEADING, ElectionState.SUSPECT) else None,
+            identity=standing.identity or None,
+            holder=standing.holder or None,
+            term=standing.term if state in (ElectionState.LEADING, ElectionState.SUSPECT) else None,
             valid_for=left if state is ElectionState.LEADING and left < math.inf else None,
             since=now - since,
-            problem=status.problem,
-            **_sharding_fields(status),
+            problem=standing.problem,
+            **_sharding_fields(standing),
         )
 
 

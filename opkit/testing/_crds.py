@@ -53,7 +53,7 @@ def _found_in(folders: Iterable[Path]) -> Iterator[tuple[Path, Raw]]:
             yield file, body
 
 
-def permissive(plural: str, kind: str, group: str, version: str = "v1") -> dict[str, Any]:
+def permissive_crd(plural: str, kind: str, group: str, version: str = "v1") -> dict[str, Any]:
     """Return the manifest of a namespaced CRD that accepts any fields and has a status subresource."""
     return {
         "apiVersion": "apiextensions.k8s.io/v1",

@@ -16,7 +16,7 @@ from opkit._apiserver.store import ClusterStore
 from opkit._core.api.resource import ResourceSelector
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import parameter_names, plural_of, singular_of
-from opkit.testing._crds import crds_of, permissive
+from opkit.testing._crds import crds_of, permissive_crd
 
 _GROUP = "example.com"
 
@@ -72,7 +72,7 @@ class PlaceholderCrds:
     def _define(self, selector: ResourceSelector, group: str, version: str) -> None:
         """Create a placeholder CRD for a resource that the test did not define, or add a version to such a CRD."""
         plural, kind = _names(selector.name)
-        body, crds = permissive(plural, kind, group, version), crds_of(self._store)
+        body, crds = permissive_crd(plural, kind, group, version), crds_of(self._store)
         name = body["metadata"]["name"]
         if group.endswith(("k8s.io", "kubernetes.io")):  # such as those of the Gateway API
             body["metadata"]["annotations"] = {"api-approved.kubernetes.io": "unapproved, guessed for a test"}

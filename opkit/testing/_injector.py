@@ -19,7 +19,7 @@ from opkit.testing._failures import NotSettled
 from opkit.testing._gates import Gate, Gates
 from opkit.testing._harness import Harness
 from opkit.testing._observations import Observations
-from opkit.testing._process import Connection, Process
+from opkit.testing._process import Process, ProcessConnection
 from opkit.testing._references import Reference, ResourceName, UnknownResource
 from opkit.testing._sources import HandlerModules, Handlers
 from opkit.testing._virtual_time import VirtualLoop
@@ -105,7 +105,7 @@ class FakeEventInjector(Harness, Observations):
             yield self._process
 
     def _new_process(self) -> Process:
-        cluster = Connection(self.store, self._guesses, faults=self._faults, bookmark_interval=None)
+        cluster = ProcessConnection(self.store, self._guesses, faults=self._faults, bookmark_interval=None)
         return Process(
             loop=self._loop,
             cluster=cluster,

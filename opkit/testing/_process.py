@@ -44,7 +44,7 @@ class VirtualClock(LoopClock):
         return self._start + self.ahead + datetime.timedelta(seconds=self.now())
 
 
-class Connection(SimulatedCluster):
+class ProcessConnection(SimulatedCluster):
     """Act as one simulated operator process's client of the simulated API server, until that process is killed."""
 
     is_cut = False
@@ -104,7 +104,7 @@ class Process:
         self,
         *,
         loop: VirtualLoop,
-        cluster: Connection,
+        cluster: ProcessConnection,
         registry: Registry,
         settings: Settings,
         observers: Sequence[Observer],

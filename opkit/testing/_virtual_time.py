@@ -31,7 +31,7 @@ T = TypeVar("T")
 THREAD_TIMEOUT = 2.0
 
 # The loop iterations at one virtual instant that count as endless. 100,000 objects need far fewer.
-MOST_ROUNDS = 300_000
+MAX_ITERATIONS = 300_000
 
 # Calls of one handler for one object at one moment, after which it counts as a reconcile loop.
 MAX_CALLS = 1_000
@@ -238,7 +238,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
                 self._stopping = True
             return
         self._rounds += 1
-        if self._rounds > MOST_ROUNDS:
+        if self._rounds > MAX_ITERATIONS:
             self._rounds = 0
             raise Endless(
                 f"virtual time is stuck at {self._now:g} s, because some task is always ready to run. "

@@ -8,7 +8,7 @@ import pytest
 
 import opkit
 from opkit.testing import FakeEventInjector
-from opkit.testing._process import Connection
+from opkit.testing._process import ProcessConnection
 from tests.support import ROOT
 
 FAULTS = ["error", "lost response", "kill before", "kill after"]
@@ -86,8 +86,8 @@ class Scenario:
 @pytest.mark.parametrize("seed", [1])
 @pytest.mark.parametrize("fault", FAULTS)
 def test_no_failed_request_loses_or_duplicates_anything(fault, seed, monkeypatch):
-    send = Connection._request
-    monkeypatch.setattr(Connection, "_request", lambda *args: scenario.send(args[0], lambda: send(*args)))
+    send = ProcessConnection._request
+    monkeypatch.setattr(ProcessConnection, "_request", lambda *args: scenario.send(args[0], lambda: send(*args)))
     for failing in itertools.count(1):
         with FakeEventInjector(ROOT / "samples/database/handlers.py", seed=seed) as op:
             scenario = Scenario(op, fault, failing)

@@ -79,7 +79,7 @@ class MergedRoutes:
         """
         Return a function that authenticates a bearer token with a TokenReview, sent by the first child that responds.
         """
-        return token_review.Reviews(self._review)
+        return token_review.ReviewCache(self._review)
 
     async def _review(self, token: str) -> Rejection | None:
         for child in self._children:

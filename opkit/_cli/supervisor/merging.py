@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from opkit._endpoints.health import Phase
-from opkit._endpoints.status.failures import MAX_GROUPS, NAMED
+from opkit._endpoints.status.failures import MAX_EXAMPLES, MAX_GROUPS
 
 Responses = Mapping[int, dict[str, Any]]
 
@@ -149,7 +149,7 @@ def failures(found: Iterable[dict[str, Any]]) -> dict[str, Any]:
     for one in (group for response in found for group in response["failures"]):
         before = groups.setdefault((one["controller"], one["id"]), {**one, "count": 0, "objects": []})
         before["count"] += one["count"]
-        before["objects"] = (before["objects"] + one["objects"])[:NAMED]
+        before["objects"] = (before["objects"] + one["objects"])[:MAX_EXAMPLES]
     return {"failures": sorted(groups.values(), key=lambda group: -group["count"])[:MAX_GROUPS]}
 
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from opkit._cli.child_process import stop_orphan
 from opkit._cli.supervisor.link import Progress, accept
 from opkit._core.timing.clock import LoopClock
-from opkit._endpoints.status.recent import Recent
+from opkit._endpoints.status.recent import RecentCounters
 
 if TYPE_CHECKING:
     from opkit._endpoints.server.routes import RouteGroup
@@ -33,7 +33,7 @@ _POLL_INTERVAL = 0.05
 @contextlib.asynccontextmanager
 async def serving_parent(link: socket.socket, operator: Operator) -> AsyncIterator[None]:
     """Report startup progress to the parent process and serve its HTTP requests, until the block ends."""
-    loop, recent = asyncio.get_running_loop(), Recent(operator._internals.counters)
+    loop, recent = asyncio.get_running_loop(), RecentCounters(operator._internals.counters)
     calls: asyncio.Queue[socket.socket] = asyncio.Queue()
     # Use a thread, because the event loop may be blocked when the parent exits.
     listening = threading.Thread(target=_listen, args=(link, loop, calls, operator), name="opkit-link", daemon=True)
@@ -82,7 +82,7 @@ def _send(link: socket.socket, progress: Progress) -> None:
         link.send(progress.value)
 
 
-async def _serve(calls: asyncio.Queue[socket.socket], operator: Operator, recent: Recent) -> None:
+async def _serve(calls: asyncio.Queue[socket.socket], operator: Operator, recent: RecentCounters) -> None:
     loop, first = asyncio.get_running_loop(), await calls.get()
     # Import in a thread, to avoid blocking the loop of a busy operator.
     groups = await asyncio.to_thread(lambda: list(_route_groups(operator, recent)))
@@ -95,7 +95,7 @@ async def _serve(calls: asyncio.Queue[socket.socket], operator: Operator, recent
             await loop.connect_accepted_socket(runner.server, await calls.get())
 
 
-def _route_groups(operator: Operator, recent: Recent) -> Iterator[RouteGroup]:
+def _route_groups(operator: Operator, recent: RecentCounters) -> Iterator[RouteGroup]:
     """Yield the routes that the parent may request. They need no token, since only the parent can connect."""
     from opkit._endpoints import health, trigger_server
     from opkit._endpoints.status import routes as state

@@ -66,7 +66,7 @@ class Certificates:
         self._read = held
         return context
 
-    def look(self) -> None:
+    def reload(self) -> None:
         """Reload the certificate, keeping the previous one if the files are invalid."""
         try:
             self._newest = self._load()
@@ -78,7 +78,7 @@ class Certificates:
             self._is_broken = False
 
     @contextlib.asynccontextmanager
-    async def renewing(self) -> AsyncIterator[None]:
+    async def reloading(self) -> AsyncIterator[None]:
         """Reload the certificate every 10 seconds until the block ends."""
         task = asyncio.create_task(self._reload_periodically(), name=f"certificates in {self._folder}")
         try:
@@ -90,7 +90,7 @@ class Certificates:
     async def _reload_periodically(self) -> None:
         while True:
             await asyncio.sleep(_INTERVAL)
-            self.look()
+            self.reload()
 
 
 def _context(certificate: Path, key: Path) -> ssl.SSLContext:

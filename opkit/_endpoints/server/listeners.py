@@ -51,7 +51,7 @@ class Unavailable(Exception):
     """Report a listener that cannot be opened, for example because its port is in use."""
 
 
-def arrange(endpoints: Iterable[HttpEndpoint]) -> list[Listener]:
+def group_by_address(endpoints: Iterable[HttpEndpoint]) -> list[Listener]:
     """Group the endpoints by address. Raises `ValueError` if their TLS settings or paths conflict."""
     by_address: dict[object, list[HttpEndpoint]] = {}
     for endpoint in endpoints:
@@ -115,7 +115,7 @@ async def _open(listener: Listener) -> AsyncIterator[Address]:
         if listener.certificates is not None:
             certificates = _certificates(listener.certificates)
             context = certificates.context
-            await stack.enter_async_context(certificates.renewing())
+            await stack.enter_async_context(certificates.reloading())
         runner = await stack.enter_async_context(serving([endpoint.group for endpoint in listener.endpoints]))
         await _site(runner, listener.address, context).start()
         address = listener.address._replace(port=runner.addresses[0][1])
@@ -172,7 +172,7 @@ async def serving(groups: Iterable[RouteGroup]) -> AsyncIterator[aiohttp.web.App
     runner = aiohttp.web.AppRunner(app, handle_signals=False, access_log=None, shutdown_timeout=_SHUTDOWN_TIMEOUT)
     async with contextlib.AsyncExitStack() as stack:
         for group in groups:
-            await stack.enter_async_context(group.meanwhile())
+            await stack.enter_async_context(group.lifespan())
         await runner.setup()
         stack.push_async_callback(runner.cleanup)
         yield runner

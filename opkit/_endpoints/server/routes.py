@@ -22,7 +22,7 @@ class RouteGroup:
     """The name of these routes in log messages, such as "probes" in "Serving probes at 127.0.0.1:8080"."""
     routes: tuple[RouteDef, ...]
     """The aiohttp route definitions. GET routes also serve HEAD."""
-    meanwhile: Callable[[], contextlib.AbstractAsyncContextManager[object]] = contextlib.nullcontext
+    lifespan: Callable[[], contextlib.AbstractAsyncContextManager[object]] = contextlib.nullcontext
     """
     A context manager for the routes' background tasks, entered before the first HTTP request and exited after the last
     response.

@@ -107,7 +107,7 @@ class Authenticator:
         self._wrong: collections.OrderedDict[str, collections.deque[float]] = collections.OrderedDict()
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
 
-    def misdirection(self, headers: Mapping[str, str]) -> Rejection | None:
+    def check_host(self, headers: Mapping[str, str]) -> Rejection | None:
         """
         Return an HTTP 421 rejection if the `Host` header is not allowed, otherwise `None`.
 
@@ -118,9 +118,9 @@ class Authenticator:
             return None
         return 421, f"the host {host or '(none)'} is not allowed; add it with --page-name"
 
-    async def refusal(self, headers: Mapping[str, str], caller: str, now: float) -> Rejection | None:
+    async def check_request(self, headers: Mapping[str, str], caller: str, now: float) -> Rejection | None:
         """Check an HTTP request's host and credentials. Return the status and reason to reject it with, or `None`."""
-        if (misdirected := self.misdirection(headers)) is not None or self._check_token is None:
+        if (misdirected := self.check_host(headers)) is not None or self._check_token is None:
             return misdirected
         if (token := _bearer(headers)) is None:
             # Stale cookies are not rate-limited: they cannot be guessed, and an open tab keeps sending them.

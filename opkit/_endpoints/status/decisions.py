@@ -13,7 +13,7 @@ import math
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from opkit._endpoints.status.formatting import because, duration, listed, one_line
+from opkit._endpoints.status.formatting import describe_triggers, duration, join_names, one_line
 
 Decision = dict[str, Any]
 
@@ -184,11 +184,11 @@ def _event(entry: Decision) -> str:
         return f"{what}: ignored by the filter {entry['by']}"
     if not (changed := entry.get("changed")):
         return f"{what}: ignored by the default filters, because no relevant field changed"
-    return f"update ignored by the default filters: only {listed(changed)} changed, not the spec"
+    return f"update ignored by the default filters: only {join_names(changed)} changed, not the spec"
 
 
 def _request(entry: Decision) -> str:
-    why = because(entry["trigger"], [entry["source"]] if "source" in entry else ())
+    why = describe_triggers(entry["trigger"], [entry["source"]] if "source" in entry else ())
     match entry["added"]:
         case "refused":
             text = f"request rejected ({why}): the operator is stopping or is not the leader"
@@ -202,7 +202,7 @@ def _request(entry: Decision) -> str:
 
 
 def _run(entry: Decision) -> str:
-    failed, why = entry["outcome"] == "failure", because(entry["trigger"], entry.get("sources", ()))
+    failed, why = entry["outcome"] == "failure", describe_triggers(entry["trigger"], entry.get("sources", ()))
     how = f"failed: {one_line(entry['message'])}" if failed else entry["outcome"]
     subject = entry["subject"]
     if (repeats := entry.get("repeats")) is None:
@@ -223,7 +223,7 @@ def _write(entry: Decision) -> str:
 
 def _next(entry: Decision) -> str:
     attempt = f" (attempt {entry['attempt']})" if entry["attempt"] > 1 else ""
-    return f"next {entry['subject']}{attempt}, because {because(entry['trigger'])}, at"
+    return f"next {entry['subject']}{attempt}, because {describe_triggers(entry['trigger'])}, at"
 
 
 def _dropped(entry: Decision) -> str:

@@ -30,7 +30,7 @@ class UnknownObject(Exception):
     """Report an unknown object, with the possible reasons in the message."""
 
 
-async def explained(operator: Operator, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
+async def explain_object(operator: Operator, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
     """
     Return an object's state in each controller and its recent events, reconciles and writes, even after deletion.
 

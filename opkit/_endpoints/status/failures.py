@@ -16,7 +16,7 @@ from opkit._endpoints.status.objects import group_id, row
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
-NAMED = 5
+MAX_EXAMPLES = 5
 """The number of example objects listed for each error message."""
 
 MAX_GROUPS = 50
@@ -53,6 +53,10 @@ async def _groups(snapshot: ControllerSnapshot) -> dict[str, list[str]]:
 
 def _group(snapshot: ControllerSnapshot, id: str, uids: list[str], operator: Operator) -> dict[str, Any]:
     bodies = ((uid, snapshot.body(uid)) for uid in uids)
-    rows = [row(snapshot, uid, raw, operator.clock) for uid, raw in itertools.islice(bodies, NAMED) if raw is not None]
+    rows = [
+        row(snapshot, uid, raw, operator.clock)
+        for uid, raw in itertools.islice(bodies, MAX_EXAMPLES)
+        if raw is not None
+    ]
     message = snapshot.controller.results.failing.get(uids[0], "")
     return {"controller": snapshot.name, "id": id, "message": message, "count": len(uids), "objects": rows}

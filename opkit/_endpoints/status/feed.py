@@ -19,7 +19,7 @@ from opkit._endpoints.server.listeners import CLOSING
 from opkit._endpoints.status.explain import UnknownObject
 from opkit._endpoints.status.state import StatusSource
 
-MOST = 20
+MAX_STREAMS = 20
 """The maximum number of server-sent event streams that can be open at once."""
 
 _INTERVAL = 1.0
@@ -46,7 +46,7 @@ class EventStreams:
 
     async def handle(self, request: aiohttp.web.Request, headers: dict[str, str]) -> aiohttp.web.StreamResponse:
         """Stream server-sent events until the client disconnects or the HTTP server shuts down."""
-        if self._open >= MOST:
+        if self._open >= MAX_STREAMS:
             return aiohttp.web.json_response(
                 {"message": "too many clients are streaming status updates; try again later"},
                 status=503,
@@ -93,7 +93,7 @@ class EventStreams:
             new, found = [], {}
             with contextlib.suppress(UnknownObject):  # the object may be created later
                 found = await self._state.explain(resource, None if namespace == "-" else namespace, name)
-                new, before = appended(before, found["decisions"]), found["decisions"]
+                new, before = new_entries(before, found["decisions"]), found["decisions"]
             yield ("decisions", {**found, "decisions": new}) if new else None
 
 
@@ -115,7 +115,7 @@ async def _send(
             return
 
 
-def appended(before: list[Any], now: list[Any]) -> list[Any]:
+def new_entries(before: list[Any], now: list[Any]) -> list[Any]:
     """
     Return the entries of the log `now` that are new since its earlier copy `before`. Old entries may have been dropped.
     """

@@ -25,20 +25,20 @@ _REASONS = {
 _SOURCES = 3
 
 
-def because(triggers: Collection[str], sources: Sequence[str] = ()) -> str:
+def describe_triggers(triggers: Collection[str], sources: Sequence[str] = ()) -> str:
     """
     Return the cause of a reconcile as a phrase, such as "the object changed".
 
     `sources` names the related objects whose changes triggered the reconcile, if they are known.
     """
     named = [*sources[:_SOURCES], f"{len(sources) - _SOURCES} more"] if len(sources) > _SOURCES else sources
-    reasons = {**_REASONS, "SECONDARY": f"{one_line(listed(named))} changed"} if sources else _REASONS
+    reasons = {**_REASONS, "SECONDARY": f"{one_line(join_names(named))} changed"} if sources else _REASONS
     known = [reason for trigger, reason in reasons.items() if trigger in triggers]
     others = sorted(trigger for trigger in triggers if trigger not in _REASONS)
     return " and ".join([*known, *others][:2]) or "it was due"
 
 
-def listed(names: Sequence[str]) -> str:
+def join_names(names: Sequence[str]) -> str:
     """Join names as in "a, b and c"."""
     return " and ".join(filter(None, (", ".join(names[:-1]), names[-1]))) if names else "nothing"
 
@@ -73,7 +73,7 @@ def duration(seconds: float) -> str:
     return f"{hours // 24} d {hours % 24} h"
 
 
-def moment(at: datetime.datetime) -> str:
+def format_time(at: datetime.datetime) -> str:
     """Format a local time, with the date if it is not today."""
     here = at.astimezone()
     return here.strftime("%H:%M:%S" if here.date() == datetime.date.today() else "%Y-%m-%d %H:%M:%S")

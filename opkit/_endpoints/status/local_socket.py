@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import TYPE_CHECKING
 
 from opkit._endpoints.status import sockets
-from opkit._endpoints.status.recent import Recent
+from opkit._endpoints.status.recent import RecentCounters
 
 if TYPE_CHECKING:
     from opkit._endpoints.server.routes import RouteGroup
@@ -30,7 +30,7 @@ Load = Callable[[], "RouteGroup"]
 @contextlib.asynccontextmanager
 async def serving_status(operator: Operator) -> AsyncIterator[None]:
     """Serve an operator's status API on a Unix socket until the `async with` block ends."""
-    recent = Recent(operator._internals.counters)
+    recent = RecentCounters(operator._internals.counters)
 
     def load() -> RouteGroup:
         from opkit._endpoints.status import routes

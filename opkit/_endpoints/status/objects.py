@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 from opkit._core.api.body import Raw, is_deleting, metadata, reference
 from opkit._core.timing.clock import Clock, time_of
 from opkit._endpoints.status.controllers import ControllerSnapshot, ObjectState, snapshots
-from opkit._endpoints.status.formatting import because
+from opkit._endpoints.status.formatting import describe_triggers
 from opkit._runtime.controller.failure_events import normalize_message
 from opkit._workqueue.requests import Request
 
@@ -93,7 +93,7 @@ class Query:
         return urllib.parse.urlencode({name: value for name, value in given.items() if value})
 
     @property
-    def place(self) -> tuple[str, int, str]:
+    def cursor(self) -> tuple[str, int, str]:
         """
         Decode the paging cursor into the controller name, list index and UID of the last object on the previous page.
         """
@@ -104,7 +104,7 @@ class Query:
 async def page(operator: Operator, query: Query) -> dict[str, Any]:
     """Return one page of matching objects. `next` is the cursor for the following page, or `None`."""
     rows: list[dict[str, Any]] = []
-    begin, position, uid = query.place
+    begin, position, uid = query.cursor
     last = ""
     for snapshot in snapshots(operator):
         if snapshot.name < begin or query.controller not in (None, snapshot.name):
@@ -189,7 +189,7 @@ def row(snapshot: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[
         "due_in": _due_in(request, state, snapshot.now),
         "attempt": request.attempt if request is not None else None,
         "triggers": sorted(request.triggers) if request is not None else [],
-        "because": because(request.triggers) if request is not None else None,
+        "because": describe_triggers(request.triggers) if request is not None else None,
         "since": time_of(clock, began) if began is not None else None,
         "failing": uid in results.failing,
         "message": results.failing.get(uid),

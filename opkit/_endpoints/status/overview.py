@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from opkit._core.config.settings import Role
 from opkit._endpoints.health import readiness
 from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
-from opkit._endpoints.status.recent import Recent
+from opkit._endpoints.status.recent import RecentCounters
 from opkit._registry.plan.printing import short_path
 from opkit.errors import shortened
 
@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 _SLICE = 5000
 
 
-async def overview(operator: Operator, recent: Recent, lag: float) -> dict[str, Any]:
+async def overview(operator: Operator, recent: RecentCounters, lag: float) -> dict[str, Any]:
     """Return the response of `/api/v1/overview`. `lag` is the event loop lag in seconds."""
     if recent.started_at is None:
-        recent.note(operator.clock.now())
+        recent.take_snapshot(operator.clock.now())
     selected = {
         snapshot.name: await _selected(snapshot)
         for snapshot in snapshots(operator)
@@ -80,10 +80,10 @@ def _controller(
     snapshot: ControllerSnapshot | None,
     selected: dict[str, int],
     operator: Operator,
-    recent: Recent,
+    recent: RecentCounters,
 ) -> dict[str, Any]:
     stats = operator._internals.counters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
-    pace = recent.pace(stats, operator.clock.now())
+    rates = recent.rates(stats, operator.clock.now())
     due, scheduled = snapshot.counts() if snapshot is not None else (0, 0)
     return {
         "controller": stats.name,
@@ -97,11 +97,11 @@ def _controller(
         "due": due,
         "scheduled": scheduled,
         "failing": len(snapshot.controller.results.failing) if snapshot is not None else 0,
-        "runs_per_minute": round(pace.runs_per_minute, 3),
-        "failures_per_minute": round(pace.failures_per_minute, 3),
-        "p50": pace.p50,
-        "p99": pace.p99,
-        "history": pace.history,
+        "runs_per_minute": round(rates.runs_per_minute, 3),
+        "failures_per_minute": round(rates.failures_per_minute, 3),
+        "p50": rates.p50,
+        "p99": rates.p99,
+        "history": rates.history,
     }
 
 

@@ -47,7 +47,7 @@ class RecentRates:
     """The number of reconciles in each 10-second interval, oldest first. The last interval ends now."""
 
 
-class Recent:
+class RecentCounters:
     """Keep five minutes of snapshots of each controller's reconcile counters, to compute recent rates from."""
 
     def __init__(self, counters: Counters) -> None:
@@ -66,17 +66,17 @@ class Recent:
     async def _run(self) -> None:
         async with meter.running():
             while True:
-                self.note(LoopClock().now())
+                self.take_snapshot(LoopClock().now())
                 await asyncio.sleep(INTERVAL)
 
-    def note(self, now: float) -> None:
+    def take_snapshot(self, now: float) -> None:
         """Take a snapshot of every controller's reconcile counters."""
         if self.started_at is None:
             self.started_at = now
         for name, counters in self._counters.controllers.items():
             self._snapshots[name].append(_Snapshot(now, counters.errors, tuple(counters.took.counts)))
 
-    def pace(self, counters: ControllerCounters, now: float) -> RecentRates:
+    def rates(self, counters: ControllerCounters, now: float) -> RecentRates:
         """Return a controller's reconcile rates and duration percentiles over the last five minutes."""
         started_at = self.started_at if self.started_at is not None else now
         snapshots = self._snapshots.get(counters.name, ())

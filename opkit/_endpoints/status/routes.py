@@ -79,7 +79,7 @@ def with_host_check(handler: RouteHandler, authenticator: Authenticator) -> Rout
     """
 
     async def checked(request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
-        refused = authenticator.misdirection(request.headers)
+        refused = authenticator.check_host(request.headers)
         return _refused(refused) if refused is not None else await handler(request)
 
     return checked
@@ -94,7 +94,7 @@ def _guarded(handler: RouteHandler, authenticator: Authenticator) -> RouteHandle
 
 
 async def _refusal(request: aiohttp.web.Request, authenticator: Authenticator) -> Rejection | None:
-    return await authenticator.refusal(request.headers, request.remote or "", LoopClock().now())
+    return await authenticator.check_request(request.headers, request.remote or "", LoopClock().now())
 
 
 def _rechecking_token(handler: RouteHandler, authenticator: Authenticator) -> RouteHandler:

@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any, Protocol
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.server.lag import meter
 from opkit._endpoints.status.decisions import describe_decisions
-from opkit._endpoints.status.explain import explained
+from opkit._endpoints.status.explain import explain_object
 from opkit._endpoints.status.failures import failures
 from opkit._endpoints.status.objects import Query, page
 from opkit._endpoints.status.overview import overview
-from opkit._endpoints.status.recent import Recent
+from opkit._endpoints.status.recent import RecentCounters
 
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
@@ -71,10 +71,10 @@ class _CachedResponse:
 class OperatorStatus:
     """Provide the status of one operator. Call all methods in its event loop."""
 
-    def __init__(self, operator: Operator, recent: Recent | None = None) -> None:
+    def __init__(self, operator: Operator, recent: RecentCounters | None = None) -> None:
         """Provide the status of `operator`. Pass `recent` to reuse a running sampler of its reconcile counters."""
         self._operator = operator
-        self._recent = recent or Recent(operator._internals.counters)
+        self._recent = recent or RecentCounters(operator._internals.counters)
         self.running = self._recent.running
         self.overview = _CachedResponse(self._overview)
         """
@@ -101,7 +101,7 @@ class OperatorStatus:
 
     async def explain(self, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
         """Return one object's state and its recent events, reconciles and writes. Raises `UnknownObject`."""
-        found = await explained(self._operator, resource, namespace, name)
+        found = await explain_object(self._operator, resource, namespace, name)
         for part in ("controllers", "decisions"):
             found[part] = [self._with_shown_message(one) for one in found[part]]
         found["told"] = [line._asdict() for line in describe_decisions(found["decisions"])]

@@ -124,7 +124,7 @@ class _CachedReview:
     lock: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
 
 
-class Reviews:
+class ReviewCache:
     """Cache the results of token reviews."""
 
     def __init__(self, review: Review) -> None:

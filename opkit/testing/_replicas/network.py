@@ -32,7 +32,7 @@ from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.handlers.run import current_run
 from opkit.errors import ApiError
 from opkit.testing._guesses import PlaceholderCrds
-from opkit.testing._process import Connection
+from opkit.testing._process import ProcessConnection
 from opkit.testing._usage import REQUESTS
 
 
@@ -317,7 +317,7 @@ class Pod(Protocol):
         """Run a network callback in the replica's event loop, or after the replica resumes if it is paused."""
 
 
-class NetworkConnection(Connection):
+class NetworkConnection(ProcessConnection):
     """Act as a replica's API client over the simulated network. A cancelled request may never reach the server."""
 
     def __init__(

@@ -14,7 +14,7 @@ import pytest
 import opkit
 from opkit._core.reconcile.report import Outcome
 from opkit._runtime.observers.observer import Observer
-from opkit.testing._crds import permissive
+from opkit.testing._crds import permissive_crd
 from opkit.testing._kube import KubeServer
 from tests.support.client import MERGE, Api, eventually, unique
 
@@ -23,7 +23,7 @@ CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 
 def definition(plural, kind):
-    return permissive(plural, kind, GROUP)
+    return permissive_crd(plural, kind, GROUP)
 
 
 class Things:

@@ -13,7 +13,7 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from opkit._endpoints.metrics.families import FAMILIES
-from opkit.testing._crds import permissive
+from opkit.testing._crds import permissive_crd
 from tests.e2e.kube.conftest import CRDS, GROUP, Things, process
 from tests.e2e.prometheus import ALERTS, DOCS, JOSDK, program, prometheus, promtool
 from tests.support import ROOT
@@ -53,7 +53,7 @@ def scraped(module_kube, tmp_path_factory):
     folder = tmp_path_factory.mktemp("scraped")
     (folder / "handlers.py").write_text(HANDLERS)
     api = Api(module_kube.url, module_kube.token, module_kube.certificate)
-    api.post(CRDS, permissive("webapps", "WebApp", GROUP)).ok(201)
+    api.post(CRDS, permissive_crd("webapps", "WebApp", GROUP)).ok(201)
     eventually(lambda: api.get(f"/apis/{GROUP}/v1/webapps").status == 200)
     things, log = Things(api, "default", "webapps", "WebApp"), folder / "operator.log"
     # Create a free Lease, because some metrics exist only with leader election.

@@ -26,7 +26,7 @@ from opkit._client.injected import clients
 from opkit._core.api.resource import Resource
 from opkit._endpoints import health
 from opkit._endpoints.server.address import Address, parse_address, parse_url
-from opkit._endpoints.server.listeners import arrange, opened
+from opkit._endpoints.server.listeners import group_by_address, opened
 from opkit._endpoints.server.routes import HttpEndpoint
 from opkit._registry.loader import load
 from opkit.testing import FakeEventInjector
@@ -248,7 +248,7 @@ def test_listener_binds_only_the_configured_host(monkeypatch, host):
 
     async def main():
         group = health.route_group(opkit.Operator(registry=secrets_operator()))
-        async with opened(arrange([HttpEndpoint("--liveness", Address(host, 0), group)])):
+        async with opened(group_by_address([HttpEndpoint("--liveness", Address(host, 0), group)])):
             pass
 
     asyncio.run(main())

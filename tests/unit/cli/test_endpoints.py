@@ -35,9 +35,9 @@ def asked(*arguments):
     return listener, shown.guard
 
 
-def refusal(guard, token):
+def check_request(guard, token):
     headers = {"Host": "localhost", "Authorization": f"Bearer {token}"}
-    return asyncio.run(guard.refusal(headers, "", 0.0))
+    return asyncio.run(guard.check_request(headers, "", 0.0))
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_page_token_kubernetes_delegates_to_the_api_server(tmp_path, monkeypatch
     """A file with that name can still be given as `./kubernetes`."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "kubernetes").write_text("t\n")
-    assert refusal(asked("--page-token", file)[1], "t") == expected
+    assert check_request(asked("--page-token", file)[1], "t") == expected
 
 
 @pytest.mark.parametrize("has_tls", [False, True])

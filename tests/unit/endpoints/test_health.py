@@ -183,7 +183,7 @@ CYCLE.append(CYCLE)
         (Limits(until=datetime.date(2030, 1, 2)), {"until": "2030-01-02"}),
         ({"a"}, ["a"]),
         (float("nan"), "NaN"),
-        (CYCLE, "the result can't be converted to JSON: ValueError: Circular reference detected"),
+        (CYCLE, "the probe handler's result can't be converted to JSON: ValueError: Circular reference detected"),
     ],
 )
 def test_any_result_of_a_probe_is_shown(registry, result, shown):

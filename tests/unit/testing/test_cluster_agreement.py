@@ -143,7 +143,7 @@ def test_edits_from_outside_are_serialized(event_injector):
 
 
 def test_an_injected_event_needs_a_kind(event_injector):
-    with pytest.raises(ValueError, match="the body has no apiVersion or kind"):
+    with pytest.raises(ValueError, match="the manifest has no apiVersion or kind"):
         event_injector(parent_of(SECRET)).inject("ADDED", {"metadata": {"name": "a"}})
 
 

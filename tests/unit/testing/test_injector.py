@@ -85,7 +85,7 @@ def test_handle_does_not_match_a_recreated_object(op):
 
 @pytest.mark.parametrize("ref", ["shop", ("webapps",), ("a", "b", "c", "d")], ids=repr)
 def test_invalid_reference_raises_type_error(op, ref):
-    with pytest.raises(TypeError, match="name an object"):
+    with pytest.raises(TypeError, match="an object reference must be"):
         op.modify(ref, {})
 
 
@@ -161,7 +161,7 @@ def test_settle_timeout_names_the_pending_run(event_injector):
 
     op = event_injector(operator(for_ever))
     op.add("webapps", "shop")
-    with pytest.raises(NotSettled, match=r"for_ever of default/shop is due in \d+ s \(REQUEUE\)"):
+    with pytest.raises(NotSettled, match=r"for_ever will reconcile default/shop in \d+ s \(REQUEUE\)"):
         op.settle()
 
 
@@ -172,7 +172,9 @@ def test_settle_names_a_handler_that_hangs(event_injector):
 
     op = event_injector(operator(hangs))
     op.add("webapps", "shop")
-    with pytest.raises(NotSettled, match=r"(?s)hangs of default/shop has been running since 0 s.*nothing can wake"):
+    with pytest.raises(
+        NotSettled, match=r"(?s)hangs for default/shop has been running since virtual time 0 s.*forever"
+    ):
         op.settle()
 
 
@@ -188,7 +190,7 @@ def test_an_endless_reconcile_loop_is_named(event_injector):
 
 
 def test_endless_work_without_time_passing_raises(event_injector, monkeypatch):
-    monkeypatch.setattr("opkit.testing._virtual_time.MOST_ROUNDS", 500)
+    monkeypatch.setattr("opkit.testing._virtual_time.MAX_ITERATIONS", 500)
 
     async def spins():
         return opkit.success(requeue_after=0)
@@ -543,7 +545,7 @@ def test_real_sleep_in_an_async_handler_raises_with_its_name():
 
     op = FakeEventInjector(operator(sleeps))
     op.add("webapps", "shop")
-    with pytest.raises(RealSleep, match=r"sleeps \(.*test_injector.py:\d+\) sleeps for real"):
+    with pytest.raises(RealSleep, match=r"sleeps \(.*test_injector.py:\d+\) calls time\.sleep"):
         op.drain()
     op.close()
 

@@ -134,7 +134,7 @@ def test_unreconciled_generation_is_detected(replica_group):
     replica_group.modify(SHOP, {"spec": {"n": 2}})
     replica_group.advance(10)
     assert list(replica_group._served.missing(replica_group.store, replica_group._plan)) == [
-        "webapps default/shop is at generation 2, last reconciled by copies at generation 1"
+        "webapps default/shop is at generation 2, but controller copies last reconciled the object at generation 1"
     ]
     replica_group[1].operator.gain_lead()
     replica_group.check_served()
@@ -380,7 +380,9 @@ def test_settle_timeout_names_the_replica_with_pending_work(replicas):
 
     replica_group = replicas(operator(again), n=1)
     replica_group.add("webapps", "shop")
-    with pytest.raises(NotSettled, match=r"within 100 s of virtual time: pod-0 has a run that is due in \d"):
+    with pytest.raises(
+        NotSettled, match=r"within 100 s of virtual time: replica pod-0 has a reconcile that is due in \d"
+    ):
         replica_group.settle(within=100)
 
 

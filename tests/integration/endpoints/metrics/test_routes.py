@@ -16,7 +16,7 @@ from benchmarks.memory_cluster import MemoryCluster
 from opkit._endpoints.metrics import routes
 from opkit._endpoints.metrics.families import ALL
 from opkit._endpoints.server.address import Address
-from opkit._endpoints.server.listeners import arrange, opened
+from opkit._endpoints.server.listeners import group_by_address, opened
 from opkit._endpoints.server.routes import HttpEndpoint
 from opkit.observer import Observer
 
@@ -71,7 +71,7 @@ def scrape(operator, times=1, accept="*/*", path="/metrics"):
 
     async def main():
         endpoint = HttpEndpoint("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
-        async with opened(arrange([endpoint])) as [address], aiohttp.ClientSession() as session:
+        async with opened(group_by_address([endpoint])) as [address], aiohttp.ClientSession() as session:
             return await asyncio.gather(*(ask(session, address) for _ in range(times)))
 
     return asyncio.run(main())
@@ -133,8 +133,8 @@ def test_user_metric_with_a_builtin_name_is_ignored_and_logged_once(operator, re
     "error, kind, text",
     [
         (OSError("the database is gone"), "OSError", "the database is gone"),
-        (SystemExit(3), "RuntimeError", "it raised SystemExit"),
-        (KeyboardInterrupt(), "RuntimeError", "it raised KeyboardInterrupt"),
+        (SystemExit(3), "RuntimeError", "a Prometheus collector raised SystemExit"),
+        (KeyboardInterrupt(), "RuntimeError", "a Prometheus collector raised KeyboardInterrupt"),
     ],
     ids=["error", "exit", "interrupt"],
 )
@@ -152,7 +152,7 @@ def test_a_collector_that_fails_fails_the_scrape(operator, registered, caplog, e
 
     async def main():
         answers, endpoint = [], HttpEndpoint("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
-        async with opened(arrange([endpoint])) as [address], aiohttp.ClientSession() as session:
+        async with opened(group_by_address([endpoint])) as [address], aiohttp.ClientSession() as session:
             for _ in range(2):
                 async with session.get(f"http://{address}/metrics") as response:
                     answers.append((response.status, await response.text()))

@@ -6,7 +6,7 @@ import ssl
 import pytest
 
 from opkit._endpoints.server.certificates import Certificates, reads
-from opkit._endpoints.server.listeners import Unavailable, arrange, opened
+from opkit._endpoints.server.listeners import Unavailable, group_by_address, opened
 from opkit.testing._virtual_time import VirtualLoop
 
 
@@ -19,7 +19,7 @@ def test_listener_serves_the_certificate_from_its_folder(make_endpoint, write_pa
     written = write_pair(tmp_path)
 
     async def main():
-        async with opened(arrange([make_endpoint("/a", certificates=tmp_path)])) as (address,):
+        async with opened(group_by_address([make_endpoint("/a", certificates=tmp_path)])) as (address,):
             assert await asyncio.to_thread(shown, address) == written
 
     asyncio.run(main())
@@ -39,11 +39,11 @@ def test_rotated_certificate_is_loaded_and_an_invalid_one_is_ignored(write_pair,
             address = server.sockets[0].getsockname()
             assert await asyncio.to_thread(shown, address) == first
             second = write_pair(tmp_path)
-            certificates.look()
+            certificates.reload()
             assert await asyncio.to_thread(shown, address) == second
             (tmp_path / "tls.key").write_text("nothing")
-            certificates.look()
-            certificates.look()
+            certificates.reload()
+            certificates.reload()
             assert await asyncio.to_thread(shown, address) == second
 
     asyncio.run(main())
@@ -58,7 +58,7 @@ def test_certificate_files_are_read_every_ten_seconds(write_pair, tmp_path):
     certificates = Certificates(tmp_path)
 
     async def main():
-        async with certificates.renewing():
+        async with certificates.reloading():
             await asyncio.sleep(35)
         await asyncio.sleep(100)
 
@@ -82,7 +82,7 @@ def test_missing_or_invalid_certificate_fails_at_startup(make_endpoint, tmp_path
             (tmp_path / name).write_text(written)
 
     async def main():
-        async with opened(arrange([make_endpoint("/a", certificates=tmp_path)])):
+        async with opened(group_by_address([make_endpoint("/a", certificates=tmp_path)])):
             pass
 
     with pytest.raises(Unavailable, match=r"cannot load tls\.crt and tls\.key from .*: " + said):
@@ -96,7 +96,7 @@ def test_files_may_be_saved_on_windows(make_endpoint, write_pair, tmp_path, enco
         path.write_text(path.read_text(), encoding, newline="\r\n")
 
     async def main():
-        async with opened(arrange([make_endpoint("/a", certificates=tmp_path)])) as (address,):
+        async with opened(group_by_address([make_endpoint("/a", certificates=tmp_path)])) as (address,):
             assert await asyncio.to_thread(shown, address) == written
 
     asyncio.run(main())

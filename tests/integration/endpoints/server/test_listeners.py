@@ -12,7 +12,7 @@ from aiohttp import web
 
 from opkit._endpoints.server.address import Address
 from opkit._endpoints.server.lag import meter
-from opkit._endpoints.server.listeners import Unavailable, arrange, opened
+from opkit._endpoints.server.listeners import Unavailable, group_by_address, opened
 from opkit._endpoints.server.routes import HttpEndpoint, RouteGroup
 from opkit.testing._ports import free_port
 
@@ -28,7 +28,7 @@ def test_endpoints_with_the_same_address_share_a_listener(make_endpoint):
     endpoints = [make_endpoint("/a", "health", address=place), make_endpoint("/b", "metrics", address=place)]
 
     async def main():
-        async with opened(arrange(endpoints)) as (address,):
+        async with opened(group_by_address(endpoints)) as (address,):
             assert await ask(address, "/a") == (200, "health")
             assert await ask(address, "/b") == (200, "metrics")
             assert await ask(address, "/b", "HEAD") == (200, "")
@@ -40,7 +40,7 @@ def test_endpoints_with_the_same_address_share_a_listener(make_endpoint):
 def test_endpoints_on_port_0_get_separate_ports(make_endpoint):
 
     async def main():
-        async with opened(arrange([make_endpoint("/a"), make_endpoint("/a")])) as (one, other):
+        async with opened(group_by_address([make_endpoint("/a"), make_endpoint("/a")])) as (one, other):
             assert one.port != other.port
 
     asyncio.run(main())
@@ -52,7 +52,7 @@ def test_duplicate_path_on_one_address_names_both_options(make_endpoint):
         make_endpoint("/x", option=option, address=("127.0.0.1", 8080)) for option in ("--liveness", "--metrics")
     ]
     with pytest.raises(ValueError, match="--liveness and --metrics: /x would be served twice"):
-        arrange(endpoints)
+        group_by_address(endpoints)
 
 
 @pytest.mark.rule("16.1")
@@ -63,12 +63,12 @@ def test_shared_port_requires_the_same_tls_settings(make_endpoint, tmp_path):
         make_endpoint("/b", address=place, certificates=tmp_path),
     ]
     with pytest.raises(ValueError, match="but have different TLS settings; use different ports"):
-        arrange(endpoints)
+        group_by_address(endpoints)
 
 
 def test_port_in_use_is_reported_with_the_endpoint_name(make_endpoint):
     with socket.create_server(("127.0.0.1", 0)) as taken:
-        listeners = arrange([make_endpoint("/a", "probes", address=taken.getsockname())])
+        listeners = group_by_address([make_endpoint("/a", "probes", address=taken.getsockname())])
 
         async def main():
             async with opened(listeners):
@@ -80,13 +80,13 @@ def test_port_in_use_is_reported_with_the_endpoint_name(make_endpoint):
 
 def test_same_port_with_overlapping_hosts_is_rejected(make_endpoint):
     port = free_port()
-    listeners = arrange([make_endpoint("/a", address=(host, port)) for host in ("0.0.0.0", "127.0.0.1")])
+    listeners = group_by_address([make_endpoint("/a", address=(host, port)) for host in ("0.0.0.0", "127.0.0.1")])
 
     async def main():
         async with opened(listeners):
             pass
 
-    with pytest.raises(ValueError, match="use the same host to share it"):
+    with pytest.raises(ValueError, match="give both options the same host"):
         asyncio.run(main())
 
 
@@ -94,13 +94,13 @@ def test_route_group_context_and_lag_meter_run_while_listening(make_endpoint):
     steps = []
 
     @contextlib.asynccontextmanager
-    async def meanwhile():
+    async def lifespan():
         steps.append("begin")
         yield
         steps.append("end")
 
     async def main():
-        async with opened(arrange([make_endpoint("/a", meanwhile=meanwhile)])) as (address,):
+        async with opened(group_by_address([make_endpoint("/a", lifespan=lifespan)])) as (address,):
             assert steps == ["begin"]
             assert (await ask(address, "/a"))[0] == 200
             assert meter.running.is_running
@@ -115,7 +115,7 @@ def reachable(endpoint):
 
     async def main():
         found = set()
-        async with opened(arrange([endpoint])) as (address,):
+        async with opened(group_by_address([endpoint])) as (address,):
             for host in ("127.0.0.1", "::1"):
                 with contextlib.suppress(aiohttp.ClientConnectorError):
                     assert await ask(Address(host, address.port), "/a") == (200, "it")
@@ -156,7 +156,9 @@ def test_wildcard_host_fails_if_the_port_is_in_use_in_one_family(make_endpoint):
 
 
 def serving(handler):
-    return opened(arrange([HttpEndpoint("--it", Address("127.0.0.1", 0), RouteGroup("it", (web.get("/a", handler),)))]))
+    return opened(
+        group_by_address([HttpEndpoint("--it", Address("127.0.0.1", 0), RouteGroup("it", (web.get("/a", handler),)))])
+    )
 
 
 def errors(caplog):

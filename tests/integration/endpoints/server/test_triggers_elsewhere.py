@@ -9,7 +9,7 @@ import pytest
 import opkit
 from opkit._endpoints import trigger_server
 from opkit._endpoints.server.address import Address
-from opkit._endpoints.server.listeners import arrange, opened
+from opkit._endpoints.server.listeners import group_by_address, opened
 from opkit._endpoints.server.routes import HttpEndpoint
 
 
@@ -44,7 +44,7 @@ async def ask(replicas, token="secret"):
         HttpEndpoint("--trigger", Address("127.0.0.1", 0), trigger_server.route_group(one, "secret"))
         for one in replicas
     ]
-    async with opened(arrange(endpoints)) as addresses, aiohttp.ClientSession() as session:
+    async with opened(group_by_address(endpoints)) as addresses, aiohttp.ClientSession() as session:
         for replica in replicas:
             if replica.owner in replicas:
                 replica.owner = str(addresses[replicas.index(replica.owner)])

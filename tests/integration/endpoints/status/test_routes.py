@@ -14,7 +14,7 @@ from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import ClusterStore
 from opkit._endpoints.server import listeners
 from opkit._endpoints.server.address import Address
-from opkit._endpoints.server.listeners import arrange, opened
+from opkit._endpoints.server.listeners import group_by_address, opened
 from opkit._endpoints.server.routes import HttpEndpoint
 from opkit._endpoints.status import feed
 from opkit._endpoints.status import routes as module
@@ -55,7 +55,7 @@ async def served(routes=route_group, **options):
         store.create(secrets, {"metadata": meta, "data": {"k": SECRET}}, "shop")
     operator = opkit.Operator(registry=registry, cluster=SimulatedCluster(store))
     shown = routes(OperatorStatus(operator), Authenticator(**options))
-    async with opened(arrange([HttpEndpoint("--page", Address("127.0.0.1", 0), shown)])) as (address,):
+    async with opened(group_by_address([HttpEndpoint("--page", Address("127.0.0.1", 0), shown)])) as (address,):
         running = asyncio.create_task(operator.run())
         async with aiohttp.ClientSession() as session:
             async with asyncio.timeout(10):
@@ -235,7 +235,7 @@ def test_event_stream_ends_when_the_listener_closes(monkeypatch):
 
 
 def test_number_of_event_streams_is_limited(monkeypatch):
-    monkeypatch.setattr(feed, "MOST", 1)
+    monkeypatch.setattr(feed, "MAX_STREAMS", 1)
     monkeypatch.setattr(feed, "_INTERVAL", 0.01)
     monkeypatch.setattr(feed, "_HEARTBEAT", 0.01)
 
@@ -257,4 +257,4 @@ def test_number_of_event_streams_is_limited(monkeypatch):
 def test_appended_returns_only_new_decisions(before, now, new):
     """The oldest decisions may have been dropped in between."""
     made = {letter: {"at": float(ord(letter)), "what": "run"} for letter in "abcde"}
-    assert feed.appended([made[one] for one in before], [made[one] for one in now]) == [made[one] for one in new]
+    assert feed.new_entries([made[one] for one in before], [made[one] for one in now]) == [made[one] for one in new]

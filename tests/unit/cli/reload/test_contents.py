@@ -8,7 +8,7 @@ import pytest
 
 from opkit._apiserver.store import ClusterStore
 from opkit._cli.reload.contents import ManifestApplier
-from opkit.testing._crds import permissive
+from opkit.testing._crds import permissive_crd
 
 
 @pytest.fixture
@@ -41,5 +41,5 @@ def test_crd_of_a_class_overrides_the_crd_file(store, tmp_path):
         '{"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", '
         '"metadata": {"name": "cakes.example.com"}, "spec": {}}'
     )
-    asyncio.run(ManifestApplier(store, [tmp_path]).apply_changes([permissive("cakes", "Cake", "example.com")]))
+    asyncio.run(ManifestApplier(store, [tmp_path]).apply_changes([permissive_crd("cakes", "Cake", "example.com")]))
     assert store.endpoint("example.com", "v1", "cakes")

@@ -28,8 +28,12 @@ def test_matching_series_are_summed(op):
     [
         ("workqueue_add_total", {}, "there is no metric 'workqueue_add_total'; did you mean 'workqueue_adds_total'?"),
         ("workqueue_queue_duration_seconds", {}, "did you mean 'workqueue_queue_duration_seconds_"),
-        ("workqueue_depth", {"kind": "a"}, "workqueue_depth has no label 'kind'; it has name, controller, priority"),
-        ("workqueue_queue_duration_seconds_bucket", {"le": "1.0"}, "has no bucket le='1.0'; it has 1e-08, "),
+        (
+            "workqueue_depth",
+            {"kind": "a"},
+            "workqueue_depth has no label 'kind'; its labels are: name, controller, priority",
+        ),
+        ("workqueue_queue_duration_seconds_bucket", {"le": "1.0"}, "has no bucket le='1.0'; its buckets are: 1e-08, "),
     ],
     ids=["name", "part of a histogram", "label", "bound"],
 )

@@ -12,8 +12,8 @@ def headers_of(host="localhost:8080", token=None, cookie=None):
     return {name: value for name, value in given.items() if value is not None}
 
 
-def refusal(guard, caller="10.0.0.1", now=0.0, **given):
-    found = asyncio.run(guard.refusal(headers_of(**given), caller, now))
+def check_request(guard, caller="10.0.0.1", now=0.0, **given):
+    found = asyncio.run(guard.check_request(headers_of(**given), caller, now))
     return found and found[0]
 
 
@@ -40,28 +40,28 @@ HOSTS = [
 @pytest.mark.parametrize(("host", "status"), HOSTS)
 def test_host_header_must_be_loopback_or_allowed(host, status):
     """This prevents DNS rebinding."""
-    assert refusal(Authenticator(["shop.example"]), host=host) == status
+    assert check_request(Authenticator(["shop.example"]), host=host) == status
 
 
 def test_host_can_be_checked_without_a_token():
     """A browser must load the page before the user can enter a token."""
     guard = Authenticator(token="secret")
-    assert guard.misdirection(headers_of()) is None
-    assert guard.misdirection(headers_of("evil.example"))[0] == 421
+    assert guard.check_host(headers_of()) is None
+    assert guard.check_host(headers_of("evil.example"))[0] == 421
 
 
 def test_configured_token_is_required_as_a_bearer_token():
     guard = Authenticator(token="secret")
-    assert [refusal(guard, token=one) for one in (None, "wrong", "secret ", "sécret")] == [401, 401, None, 401]
+    assert [check_request(guard, token=one) for one in (None, "wrong", "secret ", "sécret")] == [401, 401, None, 401]
 
 
 @pytest.mark.rule("16.5")
 def test_client_is_rate_limited_after_ten_wrong_tokens_a_minute():
     guard = Authenticator(token="secret")
-    assert [refusal(guard, token="wrong", now=float(now)) for now in range(11)] == [401] * 10 + [429]
-    assert refusal(guard, token="secret", now=30.0) == 429
-    assert refusal(guard, token="secret", now=30.0, caller="10.0.0.2") is None
-    assert refusal(guard, token="secret", now=61.0) is None
+    assert [check_request(guard, token="wrong", now=float(now)) for now in range(11)] == [401] * 10 + [429]
+    assert check_request(guard, token="secret", now=30.0) == 429
+    assert check_request(guard, token="secret", now=30.0, caller="10.0.0.2") is None
+    assert check_request(guard, token="secret", now=61.0) is None
 
 
 def test_concurrent_wrong_tokens_are_rate_limited_before_review():
@@ -74,7 +74,7 @@ def test_concurrent_wrong_tokens_are_rate_limited_before_review():
 
     async def main():
         guard = Authenticator(check_token=judge)
-        guesses = (guard.refusal(headers_of(token=str(number)), "10.0.0.1", 0.0) for number in range(50))
+        guesses = (guard.check_request(headers_of(token=str(number)), "10.0.0.1", 0.0) for number in range(50))
         return [status for status, _ in await asyncio.gather(*guesses)]
 
     assert asyncio.run(main()) == [401] * 10 + [429] * 40
@@ -89,11 +89,11 @@ def test_ipv6_clients_are_rate_limited_by_network(caller, status):
     """A single host can use any address in its /64."""
     guard = Authenticator(token="secret")
     for number in range(5):
-        refusal(guard, token="wrong", caller=f"2001:db8::{number}")
-        refusal(guard, token="wrong", caller=f"2001:db8::{number}:1")
-        refusal(guard, token="wrong", caller="::ffff:10.0.0.1")
-        refusal(guard, token="wrong", caller="::ffff:10.0.0.1")
-    assert refusal(guard, token="secret", caller=caller) == status
+        check_request(guard, token="wrong", caller=f"2001:db8::{number}")
+        check_request(guard, token="wrong", caller=f"2001:db8::{number}:1")
+        check_request(guard, token="wrong", caller="::ffff:10.0.0.1")
+        check_request(guard, token="wrong", caller="::ffff:10.0.0.1")
+    assert check_request(guard, token="secret", caller=caller) == status
 
 
 def test_number_of_tracked_clients_is_bounded():
@@ -101,7 +101,7 @@ def test_number_of_tracked_clients_is_bounded():
 
     async def main():
         for number in range(3000):
-            await guard.refusal(headers_of(token="wrong"), str(number), 0.0)
+            await guard.check_request(headers_of(token="wrong"), str(number), 0.0)
 
     asyncio.run(main())
     assert len(guard._wrong) == 1000
@@ -113,8 +113,8 @@ def test_session_cookie_hides_the_token_and_expires_after_12_hours():
     cookie, *attributes = guard.cookie(headers_of(token="secret"), 0.0).split("; ")
     assert set(attributes) == {"Max-Age=43200", "Path=/", "HttpOnly", "SameSite=Strict"}
     assert "secret" not in cookie and len(cookie.partition("=")[2]) >= 32
-    assert refusal(guard, cookie=f'theme="a b"; {cookie}; other=1', now=43199.0) is None
-    assert refusal(guard, cookie=cookie, now=43200.0) == 401
+    assert check_request(guard, cookie=f'theme="a b"; {cookie}; other=1', now=43199.0) is None
+    assert check_request(guard, cookie=cookie, now=43200.0) == 401
 
 
 def test_cookie_is_secure_with_tls():
@@ -130,8 +130,8 @@ def test_cookie_name_differs_by_port():
     ]
     assert len(set(names)) == 4
     cookie = signed_in(guard, host="localhost:1")
-    assert refusal(guard, host="localhost:1", cookie=cookie) is None
-    assert refusal(guard, host="localhost:2", cookie=cookie) == 401
+    assert check_request(guard, host="localhost:1", cookie=cookie) is None
+    assert check_request(guard, host="localhost:2", cookie=cookie) == 401
 
 
 @pytest.mark.parametrize("host", ["localhost:8;x", "localhost:8=9", "localhost:8\u0661"])
@@ -144,16 +144,16 @@ def test_rate_limit_ignores_stale_cookies_and_spares_valid_sessions():
     """An open tab keeps sending its stale cookie."""
     guard = Authenticator(token="secret")
     cookie = signed_in(guard)
-    assert {refusal(guard, cookie="opkit-session-8080=old") for _ in range(20)} == {401}
-    assert refusal(guard, token="secret") is None
-    assert {refusal(guard, token="wrong") for _ in range(11)} == {401, 429}
-    assert refusal(guard, cookie=cookie) is None
+    assert {check_request(guard, cookie="opkit-session-8080=old") for _ in range(20)} == {401}
+    assert check_request(guard, token="secret") is None
+    assert {check_request(guard, token="wrong") for _ in range(11)} == {401, 429}
+    assert check_request(guard, cookie=cookie) is None
 
 
 def test_oldest_session_is_evicted_at_the_limit():
     guard = Authenticator(token="secret")
     cookies = [signed_in(guard) for _ in range(1001)]
-    assert [refusal(guard, cookie=cookies[number]) for number in (0, 1, 1000)] == [401, None, None]
+    assert [check_request(guard, cookie=cookies[number]) for number in (0, 1, 1000)] == [401, None, None]
 
 
 @pytest.mark.rule("16.5")
@@ -165,9 +165,9 @@ def test_session_ends_when_its_token_is_revoked():
 
     guard = Authenticator(check_token=judge)
     cookie = signed_in(guard)
-    assert refusal(guard, cookie=cookie) is None
+    assert check_request(guard, cookie=cookie) is None
     refused.append(True)
-    assert refusal(guard, cookie=cookie) == 401
+    assert check_request(guard, cookie=cookie) == 401
 
 
 def test_no_cookie_is_issued_without_a_bearer_token():

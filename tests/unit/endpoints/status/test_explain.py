@@ -61,16 +61,16 @@ def test_unknown_object_error_gives_the_possible_reasons(seen, registry):
         return str(raised.value)
 
     assert why("pods", None, "x") == "the operator has no handler for pods; it handles configmaps, widgets.example.com"
-    assert "is a secondary resource" in why("secrets", "default", "x")
-    assert "the operator watches only default, shop" in why("widgets", "other", "a")
-    assert "an object of that name exists in default, shop" in why("widgets", "other", "a")
-    assert "in several namespaces: choose one of default, shop" in why("widgets", None, "a")
-    assert "it does not match a=b" in why("configmaps", "default", "x")
-    assert "it does not exist" in why("widgets", "default", "x")
+    assert "has no controller and is only watched" in why("secrets", "default", "x")
+    assert "the operator watches only these namespaces: default, shop" in why("widgets", "other", "a")
+    assert "an object of that name exists in another namespace (default, shop)" in why("widgets", "other", "a")
+    assert "in several namespaces; choose one of default, shop" in why("widgets", None, "a")
+    assert "the object does not match the selector a=b" in why("configmaps", "default", "x")
+    assert "the object does not exist" in why("widgets", "default", "x")
     assert "can't be" in why("*", "default", "x") or "wildcard '*' is not supported" in why("*", "default", "x")
     look.op.delete(("customresourcedefinitions", "widgets.example.com"))
     look.op.advance(60)
-    assert "its CustomResourceDefinition or its namespace is missing" in why("widgets", "default", "x")
+    assert "CustomResourceDefinition or the watched namespace is missing" in why("widgets", "default", "x")
 
 
 @pytest.mark.rule("16.6")

@@ -91,16 +91,19 @@ def test_running_delete_handler_is_listed(seen, registry):
 
 @pytest.mark.parametrize("after", ["widgets", "widgets -1 x", "widgets \u0661 x", f"widgets {'9' * 5000} x"])
 def test_invalid_cursor_starts_at_the_first_page(after):
-    assert Query(after=after).place == ("", -1, "")
+    assert Query(after=after).cursor == ("", -1, "")
 
 
 @pytest.mark.parametrize(
     ("query", "message"),
     [
-        ({"state": "sleeping"}, "state must be one of running, due, scheduled, failing, terminating, not 'sleeping'"),
-        ({"limit": "0"}, "limit must be a number from 1 to 1000, not '0'"),
-        ({"limit": "x"}, "limit must be a number from 1 to 1000, not 'x'"),
-        ({"limit": "9" * 5000}, f"limit must be a number from 1 to 1000, not '{'9' * 5000}'"),
+        (
+            {"state": "sleeping"},
+            "the query parameter state must be one of running, due, scheduled, failing, terminating, not 'sleeping'",
+        ),
+        ({"limit": "0"}, "the query parameter limit must be a number from 1 to 1000, not '0'"),
+        ({"limit": "x"}, "the query parameter limit must be a number from 1 to 1000, not 'x'"),
+        ({"limit": "9" * 5000}, f"the query parameter limit must be a number from 1 to 1000, not '{'9' * 5000}'"),
         ({"sort": "name"}, "unknown parameter 'sort'"),
     ],
 )

@@ -10,7 +10,7 @@ import pytest
 
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import ClusterStore
-from opkit._endpoints.status.token_review import Reviewer, Reviews
+from opkit._endpoints.status.token_review import ReviewCache, Reviewer
 from opkit.errors import Unreachable
 
 
@@ -60,7 +60,10 @@ def test_access_review_includes_all_user_attributes():
 
 def test_unknown_token_gets_401_and_unauthorized_user_403():
     assert ask(Server(), "token-of-eve") == (401, "invalid token")
-    assert ask(Server(), "token-of-bob") == (403, "bob is not authorized: it needs the verb get on the path /opkit")
+    assert ask(Server(), "token-of-bob") == (
+        403,
+        "bob is not authorized: the user needs the RBAC verb get on the non-resource URL /opkit",
+    )
 
 
 @pytest.mark.parametrize("token", ["", "sécret"])
@@ -95,13 +98,13 @@ def test_missing_review_api_is_logged_with_an_alternative(caplog):
     assert ask(SimulatedCluster(store), "any")[0] == 500
     (record,) = caplog.records
     assert record.getMessage().endswith(
-        "the review APIs are not served, as on the embedded server; use --page-token FILE"
+        "the API server has no TokenReview or SubjectAccessReview API; use --page-token FILE instead"
     )
 
 
 def test_tokens_are_rejected_until_the_operator_is_connected():
     """The listener opens before the operator has logged in."""
-    assert ask(None, "token-of-ann") == (500, "the operator is not connected yet")
+    assert ask(None, "token-of-ann") == (500, "the operator is not connected to the API server yet")
 
 
 class Asked:
@@ -121,7 +124,7 @@ class Asked:
 @pytest.mark.parametrize(("refusal", "seconds"), [(None, 60), ((401, "no"), 5), ((403, "no"), 5), ((500, "no"), 5)])
 def test_success_is_cached_for_a_minute_and_failure_for_five_seconds(refusal, seconds):
     asked = Asked(refusal)
-    reviews = Reviews(asked)
+    reviews = ReviewCache(asked)
 
     async def main():
         return [await reviews("a", now) for now in (0.0, seconds - 0.1, seconds, seconds + 0.1)]
@@ -132,7 +135,7 @@ def test_success_is_cached_for_a_minute_and_failure_for_five_seconds(refusal, se
 
 def test_concurrent_requests_share_one_review():
     asked = Asked()
-    reviews = Reviews(asked)
+    reviews = ReviewCache(asked)
 
     async def main():
         await asyncio.gather(*(reviews(token, 0.0) for token in "aabab"))
@@ -142,7 +145,7 @@ def test_concurrent_requests_share_one_review():
 
 
 def test_review_cache_is_bounded():
-    reviews = Reviews(Asked((401, "no")))
+    reviews = ReviewCache(Asked((401, "no")))
 
     async def main():
         for number in range(1100):

@@ -9,7 +9,7 @@ import pytest
 import opkit
 from opkit._apiserver.storage.shards import Sharding
 from opkit._endpoints.metrics.samples import read
-from opkit._endpoints.status.explain import UnknownObject, explained
+from opkit._endpoints.status.explain import UnknownObject, explain_object
 from opkit.testing._replicas.random_faults import disturb
 from tests.unit.leaderelection.operators.test_randomized import copy_of, operator
 from tests.unit.leaderelection.operators.test_ring import calls, is_whole, owners, parts, registry, scoped, touch, until
@@ -90,7 +90,7 @@ def test_any_replica_can_look_up_the_owner_of_an_object(ring):
         seeking = other.loop.create_task(leading.find_owner(served, one.name, "default"))
         replica_group.advance(1)
         assert seeking.result().process == owner.operator.leadership().identity
-        explaining = other.loop.create_task(explained(other.operator, "webapps", "default", one.name))
+        explaining = other.loop.create_task(explain_object(other.operator, "webapps", "default", one.name))
         replica_group.advance(1)
         with pytest.raises(UnknownObject, match="assigned to another replica"):
             explaining.result()

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import opkit
-from opkit.testing._crds import permissive
+from opkit.testing._crds import permissive_crd
 
 PRIMARY = ("example.com", "v1", "webs")
 DEFINITIONS = ("apiextensions.k8s.io", "v1", "customresourcedefinitions")
@@ -46,7 +46,7 @@ def test_standby_does_not_reconcile_a_newly_installed_crd(event_injector, regist
     op.settle()
     op.lose_leadership()
     endpoint = op.store.endpoint(*DEFINITIONS)
-    op.store.create(endpoint, permissive("gadgets", "Gadget", "example.com"))
+    op.store.create(endpoint, permissive_crd("gadgets", "Gadget", "example.com"))
     op.advance(60)
     op.add("gadgets", "g")
     op.advance(60)

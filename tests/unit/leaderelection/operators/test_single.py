@@ -488,7 +488,7 @@ def test_process_with_a_stuck_handler_exits_before_failover(led):
     leader.cut()
     until(replica_group, lambda: process.has_ended)
     assert replica_group.leader is None
-    assert "exits with status 70, because this cannot be stopped: stubborn on default/shop" in replica_group.timeline()
+    assert "status 70, because these handlers cannot be stopped: stubborn on default/shop" in replica_group.timeline()
     assert until(replica_group, lambda: replica_group.leader) > 0.5
     assert replica_group.leader is not leader and leader.is_running and leader.process is not process
     for replica in replica_group:
@@ -668,7 +668,7 @@ def test_foreign_holder_keeps_the_lease_while_it_renews(replicas, caplog):
         replica_group.lease("op").edit(renewTime=f"2026-01-01T00:00:{number:02}.000000Z")
     assert replica_group.leader is None
     assert {replica.operator.leadership().holder for replica in replica_group} == {"stranger"}
-    assert "stranger still holds the Lease, and is not an opkit replica" in caplog.text
+    assert "stranger still holds the Lease, and that holder is not an opkit replica" in caplog.text
     until(replica_group, lambda: replica_group.leader, within=DURATION + 1)
 
 
@@ -676,7 +676,7 @@ def test_duplicate_replica_name_is_logged(led, caplog):
     replica_group = led(settings=single(identity="shop"))
     replica_group.advance(2 * DURATION + 1)
     holder = replica_group.leader.operator.leadership().identity
-    assert f"{holder} still holds the Lease, and has the same name as this replica, shop" in caplog.text
+    assert f"{holder} still holds the Lease, and that holder has the same name as this replica, shop" in caplog.text
 
 
 # RBAC.

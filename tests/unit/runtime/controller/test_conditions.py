@@ -5,7 +5,7 @@ import pytest
 import opkit
 from opkit.errors import ApiError
 from opkit.testing._gates import Gates
-from opkit.testing._process import Connection, Process
+from opkit.testing._process import Process, ProcessConnection
 from opkit.testing._recorder import Recorder
 
 WEBAPPS = ("example.com", "v1", "webapps")
@@ -267,7 +267,7 @@ def test_two_operators_never_overwrite_each_others_conditions(webapps):
     op.drain()
     other = Process(
         loop=op._loop,
-        cluster=Connection(op.store),
+        cluster=ProcessConnection(op.store),
         registry=others,
         settings=opkit.Settings(name="other"),
         observers=[recorder],

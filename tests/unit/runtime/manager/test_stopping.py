@@ -12,7 +12,7 @@ from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import ClusterStore
 from opkit._core.timing.clock import LoopClock
 from opkit._runtime.manager.manager import ShutdownSignal, Stopped
-from opkit.testing._crds import permissive
+from opkit.testing._crds import permissive_crd
 
 PRIMARY = ("example.com", "v1", "webs")
 
@@ -34,7 +34,7 @@ class Run:
     def __init__(self, loop, registry, grace=5.0, connect=None):
         store = ClusterStore(lambda: datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), random.Random(0))
         endpoint = store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
-        store.create(endpoint, permissive("webs", "Web", "example.com"))
+        store.create(endpoint, permissive_crd("webs", "Web", "example.com"))
         settings = opkit.Settings()
         settings.shutdown.grace = grace
         self.loop = loop

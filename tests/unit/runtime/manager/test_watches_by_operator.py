@@ -11,7 +11,7 @@ from opkit._apiserver.cluster import SimulatedCluster
 from opkit._core.api.resource import ResourceSelector
 from opkit._runtime.cache.reflector import Reflector
 from opkit._runtime.sources.polling import Poller
-from opkit.testing._crds import permissive
+from opkit.testing._crds import permissive_crd
 
 PRIMARY = ("example.com", "v1", "webs")
 DEFINITIONS = ("apiextensions.k8s.io", "v1", "customresourcedefinitions")
@@ -172,7 +172,7 @@ def test_other_crd_changes_do_not_restart_watches_or_polls(event_injector, regis
     op.advance(20)
     (stream,) = watches(op).streams()
     assert stream in before and len(before) == 2
-    op.store.create(op.store.endpoint(*DEFINITIONS), permissive("gadgets", "Gadget", "example.com"))
+    op.store.create(op.store.endpoint(*DEFINITIONS), permissive_crd("gadgets", "Gadget", "example.com"))
     op.advance(20)
     assert stream in watches(op).streams() and len(list(watches(op).streams())) == 2
     assert polled == []

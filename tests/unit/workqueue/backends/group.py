@@ -11,7 +11,7 @@ from opkit._core.config.settings import Role
 from opkit._workqueue.backends.memory import Data, MemoryBacklog
 from opkit.testing import FakeEventInjector
 from opkit.testing._gates import Gates
-from opkit.testing._process import Connection, Process
+from opkit.testing._process import Process, ProcessConnection
 
 _OWNER = contextvars.ContextVar("owner", default=None)
 
@@ -56,7 +56,7 @@ class Group(FakeEventInjector):
     def _make(self, settings, seed, gates):
         return Member(
             loop=self._loop,
-            cluster=Connection(self.store, faults=self._faults, bookmark_interval=None),
+            cluster=ProcessConnection(self.store, faults=self._faults, bookmark_interval=None),
             registry=self._code.registry,
             settings=settings,
             observers=[self._recorder],
