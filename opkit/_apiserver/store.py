@@ -266,7 +266,7 @@ class ClusterStore:
         """
         Load one object from a state file without validating it.
 
-        Restore a CRD before its custom objects, and call `finish_restore` after the last object.
+        Restore a CRD before its custom objects, and call `resume` after the last object.
         """
         kind = self._catalog[key]
         record = Record.of(body, version)
@@ -279,7 +279,7 @@ class ClusterStore:
         if self._garbage is not None:
             self._garbage.track(Commit(kind.key, record, body))
 
-    def finish_restore(self, version: int) -> None:
+    def resume(self, version: int) -> None:
         """
         Finish loading a state file: set the current resourceVersion, discard the history and run garbage collection.
         """

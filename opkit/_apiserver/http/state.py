@@ -58,7 +58,7 @@ def load(path: Path, store: ClusterStore) -> bool:
         for entry in entries:
             key, body = (entry["group"], entry["plural"]), entry["object"]
             store.restore(key, migration.migrate(key, body) if header["opkit-state"] == 1 else body, entry["version"])
-        store.finish_restore(header["version"] + _VERSION_GAP)
+        store.resume(header["version"] + _VERSION_GAP)
     except (ValueError, KeyError, IndexError, TypeError, AttributeError) as error:
         raise StateError(
             f"the file {path} is not a state of the embedded API server, or is damaged: {error}; "
