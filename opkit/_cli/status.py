@@ -77,7 +77,7 @@ def _controller(one: dict[str, Any]) -> Sequence[str]:
     return (
         one["controller"],
         str(one["objects"]),
-        f"{one['client']}/{one['limit']}",
+        f"{one['running']}/{one['limit']}",
         str(one["due"]),
         str(one["scheduled"]),
         str(one["failing"]),

@@ -10,7 +10,7 @@ from opkit._runtime.handlers.invoker import exit_if_forked
 
 PROGRAM = """
 import os, sys
-from opkit._runtime.handlers.invoker import end_child_of
+from opkit._runtime.handlers.invoker import exit_if_forked
 
 process = os.getpid()
 print("half a line", end="")  # still in the buffer when the child begins
@@ -20,10 +20,10 @@ if os.fork() == 0:
     try:
         {ending}
     finally:
-        end_child_of(process)
+        exit_if_forked(process)
     os._exit(99)
 status = os.waitstatus_to_exitcode(os.wait()[1])
-end_child_of(process)
+exit_if_forked(process)
 print()
 print("status", status)
 """
@@ -48,7 +48,7 @@ def test_forked_child_exits_like_a_normal_program(ending, status, stderr):
     assert stderr in done.stderr and bool(done.stderr) == bool(stderr)
 
 
-def test_end_child_of_is_a_no_op_in_the_parent(mocker):
+def test_exit_if_forked_is_a_no_op_in_the_parent(mocker):
     exit_process = mocker.patch("os._exit")
     exit_if_forked(os.getpid())
     exit_process.assert_not_called()
