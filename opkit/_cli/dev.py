@@ -1,7 +1,7 @@
 """
 Implement `opkit dev`, which restarts the operator on file changes while the API server keeps running.
 
-The web UI keeps one address across restarts. It is opened in a browser only from a terminal on a desktop.
+The web UI keeps one address across restarts. A browser opens it if the command runs interactively on a desktop.
 """
 
 from __future__ import annotations

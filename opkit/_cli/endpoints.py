@@ -120,7 +120,7 @@ class EndpointOptions:
 
 
 def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the HTTP options, which the command receives as `endpoints`."""
+    """Add the options for the probe, metrics and web UI listeners, which the command receives as `endpoints`."""
 
     @click.option(
         "-L",

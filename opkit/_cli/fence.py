@@ -13,7 +13,7 @@ _NAME = bounded(DOMAIN, 120)
 
 _LIMITS = """\
 # Fencing policy for {lease}: the API server rejects writes by the service account
-# {account} from a pod {without}.
+# {account} from {rejected}.
 # Leases and Events are exempt. Requires Kubernetes 1.30 or newer.
 #
 # - Never delete this policy or its binding; edit them instead. After the last policy that reads Leases is deleted, API
@@ -67,7 +67,7 @@ def policy_yaml(fence: Fence) -> str:
     limits = _LIMITS.format(
         lease=f"the sharded replicas of {where}" if fence.is_sharded else f"the Lease {where}",
         account=fence.account,
-        without="whose own Lease has no holder" if fence.is_sharded else "that does not hold the Lease",
+        rejected="a pod whose own Lease has no holder" if fence.is_sharded else "a pod that does not hold the Lease",
         missing="While a pod has no Lease of its own, all of its writes are allowed."
         if fence.is_sharded
         else "While the Lease does not exist, all writes are allowed.",

@@ -140,7 +140,7 @@ class ShardMapOwnership:
         self._held: Mapping[str, frozenset[int]] = {}
         self.slot = _shard_function(shards)
         self.known: Mapping[str, frozenset[int]] | None = None
-        """The shards of each kind whose objects are cached and synced, or `None` if all objects are cached."""
+        """For each kind, the shards whose objects are cached and synced, or `None` if all objects are cached."""
         self.given: Mapping[str, frozenset[int]] = {}
         """
         The shards that this replica owns or is about to own. Updated only if the replica caches just its own shards.

@@ -95,9 +95,9 @@ class FakeEventInjector(Harness, Observations):
     @contextlib.contextmanager
     def _running(self) -> Iterator[Process]:
         """
-        Wrap a block in which the operator runs, starting it if needed.
+        Start the operator if needed, and yield it to a block that runs the event loop.
 
-        `time.sleep` is forbidden during the block, and errors from outside handler calls are raised after it.
+        `time.sleep` is forbidden in the block. Errors that occurred outside a handler are raised on exit.
         """
         if self._process is None:
             self._process = self._new_process()

@@ -37,7 +37,7 @@ _ALL = (
         "body",
         "opkit.Body",
         "The whole object: a dict with shortcuts such as `body.spec` and `body.name`. "
-        "One parameter with a name of your choice receives it too, as in `def reconcile(webapp)`.",
+        "A handler may give this parameter a name of its own, as in `def reconcile(webapp)`.",
         ArgumentGroup.OBJECT,
     ),
     Argument("spec", "dict[str, Any]", "The object's `spec`; empty if there is none.", ArgumentGroup.OBJECT),

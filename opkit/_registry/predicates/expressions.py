@@ -14,7 +14,7 @@ from typing import Any
 
 class FilterKind(enum.StrEnum):
     """
-    Name the events that a filter applies to, which determines its arguments.
+    Name the watch events that a filter applies to. The arguments of the filter function depend on them.
 
     ```python
     paused = opkit.filter.generic(lambda body: body.spec.get("paused", False))
@@ -266,7 +266,7 @@ def _common_kind(left: Filter, right: object, operator: str) -> FilterKind:
         return right.kind
     raise TypeError(
         f"the {left.kind} filter `{left}` and the {right.kind} filter `{right}` can't be combined:"
-        " they look at different events (a generic filter combines with any kind)"
+        " they apply to different watch events (only a generic filter combines with any other)"
     )
 
 

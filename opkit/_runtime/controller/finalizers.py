@@ -3,7 +3,7 @@ Attach finalizers before a reconcile, and remove them during deletion.
 
 1. `attach` appends the missing finalizers with one JSON patch that is conditional on the resource version.
 2. Once the object is marked for deletion, their handlers run in declaration order, regardless of other finalizers.
-3. Each is removed by its own patch right after it succeeds, so a restart continues with the first remaining one.
+3. When a handler succeeds, its finalizer is removed by its own patch, so a restart continues with the next one.
 
 Finalizers are never attached to an object that is being deleted, and those of other controllers are never changed. A
 conflict during removal does not repeat the cleanup, and a shutdown does not interrupt a removal. A crash between a

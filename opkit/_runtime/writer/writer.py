@@ -261,7 +261,7 @@ class Writer:
         self, resource: Resource, only: Raw, watched: WatchedResource, bodies: Sequence[Raw]
     ) -> tuple[Raw, Sequence[Raw]]:
         """
-        Look up the object `only` in the caches, and return its newest body and all cached bodies with its name.
+        Return the newest cached body of a write's target (the argument `only`), and all cached bodies with its name.
 
         Raises `ObjectGone` if the object was recreated with another UID. If the caches disagree because one lags, the
         object is read from the API server, which can raise `ApiError`.
