@@ -72,13 +72,18 @@ def _text_lines(found: dict[str, Any]) -> Iterator[str]:
     if not found["decisions"]:
         yield "No events have been recorded for this object."
     if found["elsewhere"] is None:
-        yield from (_controller_state(one, found["shared_queue"]) for one in found["controllers"])
+        yield from (
+            _controller_state(one, found["shared_queue"], bool(found["deleted"])) for one in found["controllers"]
+        )
     elif found["elsewhere"]:
         yield (
             f"Now: the object is assigned to replica {one_line(found['elsewhere'])}; query that replica for details."
         )
     else:
-        yield "Now: the object is not assigned to any replica; run `opkit lease` to list the replicas."
+        yield (
+            "Now: no replica is reconciling the object, because no leader or shard owner has been elected; "
+            "see `opkit lease --lease NAME`."
+        )
 
 
 def _decision_lines(decisions: list[dict[str, Any]]) -> Iterator[str]:
@@ -92,20 +97,23 @@ def _local_time(text: str) -> str:
     return format_time(datetime.datetime.fromisoformat(text))
 
 
-def _controller_state(one: dict[str, Any], is_shared: bool) -> str:
+def _controller_state(one: dict[str, Any], is_shared: bool, is_deleting: bool) -> str:
     """
     Describe what one controller is doing with the object: reconciling it, waiting, or nothing.
 
     With a shared work queue, only the queue knows the time of the next reconcile.
     """
+    verb, doing, call = (
+        ("finalize", "finalizing", "attempt") if is_deleting else ("reconcile", "reconciling", "reconcile")
+    )
     match one["state"]:
         case "running":
-            now = f"{one['controller']} is reconciling this object (attempt {one['attempt']})"
+            now = f"{one['controller']} is {doing} this object (attempt {one['attempt']})"
         case "due":
             now = f"{one['controller']} has queued this object, and is waiting for other reconciles to finish"
         case "scheduled":
             why = describe_triggers(one["triggers"])
-            now = f"{one['controller']} will reconcile this object in {duration(one['due_in'])}, because {why}"
+            now = f"{one['controller']} will {verb} this object in {duration(one['due_in'])}, because {why}"
         case _ if is_shared:
             now = (
                 f"{one['controller']} uses a shared work queue; run `opkit backlog` to see this object's next reconcile"
@@ -113,5 +121,5 @@ def _controller_state(one: dict[str, Any], is_shared: bool) -> str:
         case _:
             now = f"{one['controller']} is idle until the object changes"
     return f"Now: the controller {now}." + (
-        f" The last reconcile failed: {one_line(one['message'])}" if one["failing"] else ""
+        f" The last {call} failed: {one_line(one['message'])}" if one["failing"] else ""
     )

@@ -138,7 +138,7 @@ def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
 def _repeat_key(entry: Decision) -> Hashable:
     """Return a key that is equal for two entries of an object's history if one merely repeats the other."""
     names = ("what", "controller", "type", "outcome", "message", "verb", "resource", "subresource", "sent", "why")
-    return tuple(entry.get(name) for name in (*names, "sources"))
+    return tuple(entry.get(name) for name in (*names, "sources", "subject"))
 
 
 def _prefixes(decisions: Iterable[Decision]) -> dict[str, str]:
@@ -203,7 +203,8 @@ def _request(entry: Decision) -> str:
 
 def _run(entry: Decision) -> str:
     failed, why = entry["outcome"] == "failure", describe_triggers(entry["trigger"], entry.get("sources", ()))
-    how = f"failed: {one_line(entry['message'])}" if failed else entry["outcome"]
+    again = " again" if "RETRY" in entry["trigger"] else ""
+    how = f"failed{again}: {one_line(entry['message'])}" if failed else entry["outcome"]
     subject = entry["subject"]
     if (repeats := entry.get("repeats")) is None:
         attempt = f" (attempt {entry['attempt']})" if entry["attempt"] > 1 else ""

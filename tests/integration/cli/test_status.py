@@ -174,11 +174,15 @@ def test_repeated_failures_with_the_same_error_are_collapsed():
         describe_decisions([*failures, run(7, "failure", "other", 6), run(8, "success"), run(9, "failure", "no", 1)])
     )
     assert [(line.at[-8:-6], line.tone, line.text) for line in lines] == [
-        ("01", "failure", "Reconcile ran for 500 ms because the previous run failed, and failed: no"),
+        ("01", "failure", "Reconcile ran for 500 ms because the previous run failed, and failed again: no"),
         ("05", "failure", "4 more attempts failed with the same error; the last was attempt 5"),
-        ("07", "failure", "Reconcile ran for 500 ms (attempt 6) because the previous run failed, and failed: other"),
+        (
+            "07",
+            "failure",
+            "Reconcile ran for 500 ms (attempt 6) because the previous run failed, and failed again: other",
+        ),
         ("08", "success", "Reconcile ran for 500 ms because the previous run failed: success"),
-        ("09", "failure", "Reconcile ran for 500 ms because the previous run failed, and failed: no"),
+        ("09", "failure", "Reconcile ran for 500 ms because the previous run failed, and failed again: no"),
     ]
 
 

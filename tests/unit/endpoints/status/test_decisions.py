@@ -73,6 +73,15 @@ def test_delete_handler_run_names_the_deletion_as_its_cause(seen, registry):
     ]
 
 
+def test_delete_handler_call_is_not_a_repetition_of_the_reconcile_before_it():
+    common = {"at_wall": "2030-01-01T00:00:00+00:00", "controller": "widgets"}
+    run = {**common, "what": "run", "trigger": ["MODIFIED"], "outcome": "success", "duration": 0, "attempt": 1}
+    # The deletion is known before the last reconcile ends, so no event separates the two runs.
+    deleted = {**common, "at": 1, "what": "event", "type": "DELETED", "accepted": True, "by": ""}
+    lines = lines_of([deleted, {**run, "at": 2, "duration": 2}, {**run, "at": 3}])
+    assert lines[-1].text == "Delete handler ran for 0 ms because the object was deleted: success"
+
+
 def test_finalizer_runs_and_retries_are_not_called_reconciles(seen, registry):
     errors = [ValueError("busy")]
 
