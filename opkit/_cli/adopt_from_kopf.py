@@ -212,7 +212,7 @@ class _Adoption:
         self._names = names
 
     async def run(self, objects: Sequence[Raw], is_confirmed: bool) -> int:
-        """Print kopf's metadata on each object, remove it if `--yes` was given, and return the exit status."""
+        """Print each object's kopf metadata, remove that metadata if `--yes` was given, and return the exit status."""
         count = failures = 0
         for raw in objects:
             if not (kopf_metadata := KopfMetadata.of(raw, self._names)):

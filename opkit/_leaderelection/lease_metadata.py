@@ -77,7 +77,7 @@ def acknowledged_map_of(body: Raw | None) -> str | None:
 
 
 def draining_shards_of(body: Raw | None) -> frozenset[int]:
-    """Read from a replica's Lease the shards that were reassigned but whose objects it is still reconciling."""
+    """Return the reassigned shards whose objects a replica is still reconciling, according to its Lease."""
     try:
         return parse_ranges(annotation_of(body, _KEEPS) or "")
     except ValueError:

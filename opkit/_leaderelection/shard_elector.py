@@ -334,7 +334,7 @@ class LeaseReaper:
         self._times = times
         self._random = random
         self._retry_at: dict[str, float] = {}
-        """The earliest time at which to retry clearing or deleting each Lease, by Lease name."""
+        """The earliest time at which to retry releasing or deleting each Lease, by Lease name."""
 
     def plan(self) -> None:
         """Recompute when the next Lease has to be cleared or deleted, after the set of replicas has changed."""

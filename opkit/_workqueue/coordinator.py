@@ -164,7 +164,7 @@ class Coordinator:
         self._set_timer()
 
     def _next(self, now: float) -> tuple[ControllerQueue, Request] | None:
-        """Take the next due reconcile request: from urgent queues first, then round-robin from the others."""
+        """Take the next due request: delete handlers and finalizer removals first, then controllers in turn."""
         for controller_queue in self._urgent:
             if (request := controller_queue.queue.take(now)) is not None:
                 return controller_queue, request

@@ -33,7 +33,7 @@ _LAST = 100
 
 _SEED = "_opkit_seed"
 _MADE = pytest.StashKey[list[Any]]()
-_NOT_WRITTEN = pytest.StashKey[bool]()
+_NOT_WRITTEN = pytest.StashKey[str]()
 _MAKERS = frozenset({"event_injector", "replicas"})
 
 
@@ -100,16 +100,17 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
         (session.config.invocation_params.dir / file).write_text(as_file(REQUESTS.seen), encoding="utf-8")
     else:
         # An incomplete record would make `opkit generate --observed` drop permissions that the operator needs.
-        session.config.stash[_NOT_WRITTEN] = True
+        session.config.stash[_NOT_WRITTEN] = (
+            "no test ran an operator with event_injector or replicas"
+            if exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
+            else "the tests did not all pass, so the recorded requests may be incomplete"
+        )
 
 
 def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> None:
-    if _NOT_WRITTEN in config.stash:
-        terminalreporter.write_line(
-            f"--opkit-rbac: {config.getoption('--opkit-rbac')} was not written, because the tests did not all pass "
-            "or ran no operator, so the record would be incomplete",
-            yellow=True,
-        )
+    if reason := config.stash.get(_NOT_WRITTEN, ""):
+        file = config.getoption("--opkit-rbac")
+        terminalreporter.write_line(f"--opkit-rbac: {file} was not written, because {reason}", yellow=True)
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -51,7 +51,7 @@ class Options:
         """
         Reject or warn about unknown and duplicate fields, according to `field_validation`.
 
-        For a patch request, pass the patched object as `patched`, so that the error blames the patch.
+        For a patch request, pass the patched object as `patched`, so that the error is reported for the field `patch`.
         """
         warnings = [*self.warnings, *(f'unknown field "{path}"' for path in unknown)]
         if not warnings or self.field_validation == "Ignore":

@@ -581,7 +581,7 @@ class Settings(Group):
         if not queue.is_shared:
             if queue.role != Role.ALL:
                 raise ValueError(
-                    f"queue.role {queue.role} needs a queue that several processes share: set queue.strategy to "
+                    f"queue.role='{queue.role}' needs a queue that several processes share: set queue.strategy to "
                     "opkit.backlog.postgres(...) or opkit.backlog.redis(...), or use `opkit run --queue URL`"
                 )
             return
@@ -589,13 +589,13 @@ class Settings(Group):
             raise ValueError("queue.hold must be at least 1 second, and queue.limit at least 1")
         if self.finalizers.on_leave is OnLeave.FINALIZE and queue.role is not Role.ALL:
             raise ValueError(
-                "finalizers.on_leave finalize runs handlers in the watching process, possibly while a "
-                "worker runs them too: with workers, use detach or keep"
+                "finalizers.on_leave='finalize' can't be used with separate worker processes, because the watching "
+                "process and a worker could call the same handler at once; set it to 'detach' or 'keep'"
             )
         if self.leader_election.mode is LeaderElectionMode.SCOPED:
             raise ValueError(
-                "leader_election.mode scoped shards the objects among replicas, and a shared queue spreads them among "
-                "workers: use one of the two"
+                "leader_election.mode='scoped' shards the objects among replicas, and a shared queue spreads them "
+                "among workers: use one of the two"
             )
 
     def _check_election(self) -> None:
@@ -607,7 +607,9 @@ class Settings(Group):
             raise ValueError("leader_election.warm can be false only in the mode scoped, with opkit.Shards or no scope")
         if election.mode is LeaderElectionMode.CUSTOM:
             if not callable(getattr(election.elector, "run", None)):
-                raise ValueError("leader_election.mode custom needs leader_election.elector, with a method `run(lead)`")
+                raise ValueError(
+                    "leader_election.mode='custom' needs leader_election.elector, with a method `run(lead)`"
+                )
             return
         if election.mode is LeaderElectionMode.SCOPED and callable(getattr(election.scope, "owns", None)):
             return

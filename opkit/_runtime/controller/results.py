@@ -198,7 +198,7 @@ class Results:
         if report.outcome is Outcome.SUCCESS:
             if report.finalizing and report.requeue_after is not None:
                 logger.info(
-                    "%s is not finished, and is called again in %g s.",
+                    "Finalizer %s requested a requeue, and will be called again in %g s.",
                     report.handler,
                     report.requeue_after,
                     extra=report.log_fields(),

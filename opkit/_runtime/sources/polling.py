@@ -2,11 +2,11 @@
 Poll external state on a timer, and reconcile the objects whose value has changed.
 
 An object is polled when it is first seen, and again right after each reconcile. The first poll after a reconcile sets
-the baseline that later values are compared with. If that poll starts too late, its value is compared with the one from
-before the reconcile.
+the baseline that later values are compared with. If that poll starts more than a second after the reconcile, its value
+may include an external change, so it is compared with the value from before the reconcile.
 
-A failing poll backs off without affecting other objects. Polls have no filters, and don't run on a standby. See rule
-12.2 in docs/reference/guarantees.md.
+A failing poll backs off without affecting other objects. Event filters don't apply to polled values, and a standby
+replica does not poll. See rule 12.2 in docs/reference/guarantees.md.
 """
 
 from __future__ import annotations

@@ -133,7 +133,7 @@ def test_on_leave_finalize_is_rejected_with_separate_workers(registry):
     made = settings(finalizers__on_leave="finalize", queue__strategy=opkit.backlog.memory())
     made.check()
     made.queue.role = "watch"
-    with pytest.raises(ValueError, match="with workers, use detach or keep"):
+    with pytest.raises(ValueError, match="set it to 'detach' or 'keep'"):
         made.check()
 
 
