@@ -158,7 +158,7 @@ def delete(s):
             s.change(name, "BackingUp", backupClaim="other")
         kill(process)
     with s.operator():
-        eventually(lambda: s.log.read_text().count("is not finished") >= 2)
+        eventually(lambda: s.log.read_text().count("requested a requeue") >= 2)
         for job in s.items("jobs"):
             time.sleep(1)
             name = job["metadata"]["ownerReferences"][0]["name"]

@@ -326,7 +326,7 @@ class TestOpkitSource:
     )
     def test_the_wheel_is_written_into_the_build_context(self, generate, folder, words):
         result = generate(*words)
-        assert result.exit_code == 0 and "hides" not in result.stderr
+        assert result.exit_code == 0 and ".dockerignore excludes" not in result.stderr
         assert zipfile.is_zipfile(folder / self.WHEEL)
 
     def test_the_wheel_is_replaced_only_by_force(self, generate, folder):

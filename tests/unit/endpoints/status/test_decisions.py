@@ -23,7 +23,7 @@ def test_change_is_not_reported_as_merged_into_a_distant_resync(seen):
     look.op.drain()
     for ask in (lambda: look.op.modify(WIDGET, {"spec": {"size": 2}}), lambda: look.op.trigger(WIDGET)):
         ask()
-        assert not any("due anyway" in line for line in decision_lines(look))
+        assert not any("Request merged" in line for line in decision_lines(look))
     assert "Reconcile ran because the object changed: success" in decision_lines(look)
 
 
