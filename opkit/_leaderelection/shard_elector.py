@@ -327,7 +327,7 @@ class LeaseReaper:
         self, member: str, namespace: str, membership: Membership, times: ElectionTimings, random: random.Random
     ) -> None:
         self.due = math.inf
-        """The earliest monotonic time at which another replica's Lease may have to be cleared or deleted."""
+        """The earliest monotonic time at which another replica's Lease may have to be released or deleted."""
         self._member = member
         self._namespace = namespace
         self._membership = membership

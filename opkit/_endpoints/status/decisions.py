@@ -99,7 +99,8 @@ def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
     """
     Yield the entries of an object's history that are worth showing.
 
-    Each reconcile entry is extended with its cause, if that was the object's deletion or a change to a related object.
+    Each run is extended with the kind of handler that it called, and with its cause if that was the object's deletion
+    or a change to a secondary object.
     """
     deleted: dict[str, float] = {}
     subjects: dict[str, str] = {}  # the kind of handler that each controller called last
@@ -123,10 +124,10 @@ def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
         if entry["what"] == "event":
             deleted[entry["controller"]] = entry["at"] if entry["type"] == "DELETED" else math.inf
         elif entry["what"] == "run":
-            subject = "finalizer" if entry.get("finalizing") else "reconcile"
-            if entry["at"] - entry["duration"] + _ROUNDING >= deleted.get(entry["controller"], math.inf):
-                subject = "finalizer" if entry.get("finalizing") else "delete handler"
-                entry = {**entry, "trigger": ["DELETED"]} if entry["trigger"] == ["MODIFIED"] else entry
+            is_gone = entry["at"] - entry["duration"] + _ROUNDING >= deleted.get(entry["controller"], math.inf)
+            if is_gone and entry["trigger"] == ["MODIFIED"]:
+                entry = {**entry, "trigger": ["DELETED"]}
+            subject = "finalizer" if entry.get("finalizing") else "delete handler" if is_gone else "reconcile"
             entry = {**entry, "subject": subject}
             subjects[entry["controller"]] = subject
         elif entry["what"] == "next":
