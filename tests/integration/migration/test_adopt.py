@@ -125,7 +125,7 @@ def test_failed_patch_is_reported_and_other_objects_are_processed(side, adopt):
 @pytest.mark.parametrize(
     ("arguments", "status", "expected_text"),
     [
-        (["nobody"], 3, "WebApp nobody not found in the namespace default"),
+        (["missing"], 3, "WebApp missing not found in the namespace default"),
         (["-A", "-n", "x"], 2, "either --namespace or --all-namespaces"),
     ],
 )

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 import opkit
+from opkit._cli.explain import _text_lines
 from opkit._endpoints.status.decisions import describe_decisions as lines_of
 from tests.unit.endpoints.status.conftest import WIDGETS
 
@@ -97,6 +98,8 @@ def test_finalizer_runs_and_retries_are_not_called_reconciles(seen, registry):
     failed, planned = decision_lines(look)[-2:]
     assert failed.startswith("Finalizer ran because the object is being deleted")
     assert planned.startswith("Next finalizer call (attempt 2)")
+    *_, now = _text_lines(look.ask("explain", "widgets", None, "a"))
+    assert "will finalize this object" in now and "The last attempt failed: ValueError: busy" in now
     look.op.advance(60)
     assert "Finalizer ran (attempt 2) because the previous run failed: success" in decision_lines(look)
 
