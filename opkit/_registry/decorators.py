@@ -126,6 +126,7 @@ def reconcile(
     timeout: Seconds | FromSettings | None = FROM_SETTINGS,
     resync: Seconds | FromSettings | None = FROM_SETTINGS,
     on_invalid: Callable[..., Any] | None = None,
+    error_condition: str | None = None,
     registry: Registry | None = None,
 ) -> Callable[[F], F]:
     """
@@ -150,6 +151,8 @@ def reconcile(
     - `resync`: seconds after the last reconcile until an unchanged object is reconciled again; `None` disables resync.
     - `on_invalid`: a handler to call instead when the object fails validation against the function's types. It can take
       the argument `errors`.
+    - `error_condition`: the type of a status condition, such as `"Ready"`, to set to False when a reconcile fails or
+      the spec is invalid. The next success removes the error.
     - `registry`: the registry to use, for programs with more than one operator.
 
     ```python

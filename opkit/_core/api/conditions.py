@@ -185,9 +185,14 @@ def _read(one: Mapping[str, Any]) -> Condition:
     )
 
 
+def is_condition_type(type: object) -> bool:
+    """Return whether the standard condition schema accepts a value as `type`."""
+    return isinstance(type, str) and len(type) <= _LONGEST_TYPE and _TYPE.fullmatch(type) is not None
+
+
 def _check(type: str, status: str, reason: str, message: str) -> None:
     """Raise `ValueError` if the standard condition schema would reject these values."""
-    if not isinstance(type, str) or len(type) > _LONGEST_TYPE or not _TYPE.fullmatch(type):
+    if not is_condition_type(type):
         raise ValueError(f"the type of a condition must be a word such as Ready or example.com/Ready, not {type!r}")
     if status not in _STATUSES.values():
         raise ValueError(f"the status of the condition {type} must be True, False or None (unknown), not {status!r}")

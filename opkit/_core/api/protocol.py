@@ -66,11 +66,14 @@ class WatchScope:
     field_selector: str | None = None
     shards: str | None = None
     """The `shardSelector` query parameter, which limits a watch to some shards. Servers without support ignore it."""
+    metadata_only: bool = False
+    """Whether the objects have only `apiVersion`, `kind` and `metadata`."""
 
     def __str__(self) -> str:
         where = f" in {self.namespace}" if self.namespace is not None else ""
-        which = self.label_selector or self.field_selector
-        return f"{self.resource}{where}{f' with {which}' if which else ''}"
+        which = ",".join(filter(None, (self.label_selector, self.field_selector)))
+        part = " (metadata only)" if self.metadata_only else ""
+        return f"{self.resource}{where}{f' with {which}' if which else ''}{part}"
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)

@@ -6,6 +6,7 @@ import functools
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from opkit._core.api.conditions import is_condition_type
 from opkit._core.api.names import DOMAIN, KEY, bounded
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import FieldSelector, LabelSelector
@@ -115,6 +116,12 @@ def event_filter(value: Any, kind: FilterKind, what: str) -> Filter | None:
     return FunctionFilter(kind, value)
 
 
+def _error_condition(value: Any) -> str | None:
+    if value is not None and not is_condition_type(value):
+        raise ValueError(f'error_condition must be the type of a condition, such as "Ready", not {value!r}')
+    return None if value is None else str(value)
+
+
 def _limit(what: str) -> Callable[[Any], float | FromSettings | None]:
     def check(value: Any) -> float | FromSettings | None:
         return value if value is FROM_SETTINGS else duration(value, what, off="None turns it off")
@@ -131,6 +138,7 @@ CONTROLLER: Mapping[str, Callable[[Any], Any]] = {
     "retry": retry,
     "timeout": _limit("timeout"),
     "resync": _limit("resync"),
+    "error_condition": _error_condition,
 }
 """The validators of the `@opkit.reconcile` options that map directly to fields of `ControllerPlan`."""
 

@@ -102,6 +102,8 @@ class ControllerPlan:
     """Seconds after its last reconcile until an unchanged object is reconciled again; `None` disables resync."""
     timeout: float | FromSettings | None = FROM_SETTINGS
     """The time limit for one reconcile, in seconds; `None` means no limit."""
+    error_condition: str | None = None
+    """The type of the status condition that reports failed reconciles."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
