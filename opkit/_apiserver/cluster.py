@@ -187,7 +187,7 @@ class SimulatedCluster:
             yield Mark.BEGIN_LIST
             for start in range(0, len(page.records), self._chunk_size):
                 chunk = page.records[start : start + self._chunk_size]
-                yield [(EventType.LISTED, endpoint.decode(record)) for record in chunk]
+                yield scope.trim([(EventType.LISTED, endpoint.decode(record)) for record in chunk])
             yield Mark.END_LIST
             # Send the list's resourceVersion, because those of the objects may all be older.
             type_, body = bookmark(endpoint, page.version)
@@ -198,7 +198,7 @@ class SimulatedCluster:
         version = _parse_version(since)
         async with contextlib.aclosing(self._changes(scope.resource, selection, version, patience)) as changes:
             async for batch in changes:
-                yield batch
+                yield scope.trim(batch)
 
     async def _changes(
         self, resource: Resource, selection: Selection, version: int, patience: float | None

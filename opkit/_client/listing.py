@@ -18,8 +18,8 @@ from opkit._core.api.body import Raw
 # The start of the items in the compact JSON that API servers write. Other formats are decoded at the end.
 _ITEMS = b'"items":['
 
-# The prefix that all items of a list share.
-_ITEM_PREFIX = re.compile(rb'\{(?:"apiVersion":"[^"\\]*",)?(?:"kind":"[^"\\]*",)?"metadata":\{')
+# The prefix that all items of a list share. Custom objects start with `apiVersion`, PartialObjectMetadata with `kind`.
+_ITEM_PREFIX = re.compile(rb'\{(?:"(?:apiVersion|kind)":"[^"\\]*",){0,2}"metadata":\{')
 
 # The minimum number of bytes per decoder call: a few hundred small objects.
 _ENOUGH = 2**17

@@ -36,6 +36,10 @@ _SHARE_OF_INACTIVITY_TIMEOUT = 5 / 6
 # A page can be empty after filtering. This limit only stops a server that invents continue tokens forever.
 _MAX_EMPTY_PAGES = 10_000
 
+# As in client-go, a server that can't omit the rest of an object may send all of it.
+_METADATA_LIST = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json"
+_METADATA = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"
+
 _MEDIA_TYPES = {
     "merge": "application/merge-patch+json",
     "json": "application/json-patch+json",
@@ -200,7 +204,8 @@ class RemoteCluster(Connection):
         if self._chunk_size and is_paged:
             params["limit"] = str(self._chunk_size)
 
-        send = functools.partial(self.request, backoffs=backoffs, is_list=True)
+        accept = _METADATA_LIST if scope.metadata_only else None
+        send = functools.partial(self.request, accept=accept, backoffs=backoffs, is_list=True)
 
         def fetch(**more: str) -> asyncio.Task[Response]:
             return asyncio.ensure_future(kopf_adapter.list_page(send, path, {**params, **more}))
@@ -249,7 +254,7 @@ class RemoteCluster(Connection):
             try:
                 async with contextlib.aclosing(pages):
                     async for items, meta in pages:
-                        yield [(EventType.LISTED, item) for item in items]
+                        yield scope.trim([(EventType.LISTED, item) for item in items])
                         count = len(items)
                         del items
                         await _yield_to_reconciles(count)
@@ -266,12 +271,13 @@ class RemoteCluster(Connection):
         timeout = self._server_timeout
         if patience:
             timeout = min(timeout, max(1.0, patience * _SHARE_OF_INACTIVITY_TIMEOUT))
+        accept = _METADATA if scope.metadata_only else None
         send = functools.partial(
-            self.request, backoffs=_NO_RETRIES, total=timeout + _WATCH_GRACE, read_timeout=patience
+            self.request, accept=accept, backoffs=_NO_RETRIES, total=timeout + _WATCH_GRACE, read_timeout=patience
         )
         async with contextlib.aclosing(kopf_adapter.watch(send, scope, since, timeout)) as batches:
             async for batch in batches:
-                yield batch
+                yield scope.trim(batch)
 
     # Discovery.
 

@@ -141,13 +141,13 @@ def in_accepted_format(request: web.BaseRequest, response: web.StreamResponse) -
     return converted
 
 
-def bookmark(endpoint: Endpoint, version: int, is_end_of_list: bool = False) -> bytes:
+def bookmark(endpoint: Endpoint, view: ObjectView, version: int, is_end_of_list: bool = False) -> bytes:
     """Encode a BOOKMARK event, optionally marking the end of the initial events."""
     meta: Raw = {"resourceVersion": str(version)}
     if is_end_of_list:
         meta["annotations"] = {"k8s.io/initial-events-end": "true"}
     body = {"kind": endpoint.kind.kind, "apiVersion": endpoint.api_version, "metadata": meta}
-    return encode({"type": "BOOKMARK", "object": body}) + b"\n"
+    return any_event("BOOKMARK", tables.partial(body) if isinstance(view, MetadataView) else body)
 
 
 def error_event(error: ApiError) -> bytes:

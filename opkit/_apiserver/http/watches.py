@@ -91,10 +91,10 @@ class WatchStream:
             events = [views.any_event(str(type), body) for type, body in injected]
             events += [self._view.event(type, record) for type, record in watcher.drain()]
             if is_first and self._query.initial_events and self._query.bookmarks:
-                events.append(views.bookmark(self._endpoint, self._store.version, is_end_of_list=True))
+                events.append(views.bookmark(self._endpoint, self._view, self._store.version, is_end_of_list=True))
             # Events carry their own versions, so only an idle watch needs a bookmark.
             elif not is_woken and self._is_bookmark_due(self._deadline - loop.time()):
-                events.append(views.bookmark(self._endpoint, self._store.version))
+                events.append(views.bookmark(self._endpoint, self._view, self._store.version))
             is_first = False
             if events and not stream.is_silent:
                 await transport.send(events)

@@ -69,6 +69,17 @@ class WatchScope:
     metadata_only: bool = False
     """Whether the objects have only `apiVersion`, `kind` and `metadata`."""
 
+    def trim(self, batch: Batch) -> Batch:
+        """Reduce the objects of a batch to the resource's `apiVersion` and `kind` and their metadata, if requested."""
+        if not self.metadata_only or isinstance(batch, Mark):
+            return batch
+        head = {"apiVersion": self.resource.api_version, "kind": self.resource.kind}
+        # A malformed object is left for the cache to report.
+        return [
+            (type_, {**head, "metadata": raw["metadata"]} if isinstance(raw, dict) and "metadata" in raw else raw)
+            for type_, raw in batch
+        ]
+
     def __str__(self) -> str:
         where = f" in {self.namespace}" if self.namespace is not None else ""
         which = ",".join(filter(None, (self.label_selector, self.field_selector)))
@@ -209,7 +220,8 @@ class ClusterApi(Protocol):
         Yields BEGIN_LIST, batches of LISTED events, END_LIST, a BOOKMARK with the list's resourceVersion, and then
         batches of changes and bookmarks. The first bookmark carries the list's `shardInfo` if the server supports
         `shards`. A `cached` list comes from the server's watch cache, which is cheaper but may be stale; later changes
-        follow as events. With `since` (the resourceVersion of any event or bookmark), the list is skipped.
+        follow as events. With `since` (the resourceVersion of any event or bookmark), the list is skipped. With
+        `scope.metadata_only`, objects have only `apiVersion`, `kind` and `metadata`, whatever the server sends.
 
         The iterator ends when the server ends the watch, and closing it closes the connection. Raises `ApiError` with
         status 410 if `since` is too old, and `Unreachable` if nothing arrives for `patience` seconds.
