@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar, Protocol, TypeVar
 
 from opkit._core.api.body import Body, Meta, Raw, clone, without_nulls
+from opkit._core.crd.library_objects import LibraryObject, is_library_object, library_json, type_meta
 from opkit.errors import InvalidObject
 
 T = TypeVar("T", bound="Object")
@@ -120,16 +121,25 @@ class ResponseSource:
         self.meta = self.body.meta
 
 
-def body_of(value: Mapping[str, Any] | Object) -> Mapping[str, Any]:
-    """Return the body of a typed object. A mapping is returned unchanged."""
-    return value.body if isinstance(value, Object) else value
+def body_of(value: Mapping[str, Any] | Object | LibraryObject) -> Mapping[str, Any]:
+    """
+    Return the body of a typed object, a `kubernetes` model or a pykube object. A mapping is returned unchanged.
+
+    A library's object is copied, and gets the `apiVersion` and `kind` of its class if it has none.
+    """
+    if isinstance(value, Object):
+        return value.body
+    if is_library_object(value):
+        return {**type_meta(value), **as_json(value)}
+    return typing.cast("Mapping[str, Any]", value)
 
 
 def as_json(value: Any, *, nulls: bool = False) -> Any:
     """
     Copy a request payload, converting models and secrets to JSON.
 
-    `nulls` keeps model fields that are `None`, which a merge patch needs in order to remove them.
+    `nulls` keeps model fields that are `None`, which a merge patch needs in order to remove them. Models of
+    the `kubernetes` client never keep them, because there `None` means unset.
     """
     if value is None or isinstance(value, (str, int, float)):  # fast path for the most common values
         return value
@@ -137,6 +147,8 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
         return {key if type(key) is str else _key(key): as_json(one, nulls=nulls) for key, one in value.items()}
     if isinstance(value, (list, tuple)):
         return [as_json(one, nulls=nulls) for one in value]
+    if is_library_object(value):  # first, because newer `kubernetes` models are pydantic models too
+        return as_json(library_json(value), nulls=nulls)
     is_secret = "pydantic" in sys.modules and hasattr(type(value), "get_secret_value")
     if not is_secret and not is_model(type(value)):
         return value

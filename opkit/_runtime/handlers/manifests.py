@@ -9,18 +9,28 @@ from typing import Any
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import path_segment
-from opkit._core.crd.objects import Object, as_json
+from opkit._core.crd.library_objects import is_library_object
+from opkit._core.crd.objects import Object, as_json, body_of
 from opkit._runtime.writer.ownership import already_owned, controller_of, has_same_name
 
 
 def manifest_of(body: Any, verb: str) -> Raw:
-    """Return a copy of a body for `cluster.<verb>`. Raises `TypeError` or `ValueError` if it identifies no object."""
+    """
+    Return a copy of a dict, a `kubernetes` model or a pykube object as the manifest for `cluster.<verb>`.
+
+    Raises `TypeError` or `ValueError` if it identifies no object.
+    """
     if isinstance(body, Object):
         raise TypeError(f"a {type(body).__name__} can't be sent as a whole: use the handler's patch, or send a dict")
-    manifest = as_json(body)
+    manifest = body_of(body) if is_library_object(body) else as_json(body)
     if not isinstance(manifest, dict):
         raise TypeError(f"cluster.{verb}() takes one manifest as a dict, not a {type(body).__name__}")
     if missing := [key for key in ("apiVersion", "kind") if not (isinstance(manifest.get(key), str) and manifest[key])]:
+        if is_library_object(body):
+            raise TypeError(
+                f"cluster.{verb}(): can't infer the API version and kind of a {type(body).__name__}; set them on the "
+                "object, or put it inside a manifest if it is only a part of one"
+            )
         raise TypeError(
             f"cluster.{verb}(): the body needs apiVersion and kind; set {' and '.join(missing)} to a string"
         )
