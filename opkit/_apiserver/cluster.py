@@ -14,7 +14,7 @@ import dataclasses
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from typing import Any, TypeVar
 
-from opkit._apiserver import errors, topology
+from opkit._apiserver import errors, scale, topology
 from opkit._apiserver.faults import Fault, FaultPlan, WatchFaults
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.records import Record
@@ -24,7 +24,17 @@ from opkit._apiserver.wakeup import Wakeup
 from opkit._apiserver.writes import payloads
 from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit._core.api.body import Raw, serialize
-from opkit._core.api.protocol import Batch, EventType, Mark, PatchType, Propagation, Topology, WatchEvent, WatchScope
+from opkit._core.api.protocol import (
+    Batch,
+    EventType,
+    LogOptions,
+    Mark,
+    PatchType,
+    Propagation,
+    Topology,
+    WatchEvent,
+    WatchScope,
+)
 from opkit._core.api.resolution import resolution_error
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_error
@@ -67,11 +77,22 @@ class SimulatedCluster:
             return found[0]
         raise resolution_error(selector, topology.resources(self.store))
 
-    async def get(self, resource: Resource, name: str, namespace: str | None = None) -> Raw:
+    async def get(
+        self, resource: Resource, name: str, namespace: str | None = None, *, subresource: str | None = None
+    ) -> Raw:
         def request(endpoint: Endpoint) -> Raw:
-            return endpoint.decode(self.store.get(endpoint, name, namespace))
+            if subresource:
+                endpoint.require_subresource(subresource, name, "get")
+            record = self.store.get(endpoint, name, namespace)
+            return scale.read(endpoint, record) if subresource == "scale" else endpoint.decode(record)
 
-        return await self._request("get", resource, None, request)
+        return await self._request("get", resource, subresource, request)
+
+    async def logs(self, pods: Resource, name: str, namespace: str | None, options: LogOptions) -> bytes:
+        def request(endpoint: Endpoint) -> bytes:
+            return self.store.logs.read(self.store.get(endpoint, name, namespace).body(), options)
+
+        return await self._request("get", pods, "log", request)
 
     async def list(
         self,
@@ -139,6 +160,12 @@ class SimulatedCluster:
             place = (
                 namespace if resource.namespaced else None
             )  # as in a URL, the namespace of a cluster-scoped object is ignored
+            if subresource:
+                endpoint.require_subresource(subresource, name, "patch")
+            if subresource == "scale":
+                record = self.store.get(endpoint, name, place)
+                wanted = scale.patched(endpoint, record, sent, type)
+                return scale.read(endpoint, scale.write(self.store, endpoint, record, wanted, options))
             return endpoint.decode(self.store.patch(endpoint, name, place, sent, type, options))
 
         return await self._write("patch", resource, subresource, request, patch)

@@ -20,6 +20,7 @@ from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 from opkit._apiserver.kinds.catalog import Catalog
 from opkit._apiserver.kinds.kind import Endpoint, Kind
+from opkit._apiserver.pod_logs import PodLogs
 from opkit._apiserver.storage import pages
 from opkit._apiserver.storage.pages import ListPage
 from opkit._apiserver.storage.records import Record
@@ -32,6 +33,7 @@ from opkit._apiserver.writes.create import create
 from opkit._apiserver.writes.delete import DeleteResult, delete
 from opkit._apiserver.writes.evict import evict
 from opkit._apiserver.writes.options import DeleteOptions, Options
+from opkit._apiserver.writes.requests import bind, issue_token
 from opkit._apiserver.writes.stamps import Stamps
 from opkit._apiserver.writes.update import patch, replace
 from opkit._core.api.body import Raw
@@ -63,6 +65,7 @@ class ClusterStore:
         self._catalog = Catalog(self._storage, builtin_kinds())
         self._context = WriteContext(self._storage, self._catalog, Stamps(clock, rng))
         self._observers: list[Callable[[], None]] = []
+        self.logs = PodLogs(clock)
         self.sharding = Sharding.OFF
         """How this server treats the `shardSelector` parameter, which differs between Kubernetes versions."""
         self._garbage = GarbageCollector(self._context) if collect_garbage else None
@@ -183,14 +186,13 @@ class ClusterStore:
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
     ) -> Raw:
         """
-        Handle a POST to an object's subresource, and return the response. Only `eviction` is supported.
+        Handle a POST to an object's subresource, and return the response.
 
-        Raises 404 for an unknown subresource, and 405 for the others.
+        Raises 404 for an unknown subresource, and 405 for one that accepts no POST.
         """
-        endpoint.require_subresource(options.subresource, name)
-        if options.subresource != "eviction":
-            raise errors.method_not_allowed("create")
-        return evict(self._context, endpoint, name, namespace, body, options)
+        endpoint.require_subresource(options.subresource, name, "create")
+        handle = {"binding": bind, "eviction": evict, "token": issue_token}[options.subresource]
+        return handle(self._context, endpoint, name, namespace, body, options)
 
     def replace(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options | None = None

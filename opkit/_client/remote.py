@@ -19,7 +19,7 @@ from opkit._client.transport.http import Response
 from opkit._client.transport.responses import unreadable_response_error
 from opkit._client.undecodable import reason_of
 from opkit._core.api.body import Raw, reference
-from opkit._core.api.protocol import Batch, EventType, Mark, PatchType, Propagation, Topology, WatchScope
+from opkit._core.api.protocol import Batch, EventType, LogOptions, Mark, PatchType, Propagation, Topology, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit.errors import ApiError, NotFound
 
@@ -85,8 +85,26 @@ class RemoteCluster(Connection):
     async def resolve(self, selector: ResourceSelector) -> Resource:
         return await self._discovery.resolve(selector)
 
-    async def get(self, resource: Resource, name: str, namespace: str | None = None) -> Raw:
-        return await self.json("GET", resource.path(namespace, name))
+    async def get(
+        self, resource: Resource, name: str, namespace: str | None = None, *, subresource: str | None = None
+    ) -> Raw:
+        return await self.json("GET", resource.path(namespace, name, subresource))
+
+    async def logs(self, pods: Resource, name: str, namespace: str | None, options: LogOptions) -> bytes:
+        path, limit = pods.path(namespace, name, "log"), options.limit_bytes
+        response = await self.request("GET", path, params=_log_params(options), accept="application/json, */*")
+        text = bytearray()
+        try:
+            async for chunk in response:
+                text += chunk
+                if limit is not None and len(text) > limit:  # Kubernetes may exceed `limitBytes`
+                    del text[limit:]
+                    break
+        except OSError as error:
+            raise unreadable_response_error(error, f"GET {path}") from error
+        finally:
+            response.close()
+        return bytes(text)
 
     async def list(
         self,
@@ -366,6 +384,18 @@ def _is_decoded(item: Raw) -> bool:
 
 def _field_manager_params(manager: str | None) -> dict[str, str] | None:
     return {"fieldManager": manager} if manager else None
+
+
+def _log_params(options: LogOptions) -> dict[str, str]:
+    params = {
+        "container": options.container,
+        "tailLines": options.tail_lines,
+        "sinceSeconds": options.since_seconds,
+        "previous": "true" if options.previous else None,
+        "timestamps": "true" if options.timestamps else None,
+        "limitBytes": options.limit_bytes,
+    }
+    return {key: str(value) for key, value in params.items() if value is not None}
 
 
 def _selector_params(scope: WatchScope) -> dict[str, str]:

@@ -132,6 +132,20 @@ class ClusterEdits:
         options = DeleteOptions(uid=target.uid, propagation=propagation.capitalize())
         self.store.delete(endpoint, target.name, target.namespace, options)
 
+    @recorded
+    def set_log(self, pod: Reference, text: str | bytes, container: str | None = None, previous: bool = False) -> None:
+        """
+        Set the log that `cluster.logs` returns for a Pod's container. All its lines have the current time.
+
+        `container` is required if the Pod has several. With `previous`, set the log from before its last restart.
+        """
+        target = self._target(pod)
+        if target.resource.kind_key != ("", "pods"):
+            raise ValueError(f"can't set the log of {describe(target)}: only Pods have logs")
+        record = self.store.get(endpoint_of(self.store, target.resource), target.name, target.namespace)
+        self.store.logs.set(record.body(), text.encode() if isinstance(text, str) else text, container, previous)
+        self._recorder.note("log", describe(target))
+
     def fail(self, verb: str, resource: ResourceName = "*", subresource: str | None = None) -> RequestFailure:
         """
         Select the operator's API requests that are to fail.

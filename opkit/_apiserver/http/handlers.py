@@ -10,10 +10,9 @@ from typing import Any
 
 from aiohttp import web
 
-from opkit._apiserver import errors
+from opkit._apiserver import errors, scale
 from opkit._apiserver.faults import FaultPlan
 from opkit._apiserver.http import bodies, notices, queries, views
-from opkit._apiserver.http.documents import scale
 from opkit._apiserver.http.routes import NoSuchPath, Route
 from opkit._apiserver.http.watches import WatchStream
 from opkit._apiserver.kinds.builtin_kinds import RETURNED_WHEN_DELETED
@@ -22,9 +21,13 @@ from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.writes.delete import DeleteResult
 from opkit._apiserver.writes.evict import EVICTION
 from opkit._apiserver.writes.options import DeleteOptions, Options, bad_options, check_propagation
+from opkit._apiserver.writes.requests import BINDING, TOKEN_REQUEST
 
 _WATCH_SECONDS = (1800, 3600)
 """The range of the default watch timeout in seconds. It is random, so that clients reconnect at different times."""
+
+_POSTED = {"binding": BINDING, "eviction": EVICTION, "token": TOKEN_REQUEST}
+"""The subresources that accept only a POST, with the kind of its body."""
 
 Handler = Callable[[web.BaseRequest, Route], Awaitable[web.StreamResponse]]
 
@@ -60,10 +63,14 @@ class ResourceHandlers:
 
     def _verb(self, request: web.BaseRequest, route: Route) -> tuple[str, Handler]:
         is_collection = route.name is None
-        if route.subresource == "eviction":
+        if route.subresource in _POSTED:
             if request.method != "POST":
                 raise errors.method_not_allowed(request.method)
-            return "create", self._evict
+            return "create", self._post
+        if route.subresource == "log":
+            if request.method != "GET":
+                raise errors.method_not_allowed(request.method)
+            return "get", self._log
         if request.method in ("GET", "HEAD"):
             if not is_collection:
                 return "get", self._get
@@ -91,6 +98,11 @@ class ResourceHandlers:
         if route.subresource == "scale":
             return _scale(route, record)
         return _json_response(view.one(record))
+
+    async def _log(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        options = queries.parse_log(request)
+        pod = self._store.get(route.endpoint, route.name or "", route.namespace).body()
+        return web.Response(body=self._store.logs.read(pod, options), content_type="text/plain")
 
     async def _list(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         view = views.choose(request, route.endpoint)
@@ -127,11 +139,11 @@ class ResourceHandlers:
         record = self._store.create(route.endpoint, body, route.namespace, options)
         return _json_response(view.one(record), 201)
 
-    async def _evict(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+    async def _post(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         options = queries.parse_write(request, route.subresource)
-        body, _ = await bodies.read_object(request, EVICTION)
-        status = self._store.create_subresource(route.endpoint, route.name or "", route.namespace, body, options)
-        return views.document(status, 201)
+        body, _ = await bodies.read_object(request, _POSTED[route.subresource])
+        response = self._store.create_subresource(route.endpoint, route.name or "", route.namespace, body, options)
+        return views.document(response, 201)
 
     async def _replace(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         options = queries.parse_write(request, route.subresource)

@@ -15,6 +15,7 @@ from opkit._apiserver.http import notices
 from opkit._apiserver.storage.shards import ShardSelector
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.writes.options import FIELD_VALIDATION, Options, bad_options, check_dry_run
+from opkit._core.api.protocol import LogOptions
 from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit.errors import ApiError
 
@@ -96,6 +97,22 @@ def _watch_problems(query: Mapping[str, str]) -> Iterator[Cause]:
         yield errors.forbidden_value(_MATCH, reason)
     if match not in ("", "NotOlderThan"):
         yield errors.unsupported_value(_MATCH, match, ("NotOlderThan",))
+
+
+def parse_log(request: web.BaseRequest) -> LogOptions:
+    """Return the options of a request for a Pod's log. Raises 400 or 422 for an invalid number."""
+    query = request.query
+    try:
+        tail, since, limit = (
+            int(query[key]) if key in query else None for key in ("tailLines", "sinceSeconds", "limitBytes")
+        )
+    except ValueError as error:
+        raise errors.bad_request(str(error)) from None
+    previous, timestamps = parse_boolean(query.get("previous")), parse_boolean(query.get("timestamps"))
+    try:
+        return LogOptions(query.get("container"), tail, since, previous, timestamps, limit)
+    except ValueError as error:
+        raise ApiError.of(422, "Invalid", f"PodLogOptions is invalid: {error}") from None
 
 
 def parse_write(request: web.BaseRequest, subresource: str = "") -> Options:

@@ -86,7 +86,11 @@ GENERATION_METADATA: Mapping[tuple[str, str], str] = {
 }
 """For each resource that has one, the metadata field whose changes also increase `metadata.generation`."""
 
-_OTHER_SUBRESOURCES = {"namespaces": {"finalize"}, "pods": {"eviction"}}
+_OTHER_SUBRESOURCES = {
+    "namespaces": {"finalize"},
+    "pods": {"binding", "ephemeralcontainers", "eviction", "log", "resize"},
+    "serviceaccounts": {"token"},
+}
 
 _VERBS: Mapping[str, tuple[str, ...]] = {
     "selfsubjectaccessreviews": ("create",),

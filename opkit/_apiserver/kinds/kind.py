@@ -19,6 +19,17 @@ from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, version_rank
 
 ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
+SUBRESOURCE_VERBS = {
+    "binding": ("create",),
+    "ephemeralcontainers": ("get", "patch", "update"),
+    "eviction": ("create",),
+    "finalize": ("update",),
+    "log": ("get",),
+    "resize": ("get", "patch", "update"),
+    "scale": ("get", "patch", "update"),
+    "status": ("get", "patch", "update"),
+    "token": ("create",),
+}
 METADATA_FIELDS = frozenset({"metadata.name", "metadata.namespace"})
 
 Conversion = Callable[[Raw], Raw]
@@ -179,11 +190,13 @@ class Endpoint:
         head = json.dumps({"apiVersion": self.api_version, "kind": self.kind.kind}, separators=(",", ":"))
         return head[:-1].encode() + b","
 
-    def require_subresource(self, subresource: str, name: str) -> None:
-        """Raise 404 unless this version has the subresource."""
+    def require_subresource(self, subresource: str, name: str, verb: str | None = None) -> None:
+        """Raise 404 unless this version has the subresource, and 405 if that does not support the `verb`."""
         if subresource not in self.version.subresources:
             # For a custom resource, kube-apiserver reports the object itself as not found.
             raise errors.no_such_resource() if self.kind.is_builtin else errors.not_found(self.kind, name)
+        if verb is not None and verb not in SUBRESOURCE_VERBS[subresource]:
+            raise errors.method_not_allowed(verb)
 
     @property
     def list_kind(self) -> str:

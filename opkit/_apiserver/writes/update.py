@@ -19,6 +19,8 @@ from opkit._apiserver.writes.context import WriteContext
 from opkit._apiserver.writes.options import Options
 from opkit._core.api.body import Raw
 
+_POD_SPEC_SUBRESOURCES = ("binding", "ephemeralcontainers", "resize")
+
 
 def replace(
     context: WriteContext, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
@@ -172,12 +174,14 @@ def _next_state(
         options.validate_fields(endpoint, unknown, patched)
         options.warn_about_finalizers(endpoint, new["metadata"], old["metadata"])
     checked = bodies.with_applied_nulls(endpoint, merged, new) if is_apply and not options.drops_nulls else new
-    bodies.raise_if_invalid(endpoint, meta, [*found, *bodies.causes(endpoint, checked, old, options.subresource)])
+    # These subresources exist to change fields that are otherwise immutable.
+    before = None if options.subresource in _POD_SPEC_SUBRESOURCES else old
+    bodies.raise_if_invalid(endpoint, meta, [*found, *bodies.causes(endpoint, checked, before, options.subresource)])
     return new
 
 
 def _with_subresource(old: Raw, given: Raw, subresource: str) -> Raw:
-    """Return the old object with only its status (or, for `finalize`, its `spec.finalizers`) taken from the request."""
+    """Return the old object with only the fields of a subresource, such as the status, taken from the request."""
     new = {**old, "metadata": dict(old["metadata"])}
     if subresource == "finalize":
         spec = given.get("spec")
@@ -186,11 +190,32 @@ def _with_subresource(old: Raw, given: Raw, subresource: str) -> Raw:
             **(old.get("spec") or {}),
             "finalizers": finalizers if isinstance(finalizers, list) else [],
         }
+    elif subresource in _POD_SPEC_SUBRESOURCES:
+        spec = given.get("spec")
+        new["spec"] = _pod_spec(old["spec"], spec if isinstance(spec, dict) else {}, subresource)
+        if subresource == "binding":
+            new["status"] = given.get("status")
     elif given.get("status") is not None:
         new["status"] = given["status"]
     else:
         new.pop("status", None)
     return new
+
+
+def _pod_spec(old: Raw, given: Raw, subresource: str) -> Raw:
+    """Return a Pod's old spec with the fields that a subresource may change taken from the request."""
+    if subresource != "resize":
+        field = "nodeName" if subresource == "binding" else "ephemeralContainers"
+        return {**old, field: given.get(field)}
+    spec = dict(old)
+    for field in ("containers", "initContainers"):
+        if field in old and isinstance(given.get(field), list):
+            resized = {str(one.get("name")): one for one in given[field] if isinstance(one, dict)}
+            spec[field] = [
+                {**one, **{key: resized.get(one["name"], one).get(key) for key in ("resources", "resizePolicy")}}
+                for one in old[field]
+            ]
+    return spec
 
 
 def _with_body(endpoint: Endpoint, old: Raw, meta: Raw, given: Raw) -> Raw:

@@ -87,6 +87,24 @@ class WatchScope:
         return f"{self.resource}{where}{f' with {which}' if which else ''}{part}"
 
 
+@dataclasses.dataclass(frozen=True, slots=True)
+class LogOptions:
+    """Select a part of a container's log, as PodLogOptions do. Raises `ValueError` for an invalid number."""
+
+    container: str | None = None
+    tail_lines: int | None = None
+    since_seconds: int | None = None
+    previous: bool = False
+    timestamps: bool = False
+    limit_bytes: int | None = None
+
+    def __post_init__(self) -> None:
+        for name, least in (("tail_lines", 0), ("since_seconds", 1), ("limit_bytes", 1)):
+            value = getattr(self, name)
+            if value is not None and (type(value) is not int or value < least):
+                raise ValueError(f"{name} must be an integer of at least {least}, not {value!r}")
+
+
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Topology:
     """Describe the resources and namespaces that are currently available to watch."""
@@ -134,7 +152,12 @@ class ClusterApi(Protocol):
         Return the API resource that a selector names. Raises `ApiError` if it names none or several.
         """
 
-    async def get(self, resource: Resource, name: str, namespace: str | None = None) -> Raw: ...
+    async def get(
+        self, resource: Resource, name: str, namespace: str | None = None, *, subresource: str | None = None
+    ) -> Raw: ...
+
+    async def logs(self, pods: Resource, name: str, namespace: str | None, options: LogOptions) -> bytes:
+        """Return a container's log. It has at most `options.limit_bytes`, even if the server sends more."""
 
     async def list(
         self,

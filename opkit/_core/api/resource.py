@@ -74,7 +74,7 @@ class Resource:
         """
         Return the URL path. `namespace` is ignored for cluster-scoped resources.
 
-        Raises `ValueError` if the name or namespace is not a valid path segment.
+        Raises `ValueError` if the name, namespace or subresource is not a valid path segment.
         """
         path = f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
         if self.namespaced and namespace is not None:
@@ -82,7 +82,7 @@ class Resource:
         path += f"/{self.plural}"
         if name is not None:
             path += f"/{_segment(name, 'name')}"
-        return path if subresource is None else f"{path}/{subresource}"
+        return path if subresource is None else f"{path}/{_segment(subresource, 'subresource')}"
 
 
 @dataclasses.dataclass(eq=False, slots=True)

@@ -9,8 +9,8 @@ import yaml
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from opkit._apiserver import jsonpath
 from opkit._apiserver.http import manifests
-from opkit._apiserver.http.documents import jsonpath
 from opkit._apiserver.http.protobuf import decoding, wire
 from opkit._core.api import quantities
 from opkit._core.api.selector import FieldSelector, LabelSelector

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from opkit._apiserver.kinds.kind import Endpoint, Kind
+from opkit._apiserver.kinds.kind import SUBRESOURCE_VERBS, Endpoint, Kind
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import version_rank
 
-_SUBRESOURCE_VERBS = {
-    "status": ["get", "patch", "update"],
-    "scale": ["get", "patch", "update"],
-    "finalize": ["update"],
-    "eviction": ["create"],
-}
-
-# These bodies belong to another group than the resource under which they are served.
+# These bodies have another kind than the resource under which they are served.
 _SUBRESOURCE_KINDS = {
     "scale": {"group": "autoscaling", "version": "v1", "kind": "Scale"},
     "eviction": {"group": "policy", "version": "v1", "kind": "Eviction"},
+    "token": {"group": "authentication.k8s.io", "version": "v1", "kind": "TokenRequest"},
+    "binding": {"kind": "Binding"},
 }
 
 
@@ -88,6 +83,6 @@ def _subresource(kind: Kind, name: str) -> Raw:
         "singularName": "",
         "namespaced": kind.namespaced,
         "kind": kind.kind,
-        "verbs": _SUBRESOURCE_VERBS[name],
+        "verbs": list(SUBRESOURCE_VERBS[name]),
     }
     return entry | _SUBRESOURCE_KINDS.get(name, {})

@@ -6,7 +6,7 @@ import datetime
 import itertools
 from typing import Any
 
-from opkit._apiserver.http.documents import jsonpath
+from opkit._apiserver import jsonpath
 from opkit._apiserver.kinds.kind import Endpoint, PrinterColumn
 from opkit._core.api.body import Raw
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._apiserver.http.documents import jsonpath
+from opkit._apiserver import jsonpath
 
 DOCUMENT = {
     "spec": {"replicas": 3, "off": None, "a.b": 1, "items": [{"name": "x", "v": 1}, {"name": "y", "v": 2}]},

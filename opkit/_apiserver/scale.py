@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from opkit._apiserver import errors
-from opkit._apiserver.http.documents import jsonpath
+from opkit._apiserver import errors, jsonpath
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import patches
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.writes.options import Options
 from opkit._core.api.body import Raw
+from opkit._core.api.selector import LabelSelector
 
 _KEPT = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
@@ -26,11 +26,16 @@ def read(endpoint: Endpoint, record: Record) -> Raw:
         "kind": "Scale",
         "apiVersion": "autoscaling/v1",
         "metadata": {key: body["metadata"][key] for key in _KEPT if key in body["metadata"]},
-        "spec": {"replicas": wanted[0] if wanted else 0},
+        "spec": {"replicas": wanted[0]} if wanted and wanted[0] else {},  # kube-apiserver omits a zero
         "status": {"replicas": actual[0] if actual else 0},
     }
     if selector := jsonpath.find(body, paths.get("labelSelectorPath") or ".none"):
         scale["status"]["selector"] = selector[0]
+    elif endpoint.kind.is_builtin and (labels := body["spec"].get("selector")):
+        # A ReplicationController has only labels.
+        scale["status"]["selector"] = str(
+            LabelSelector.parse(labels if endpoint.kind.group else {"matchLabels": labels})
+        )
     return scale
 
 
@@ -53,8 +58,6 @@ def write(store: ClusterStore, endpoint: Endpoint, record: Record, scale: Any, o
 def patched(endpoint: Endpoint, record: Record, patch: Any, type: str) -> Raw:
     """Return an object's Scale with a patch applied."""
     current = read(endpoint, record)
-    # Only a resourceVersion in the patch itself is a precondition.
-    current["metadata"].pop("resourceVersion", None)
     return patches.apply_json_patch(current, patch) if type == "json" else patches.apply_merge_patch(current, patch)
 
 
