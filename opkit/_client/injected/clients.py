@@ -138,6 +138,7 @@ def _kubernetes(credentials: _ClientCredentials, on_write: OnWrite) -> Any:
     from kubernetes import client
 
     from opkit._client.injected import pools
+    from opkit._client.injected.streams import SharedApiClient
 
     info = credentials.info
     configuration: Any = client.Configuration()
@@ -161,7 +162,7 @@ def _kubernetes(credentials: _ClientCredentials, on_write: OnWrite) -> Any:
         configuration.cert_file, configuration.key_file = credentials.certificate, credentials.key
     set_token(configuration)
     configuration.refresh_api_key_hook = set_token
-    api = client.ApiClient(configuration)
+    api = SharedApiClient(configuration)
     rest: Any = api.rest_client
     plain = rest.request
 
