@@ -75,7 +75,8 @@ if TYPE_CHECKING:
     from opkit._leaderelection.custom import CustomLead, Elector
     from opkit._leaderelection.leadership import Leadership
     from opkit._leaderelection.shard_ownership import Scope, Shards
-    from opkit._runtime.handlers.cluster import BlockingCluster, Cluster
+    from opkit._runtime.handlers.blocking_cluster import BlockingCluster
+    from opkit._runtime.handlers.cluster import Cluster
     from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Stopping
     from opkit._runtime.operator import Operator
 
@@ -155,7 +156,7 @@ __all__ = [
 
 # Imported on first use: most handler modules don't need these names, and some of them import asyncio.
 _ON_DEMAND = {
-    "BlockingCluster": "opkit._runtime.handlers.cluster",
+    "BlockingCluster": "opkit._runtime.handlers.blocking_cluster",
     "Cluster": "opkit._runtime.handlers.cluster",
     "CustomLead": "opkit._leaderelection.custom",
     "Elector": "opkit._leaderelection.custom",

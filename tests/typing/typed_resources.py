@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import assert_type
 
+from kubernetes.client import V1ConfigMap
 from pydantic import BaseModel
 
 import opkit
@@ -33,11 +34,22 @@ async def reconcile(webapp: WebApp, spec: Spec, patch: opkit.Patch, cluster: opk
     assert_type(await cluster.get(WebApp, "shop"), WebApp)
     assert_type(await cluster.list(WebApp), list[WebApp])
     assert_type(await cluster.get("pods", "shop"), opkit.Body)
+    assert_type(await cluster.get(WebApp, "shop", missing_ok=True), WebApp | None)
+    assert_type(await cluster.get("pods", "shop", missing_ok=spec.replicas > 0), opkit.Body | None)
+    assert_type(await cluster.get(WebApp, "shop", subresource="scale"), opkit.Body)
+    assert_type(await cluster.get(WebApp, "shop", subresource="scale", missing_ok=True), opkit.Body | None)
+    assert_type(await cluster.logs("shop", tail_lines=10), str)
     await cluster.create({"kind": "Pod"}, owner=webapp)
+    await cluster.apply(V1ConfigMap(), owner=V1ConfigMap())
+    await cluster.patch("configmaps", "shop", None, V1ConfigMap())
     event("Seen", "It is there.", about=webapp)
 
 
 @opkit.finalizer(WebApp)
 def cleanup(spec: Spec | None, cluster: opkit.BlockingCluster) -> None:
     assert_type(cluster.get(WebApp, "shop"), WebApp)
+    assert_type(cluster.get(WebApp, "shop", missing_ok=True), WebApp | None)
+    assert_type(cluster.get("pods", "shop", missing_ok=True), opkit.Body | None)
+    assert_type(cluster.get(WebApp, "shop", subresource="scale"), opkit.Body)
+    assert_type(cluster.logs("shop"), str)
     assert_type(cluster.list("pods"), list[opkit.Body])

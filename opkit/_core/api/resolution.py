@@ -27,7 +27,9 @@ def resolution_error(selector: ResourceSelector, served: Sequence[Resource], fai
         return _bad_request("Ambiguous", f"{selector} is ambiguous ({_names(found)}): name the group and version too")
     for (group, kind), subresource in _SUBRESOURCES.items():
         if selector.group in (None, group) and selector.name.lower().removesuffix("s") == kind:
-            fix = "create one of policy/v1" if kind == "eviction" else "use an injected kubernetes client"
+            method = "get() or cluster.patch()" if kind == "scale" else "create()"
+            fix = f"pass subresource={subresource.rpartition('/')[2]!r} to cluster.{method}"
+            fix = "create one of policy/v1" if kind == "eviction" else fix
             return _bad_request("Unsupported", f"{selector.name} is only sent to the subresource {subresource}; {fix}")
     if groups := sorted(group or "core" for group in failed if selector.group in (None, group)):
         advice = (

@@ -1,154 +1,54 @@
 """
-Implement the `cluster` argument of handlers.
+Implement the `cluster` argument of async handlers, which `BlockingCluster` wraps for synchronous ones.
 
-Async handlers get `Cluster`, and synchronous handlers get `BlockingCluster`. Both resolve resource names, default to
-the handled object's namespace, read directly from the API server and write through the `Writer`.
+It resolves resource names, defaults to the handled object's namespace, reads directly from the API server and writes
+through the `Writer`.
 """
 
 from __future__ import annotations
 
-import asyncio
 import builtins
 import contextlib
 import dataclasses
+import functools
+import re
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
-from typing import Any, TypeVar, cast, get_args, overload
+from typing import Any, Literal, TypeVar, get_args, overload
 
 from opkit._client.transport.retries import own_conflict
 from opkit._core.api.body import Body, Raw, finalizers, identity, metadata
 from opkit._core.api.protocol import ClusterApi as Server
-from opkit._core.api.protocol import PatchType, Propagation
+from opkit._core.api.protocol import LogOptions, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
+from opkit._core.crd.library_objects import LibraryObject
 from opkit._core.crd.objects import Object, ResponseSource, as_json, body_of, resource_args_of
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
-from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
+from opkit._runtime.handlers import subresources
 from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_eviction, manifest_of
 from opkit._runtime.handlers.run import Calls
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.delivery import Delivery
 from opkit._runtime.writer.ownership import ApplyOwnership, controller_of
 from opkit._runtime.writer.writer import ObjectGone, Writer
-from opkit.errors import ApiError, NotFound
+from opkit.errors import ApiError, Conflict, NotFound
 
 T = TypeVar("T")
-
-
-class BlockingCluster:
-    """
-    Access the Kubernetes API from a synchronous handler. The methods are those of `Cluster`, but they block.
-
-    Blocking in the event loop's thread would deadlock. In that thread, the methods return coroutines if the handler has
-    returned one, as a decorated async function does, and raise `RuntimeError` otherwise.
-
-    ```python
-    @opkit.reconcile("example.com", "v1", "widgets")
-    def reconcile(name: str, cluster: opkit.BlockingCluster, patch: opkit.Patch):
-        deployment = cluster.get("deployments", name)
-        patch.status["ready"] = deployment.status.get("readyReplicas", 0)
-    ```
-    """
-
-    def __init__(self, access: Cluster, loop: asyncio.AbstractEventLoop) -> None:
-        self._access = access
-        self._loop = loop
-
-    def _wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        if in_loop_thread(self._loop):
-            if self._access._calls.may_await:
-                return cast(T, coroutine)
-            # Avoid a misleading "never awaited" warning.
-            coroutine.close()
-            raise RuntimeError(
-                "a synchronous handler's `cluster` can't be used in the event loop; make the handler async"
-            )
-        return wait_for(coroutine, self._loop)
-
-    @overload
-    def get(self, resource: type[Typed], name: str, namespace: str | None = None) -> Typed: ...
-
-    @overload
-    def get(self, resource: ResourceName, name: str, namespace: str | None = None) -> Body: ...
-
-    def get(self, resource: Any, name: str, namespace: str | None = None) -> Any:
-        return self._wait(self._access.get(resource, name, namespace))
-
-    @overload
-    def list(
-        self,
-        resource: type[Typed],
-        namespace: str | None = None,
-        label_selector: str | None = None,
-        field_selector: str | None = None,
-    ) -> builtins.list[Typed]: ...
-
-    @overload
-    def list(
-        self,
-        resource: ResourceName,
-        namespace: str | None = None,
-        label_selector: str | None = None,
-        field_selector: str | None = None,
-    ) -> builtins.list[Body]: ...
-
-    def list(
-        self,
-        resource: Any,
-        namespace: str | None = None,
-        label_selector: str | None = None,
-        field_selector: str | None = None,
-    ) -> builtins.list[Any]:
-        found: builtins.list[Any] = self._wait(self._access.list(resource, namespace, label_selector, field_selector))
-        return found
-
-    def create(self, body: Mapping[str, Any], owner: AnyBody | None = None) -> Body:
-        return self._wait(self._access.create(body, owner))
-
-    def apply(
-        self,
-        body: Mapping[str, Any],
-        owner: AnyBody | None = None,
-        force: bool = False,
-        manager: str | None = None,
-    ) -> Body:
-        return self._wait(self._access.apply(body, owner, force, manager))
-
-    def patch(
-        self, resource: AnyResource, name: str, namespace: str | None, patch: Any, type: PatchType = "merge"
-    ) -> Body:
-        return self._wait(self._access.patch(resource, name, namespace, patch, type))
-
-    def patch_status(
-        self, resource: AnyResource, name: str, namespace: str | None, patch: Any, type: PatchType = "merge"
-    ) -> Body:
-        return self._wait(self._access.patch_status(resource, name, namespace, patch, type))
-
-    def replace(self, body: Mapping[str, Any]) -> Body:
-        return self._wait(self._access.replace(body))
-
-    def delete(
-        self,
-        resource: AnyResource,
-        name: str,
-        namespace: str | None = None,
-        uid: str | None = None,
-        propagation: Propagation = "background",
-    ) -> None:
-        return self._wait(self._access.delete(resource, name, namespace, uid, propagation))
-
-    def attach_finalizer(self, name: str) -> None:
-        return self._wait(self._access.attach_finalizer(name))
-
-    def detach_finalizer(self, name: str) -> None:
-        return self._wait(self._access.detach_finalizer(name))
 
 
 ResourceName = str | Sequence[str] | Resource
 """A resource name as in the decorators: `"deployments"` or `("apps", "v1", "deployments")`."""
 AnyResource = ResourceName | type[Object]
 """A resource, given by name or as a subclass of `opkit.Object`."""
-AnyBody = Mapping[str, Any] | Object
-"""A Kubernetes object, given as a dict or as an instance of an `opkit.Object` subclass."""
+Manifest = Mapping[str, Any] | LibraryObject
+"""A Kubernetes object to send, given as a dict, a model of the `kubernetes` client or a pykube object."""
+AnyBody = Manifest | Object
+"""A Kubernetes object, given as a `Manifest` or as an instance of an `opkit.Object` subclass."""
+AnyPatch = Manifest | Sequence[Mapping[str, Any]]
+"""A merge patch, or the operations of a JSON patch."""
+
+LOG_LIMIT = 10 * 2**20
+"""The default maximum size of a log in bytes."""
 
 Typed = TypeVar("Typed", bound=Object)
 
@@ -179,9 +79,10 @@ class Cluster:
     """
     Access the Kubernetes API from an async handler.
 
-    Bodies are plain dicts, and reads go directly to the API server. The namespace defaults to that of the handled
-    object, except that `list` covers all namespaces by default. If the handled object was deleted and recreated with
-    the same name, writes to that name raise `NotFound`. API failures raise `opkit.ApiError` or a subclass.
+    Reads go directly to the API server, and results are dicts. What you send may also be, or contain, models of the
+    `kubernetes` client and pykube objects. The namespace defaults to that of the handled object, except that `list`
+    covers all namespaces by default. If the handled object was deleted and recreated with the same name, writes to that
+    name fail. API failures raise `opkit.ApiError` or a subclass.
 
     ```python
     @opkit.reconcile("example.com", "v1", "widgets", owns=["configmaps"])
@@ -213,29 +114,144 @@ class Cluster:
         """The resource versions of the watched objects that this handler call has read, by kind, namespace and name."""
 
     @overload
-    def get(self, resource: type[Typed], name: str, namespace: str | None = None) -> Coroutine[Any, Any, Typed]: ...
+    def get(
+        self,
+        resource: type[Typed],
+        name: str,
+        namespace: str | None = None,
+        *,
+        missing_ok: Literal[False] = False,
+        subresource: None = None,
+    ) -> Coroutine[Any, Any, Typed]: ...
 
     @overload
-    def get(self, resource: ResourceName, name: str, namespace: str | None = None) -> Coroutine[Any, Any, Body]: ...
+    def get(
+        self,
+        resource: type[Typed],
+        name: str,
+        namespace: str | None = None,
+        *,
+        missing_ok: bool,
+        subresource: None = None,
+    ) -> Coroutine[Any, Any, Typed | None]: ...
 
-    def get(self, resource: AnyResource, name: str, namespace: str | None = None) -> Coroutine[Any, Any, Any]:
+    @overload
+    def get(
+        self,
+        resource: ResourceName,
+        name: str,
+        namespace: str | None = None,
+        *,
+        missing_ok: Literal[False] = False,
+        subresource: str | None = None,
+    ) -> Coroutine[Any, Any, Body]: ...
+
+    @overload
+    def get(
+        self,
+        resource: ResourceName,
+        name: str,
+        namespace: str | None = None,
+        *,
+        missing_ok: bool,
+        subresource: str | None = None,
+    ) -> Coroutine[Any, Any, Body | None]: ...
+
+    @overload
+    def get(
+        self,
+        resource: type[Object],
+        name: str,
+        namespace: str | None = None,
+        *,
+        missing_ok: Literal[False] = False,
+        subresource: str,
+    ) -> Coroutine[Any, Any, Body]: ...
+
+    @overload
+    def get(
+        self, resource: type[Object], name: str, namespace: str | None = None, *, missing_ok: bool, subresource: str
+    ) -> Coroutine[Any, Any, Body | None]: ...
+
+    def get(
+        self,
+        resource: AnyResource,
+        name: str,
+        namespace: str | None = None,
+        *,
+        missing_ok: bool = False,
+        subresource: str | None = None,
+    ) -> Coroutine[Any, Any, Any]:
         """
         Get an object from the API server. If `resource` is a typed class, return an instance of it. Raises `NotFound`.
+
+        With `missing_ok`, return `None` if the object does not exist. That includes a kind whose CRD is not installed,
+        provided that `resource` names its API group; an unknown name without a group may be a typo, and still raises.
+
+        With `subresource`, such as `"scale"`, return that subresource as a `Body`. A Scale omits `spec.replicas` if it
+        is 0.
         """
         # Record the call now, not when it is awaited, to detect a forgotten `await`.
-        return self._calls.note("get", self._get(resource, name, namespace))
+        return self._calls.note("get", self._get(resource, name, namespace, missing_ok, subresource))
 
-    async def _get(self, resource: AnyResource, name: str, namespace: str | None) -> Any:
+    async def _get(
+        self, resource: AnyResource, name: str, namespace: str | None, missing_ok: bool, subresource: str | None
+    ) -> Any:
+        path_segment(name, "name")
+        subresources.check_name(subresource)
+
+        async def read(target: Resource) -> Any:
+            where = self._within(target, namespace)
+            if subresource is not None:
+                request = functools.partial(self._server.get, target, name, where, subresource=subresource)
+                return await self._subresource(target, name, where, subresource, lambda: self._writer.bounded(request))
+
+            async def get() -> Sequence[Raw]:
+                return [await self._server.get(target, name, where)]
+
+            (found,) = await self._read(target, get)
+            return _wrap_response(resource, found)
+
+        return await (self._request_if_present if missing_ok else self._request)(resource, read)
+
+    def logs(
+        self,
+        name: str,
+        namespace: str | None = None,
+        *,
+        container: str | None = None,
+        tail_lines: int | None = None,
+        since_seconds: int | None = None,
+        previous: bool = False,
+        timestamps: bool = False,
+        limit_bytes: int = LOG_LIMIT,
+    ) -> Coroutine[Any, Any, str]:
+        """
+        Return the log of a Pod's container, with invalid UTF-8 replaced. Raises `NotFound`.
+
+        - `container`: the container's name; required if the Pod has several.
+        - `tail_lines`: return only this many lines from the end.
+        - `since_seconds`: return only the lines written in this many past seconds.
+        - `previous`: return the log from before the container's last restart.
+        - `timestamps`: start each line with its time.
+        - `limit_bytes`: cut the result off after this many bytes (default: 10 MiB), possibly within a line. Use
+          `tail_lines` to get the end of a longer log.
+
+        This needs the RBAC permission `get` on `pods/log`.
+        """
+        if limit_bytes is None:
+            raise ValueError("a log is read into memory, so limit_bytes can't be None; pass a larger number")
+        options = LogOptions(container, tail_lines, since_seconds, previous, timestamps, limit_bytes)
+        return self._calls.note("logs", self._logs(name, namespace, options))
+
+    async def _logs(self, name: str, namespace: str | None, options: LogOptions) -> str:
         path_segment(name, "name")
 
-        def read(target: Resource) -> Awaitable[Sequence[Raw]]:
-            async def get() -> Sequence[Raw]:
-                return [await self._server.get(target, name, self._within(target, namespace))]
+        def read(pods: Resource) -> Awaitable[bytes]:
+            where = self._within(pods, namespace)
+            return self._writer.bounded(lambda: self._server.logs(pods, name, where, options))
 
-            return self._read(target, get)
-
-        (found,) = await self._request(resource, read)
-        return _wrap_response(resource, found)
+        return (await self._request(("v1", "pods"), read)).decode(errors="replace")
 
     @overload
     def list(
@@ -281,24 +297,42 @@ class Cluster:
             self._seen[resource.kind_name, meta.get("namespace"), meta.get("name", "")] = version_number(raw) or 0
         return found
 
-    def create(self, body: Mapping[str, Any], owner: AnyBody | None = None) -> Coroutine[Any, Any, Body]:
+    def create(
+        self,
+        body: Manifest,
+        owner: AnyBody | None = None,
+        *,
+        subresource: str | None = None,
+        resource: AnyResource | None = None,
+    ) -> Coroutine[Any, Any, Body]:
         """
         Create an object. Raises `AlreadyExists`.
 
         `owner` becomes its controller, so it is deleted with the owner. If the existing object has another controller,
         the error is also an `AlreadyOwned`.
 
-        An Eviction evicts the Pod of its name and returns a Status. It raises `NotFound` if there is no such Pod, and
-        an `ApiError` with status 429 if a PodDisruptionBudget forbids it.
-        """
-        return self._calls.note("create", self._create(body, owner))
+        With `subresource`, post the body to that subresource of the object that its metadata names, and return the
+        response. An Eviction or a Binding goes to a Pod, and a TokenRequest to a ServiceAccount; for other kinds,
+        `resource` names the object's resource.
 
-    async def _create(self, body: Mapping[str, Any], owner: AnyBody | None) -> Body:
+        An Eviction needs no `subresource`, and returns a Status. It raises `NotFound` if there is no such Pod, and an
+        `ApiError` with status 429 if a PodDisruptionBudget forbids it.
+        """
+        return self._calls.note("create", self._create(body, owner, subresource, resource))
+
+    async def _create(
+        self, body: Manifest, owner: AnyBody | None, subresource: str | None = None, resource: AnyResource | None = None
+    ) -> Body:
         prepared = manifest_of(body, "create")
-        if is_eviction(prepared):
+        if subresource is None and is_eviction(prepared):
+            subresource = "eviction"
+        if subresource is not None:
             if owner is not None:
-                raise ValueError("an Eviction is not stored, so it can't have an owner; remove owner=")
-            return await self._evict(prepared)
+                what = "an Eviction" if is_eviction(prepared) else "a request to a subresource"
+                raise ValueError(f"{what} is not stored, so it can't have an owner; remove owner=")
+            return await self._post(prepared, subresource, resource)
+        if resource is not None:
+            raise ValueError("cluster.create(): resource= is only for subresources; remove it, or add subresource=")
         target = await self._complete(prepared, owner)
         namespace = metadata(prepared).get("namespace")
         with _convert_unknown_path_error():
@@ -308,23 +342,44 @@ class Cluster:
                 )
             )
 
-    async def _evict(self, eviction: Raw) -> Body:
-        meta = eviction["metadata"]
+    async def _post(self, request: Raw, subresource: str, resource: AnyResource | None) -> Body:
+        subresources.check_name(subresource)
+        meta = request["metadata"]
+        if not (name := meta.get("name")):
+            raise ValueError(f"cluster.create(): set metadata.name to the object that the {request['kind']} is for")
+        path_segment(name, "name")
 
-        def send(pods: Resource) -> Awaitable[Raw]:
-            namespace = meta["namespace"] = self._within(pods, meta.get("namespace"))
-            # As in `delete`, the name of the handled Pod does not mean a recreated one.
-            if (handled := self._handled_body_if_named(pods, meta["name"], namespace)) is not None:
-                options = eviction.get("deleteOptions") or {}
-                preconditions = {"uid": identity(handled), **(options.get("preconditions") or {})}
-                eviction["deleteOptions"] = {**options, "preconditions": preconditions}
-            return self._writer.evict(pods, meta["name"], namespace, eviction)
+        def send(target: Resource) -> Awaitable[Body]:
+            where = self._place(target, meta)
+            # As in `delete`, the name of the handled object does not mean a recreated one.
+            if (handled := self._handled_body_if_named(target, name, where)) is not None:
+                subresources.pin(request, handled)
+            post = functools.partial(
+                self._writer.post, target, name, where, subresource, request, manager=self._manager
+            )
+            return self._subresource(target, name, where, subresource, post)
 
-        return Body.of(await self._request(("v1", "pods"), send))
+        return await self._request(resource or subresources.parent_of(request), send)
+
+    async def _subresource(
+        self, target: Resource, name: str, namespace: str | None, subresource: str, send: Callable[[], Awaitable[Raw]]
+    ) -> Body:
+        """Send a request to a subresource of an object, and return the response."""
+
+        def get_parent() -> Awaitable[Raw]:
+            return self._writer.bounded(lambda: self._server.get(target, name, namespace))
+
+        async with subresources.served(target, subresource, get_parent):
+            response = await send()
+        # A Scale has its object's resource version. A later patch must not be compared with an older cached body.
+        if self._writer.watches(target) and (version := version_number(response)):
+            key = (target.kind_name, namespace, name)
+            self._seen[key] = max(version, self._seen.get(key, 0))
+        return Body.of(response)
 
     def apply(
         self,
-        body: Mapping[str, Any],
+        body: Manifest,
         owner: AnyBody | None = None,
         force: bool = False,
         manager: str | None = None,
@@ -339,7 +394,7 @@ class Cluster:
         """
         return self._calls.note("apply", self._apply(body, owner, force, manager))
 
-    async def _apply(self, body: Mapping[str, Any], owner: AnyBody | None, force: bool, manager: str | None) -> Body:
+    async def _apply(self, body: Manifest, owner: AnyBody | None, force: bool, manager: str | None) -> Body:
         prepared = manifest_of(body, "apply")
         target = await self._complete(prepared, owner)
         meta = metadata(prepared)
@@ -380,18 +435,25 @@ class Cluster:
         resource: AnyResource,
         name: str,
         namespace: str | None,
-        patch: Mapping[str, Any] | Sequence[Mapping[str, Any]],
+        patch: AnyPatch,
         type: PatchType = "merge",
+        *,
+        subresource: str | None = None,
     ) -> Coroutine[Any, Any, Body]:
-        """Patch an object. A merge patch is skipped if it would not change the cached body."""
-        return self._calls.note("patch", self._patch(resource, name, namespace, patch, type, None))
+        """
+        Patch an object. A merge patch is skipped if it would not change the cached body.
+
+        With `subresource`, such as `"scale"` or `"resize"`, patch and return that subresource. Except for `"status"`,
+        such a patch is always sent.
+        """
+        return self._calls.note("patch", self._patch(resource, name, namespace, patch, type, subresource))
 
     def patch_status(
         self,
         resource: AnyResource,
         name: str,
         namespace: str | None,
-        patch: Mapping[str, Any] | Sequence[Mapping[str, Any]],
+        patch: AnyPatch,
         type: PatchType = "merge",
     ) -> Coroutine[Any, Any, Body]:
         """
@@ -404,13 +466,13 @@ class Cluster:
         # A status model may have a field named `status`. It is the outer form only if that field holds an object.
         if isinstance(patch, dict) and ("status" not in patch or (is_model and not isinstance(patch["status"], dict))):
             patch = {"status": patch}
-        return self._calls.note("patch_status", self._patch(resource, name, namespace, patch, type, "status"))
+        return self._calls.note("patch_status", self._patch(resource, name, namespace, patch, type, is_status=True))
 
-    def replace(self, body: Mapping[str, Any]) -> Coroutine[Any, Any, Body]:
+    def replace(self, body: Manifest) -> Coroutine[Any, Any, Body]:
         """Replace the object on the server with this body. Raises `Conflict` if it has changed since it was read."""
         return self._calls.note("replace", self._replace(body))
 
-    async def _replace(self, body: Mapping[str, Any]) -> Body:
+    async def _replace(self, body: Manifest) -> Body:
         prepared = manifest_of(body, "replace")
         target = await self._complete(prepared, None)
         meta = metadata(prepared)
@@ -427,17 +489,28 @@ class Cluster:
         namespace: str | None = None,
         uid: str | None = None,
         propagation: Propagation = "background",
+        *,
+        missing_ok: bool = False,
     ) -> Coroutine[Any, Any, None]:
         """
         Delete an object. Raises `NotFound`, or `Conflict` if it does not have the given `uid`.
 
         `propagation` decides what happens to the objects that it owns: they are deleted after it (`"background"`),
         deleted before it (`"foreground"`), or kept (`"orphan"`).
+
+        With `missing_ok`, do nothing if the object is missing, as defined for `get`, or if the object with that name
+        has another UID than `uid`.
         """
-        return self._calls.note("delete", self._delete(resource, name, namespace, uid, propagation))
+        return self._calls.note("delete", self._delete(resource, name, namespace, uid, propagation, missing_ok))
 
     async def _delete(
-        self, resource: AnyResource, name: str, namespace: str | None, uid: str | None, propagation: Propagation
+        self,
+        resource: AnyResource,
+        name: str,
+        namespace: str | None,
+        uid: str | None,
+        propagation: Propagation,
+        missing_ok: bool = False,
     ) -> None:
         path_segment(name, "name")
         if propagation not in get_args(Propagation):
@@ -450,7 +523,12 @@ class Cluster:
             wanted = metadata(meant).get("uid") if meant else uid
             return self._writer.delete(target, name, within, uid=wanted, propagation=propagation, origin=self._origin)
 
-        await self._request(resource, send)
+        try:
+            await (self._request_if_present if missing_ok else self._request)(resource, send)
+        except Conflict as error:
+            # Only the message distinguishes a recreated object from other conflicts.
+            if not (missing_ok and re.search("UID in (the )?precondition", error.message)):
+                raise
 
     def attach_finalizer(self, name: str) -> Coroutine[Any, Any, None]:
         """Attach a finalizer to the handled object, for operators that set `finalizers.auto_attach` to false."""
@@ -490,32 +568,43 @@ class Cluster:
         namespace: str | None,
         patch: Any,
         type: PatchType,
-        subresource: str | None,
+        subresource: str | None = None,
+        is_status: bool = False,
     ) -> Body:
         path_segment(name, "name")
+        subresources.check_name(subresource)
         # Copy it, because the user may modify the dict while the request is in flight.
         wanted = as_json(patch, nulls=True)
         # A resourceVersion from the user replaces our own precondition.
-        has_own_fence = isinstance(patch, Mapping) and "resourceVersion" in (patch.get("metadata") or {})
+        has_own_fence = isinstance(wanted, dict) and "resourceVersion" in (wanted.get("metadata") or {})
 
-        def send(target: Resource) -> Awaitable[Raw]:
+        async def send(target: Resource) -> Body:
             where = self._within(target, namespace)
-            delivery = Delivery(
-                self._writer,
-                target,
-                name,
-                where,
-                origin=self._origin,
-                manager=self._manager,
-                only=None if has_own_fence else self._handled_body_if_named(target, name, where),
-                seen=self._seen.get((target.kind_name, where, name), 0),
-            )
+            options: dict[str, Any] = {
+                "origin": self._origin,
+                "manager": self._manager,
+                "only": None if has_own_fence else self._handled_body_if_named(target, name, where),
+                "seen": self._seen.get((target.kind_name, where, name), 0),
+            }
             if subresource is not None:
-                return delivery.patch_status(wanted, type)
-            return delivery.patch(wanted, type)
+                request = functools.partial(
+                    self._writer.patch, target, name, where, wanted, type=type, subresource=subresource, **options
+                )
+                return await self._subresource(target, name, where, subresource, request)
+            delivery = Delivery(self._writer, target, name, where, **options)
+            return Body.of(await (delivery.patch_status if is_status else delivery.patch)(wanted, type))
 
         with _unmask_own_conflict(wanted):
-            return Body.of(await self._request(resource, send))
+            return await self._request(resource, send)
+
+    async def _request_if_present(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T | None:
+        """Send an API request as `_request` does, but return `None` if the object or its CRD is missing."""
+        try:
+            return await self._request(resource, request)
+        except NotFound as error:
+            if not error.is_about_an_object and not isinstance(resource, Resource) and not _selector(resource).group:
+                await self._resolve(resource)  # raises for an unknown name, which is more likely a typo than a CRD
+            return None
 
     async def _request(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T:
         """
@@ -541,10 +630,7 @@ class Cluster:
     async def _resolve(self, resource: AnyResource) -> Resource:
         if isinstance(resource, Resource):
             return resource
-        if isinstance(resource, type):
-            resource = resource_args_of(resource)
-        words = (resource,) if isinstance(resource, str) else tuple(resource)
-        return await self._server.resolve(ResourceSelector.parse(*words))
+        return await self._server.resolve(_selector(resource))
 
     def _within(self, target: Resource, namespace: str | None) -> str | None:
         if not target.namespaced:
@@ -557,18 +643,36 @@ class Cluster:
             raise ApiError(message, status=400, reason="BadRequest")
         return self._namespace
 
+    def _place(self, target: Resource, meta: Raw) -> str | None:
+        """Set the namespace in a manifest's metadata, or remove it for a cluster-scoped resource, and return it."""
+        namespace = self._within(target, meta.get("namespace"))
+        if namespace is None:
+            meta.pop("namespace", None)
+        else:
+            meta["namespace"] = namespace
+        return namespace
+
     async def _complete(self, prepared: Raw, owner: AnyBody | None) -> Resource:
         """Add the namespace and the owner to a manifest, and return its resource."""
         group, _, version = prepared["apiVersion"].rpartition("/")
         # Resolve by kind, because a manifest does not contain the plural.
         target = await self._server.resolve(ResourceSelector(name=prepared["kind"], group=group, version=version))
-        meta = prepared["metadata"]
-        namespace = self._within(target, meta.get("namespace"))
-        if namespace is not None:
-            meta["namespace"] = namespace
+        self._place(target, prepared["metadata"])
         if owner is not None:
             add_owner(prepared, body_of(owner))
         return target
+
+
+def _selector(resource: str | Sequence[str] | type[Object]) -> ResourceSelector:
+    """Parse a resource name or a typed class. Raises `TypeError`."""
+    if isinstance(resource, type):
+        resource = resource_args_of(resource)
+    words = (resource,) if isinstance(resource, str) else tuple(resource)
+    try:
+        return ResourceSelector.parse(*words)
+    except TypeError:
+        subresources.check_not_in_name(words[-1] if words else None)
+        raise
 
 
 def _wrap_response(resource: AnyResource, raw: Raw) -> Any:

@@ -13,7 +13,8 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.crd.objects import Object, body_of
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
-from opkit._runtime.handlers.cluster import BlockingCluster, Cluster, HandledObject
+from opkit._runtime.handlers.blocking_cluster import BlockingCluster
+from opkit._runtime.handlers.cluster import Cluster, HandledObject
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries

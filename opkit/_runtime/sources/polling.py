@@ -25,7 +25,8 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.backoff import TokenBucket, exponential
 from opkit._registry.plan.parts import Poll
 from opkit._runtime.controller.served_resource import ServedResource
-from opkit._runtime.handlers.cluster import BlockingCluster, Cluster
+from opkit._runtime.handlers.blocking_cluster import BlockingCluster
+from opkit._runtime.handlers.cluster import Cluster
 from opkit._runtime.handlers.run import Calls, ObjectSource, Source
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Stopping

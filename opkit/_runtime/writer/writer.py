@@ -40,8 +40,8 @@ def fenced(patch: Raw | Sequence[Raw], known: Raw, subresource: str | None) -> R
     """
     Add a precondition to a patch, so that it applies to the object `known` and never to a recreated one.
 
-    The server rejects a patch with another UID. The status subresource ignores the UID, so there the precondition is
-    the resource version.
+    The server rejects a patch with another UID. Subresources may ignore the UID, so there the precondition is the
+    resource version.
     """
     meta = known.get("metadata") or {}
     if not isinstance(patch, dict):
@@ -73,6 +73,9 @@ def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], respo
 
 # Attempts of a patch for one exact object, each with the object's current version.
 _TRIES = 10
+
+# The subresources whose requests and responses always have the form of the object. A Scale, for example, does not.
+_CACHED = (None, "status")
 
 T = TypeVar("T")
 
@@ -233,14 +236,15 @@ class Writer:
 
         `only` is the body of the intended object: if that was recreated with the same name, `ObjectGone` is raised.
         `seen` is a resource version that the caller has read; the patch is never skipped because of an older cached
-        body.
+        body. A patch of a subresource other than the status is never skipped, and its response is not cached.
         """
         watched = self._watched(resource)
         bodies = watched.bodies(name, namespace) if watched is not None else ()
         if only is not None and watched is not None and bodies:
             only, bodies = await self._cached_target(resource, only, watched, bodies)
         write = Write("patch", resource, name, namespace, subresource, patch)
-        if type == "merge" and bodies:
+        is_cached = subresource in _CACHED
+        if type == "merge" and bodies and is_cached:
             for body in bodies:
                 if would_change(body, patch) or (seen and (version_number(body) or 0) < seen):
                     break
@@ -252,6 +256,11 @@ class Writer:
         send = functools.partial(
             self._cluster.patch, resource, name, namespace, type=type, subresource=subresource, manager=manager
         )
+        if not is_cached:
+            request = functools.partial(send, patch) if only is None else _PinnedPatch(self, write, only, send).send
+            response = await self._send_uncached(write, request, origin)
+            self._settled(watched, write, response)
+            return response
         if only is None:
             return await self._send(write, functools.partial(send, patch), watched, origin)
         aimed = _PinnedPatch(self, write, only, send)
@@ -396,16 +405,13 @@ class Writer:
         self._settled(self._watched(resource), write, response)
         return response
 
-    async def evict(self, pods: Resource, name: str, namespace: str | None, body: Raw) -> Raw:
-        """
-        Post an Eviction and return the Status. Its watch event is not ignored as the operator's own write, as for a
-        deletion.
-        """
-        self._lead.check(self._epoch)
-        write = Write("create", pods, name, namespace, "eviction", body)
-        if self._reports_writes:
-            self._observer.on_write(write)
-        send = functools.partial(self._cluster.create, pods, namespace=namespace, name=name, subresource="eviction")
+    async def post(
+        self, resource: Resource, name: str, namespace: str | None, subresource: str, body: Raw, *, manager: str
+    ) -> Raw:
+        """Post a body, such as an Eviction, to a subresource of an object, and return the response."""
+        send = functools.partial(
+            self._cluster.create, resource, namespace=namespace, name=name, subresource=subresource, manager=manager
+        )
 
         async def request() -> Raw:
             try:
@@ -417,7 +423,18 @@ class Writer:
             self._lead.check(self._epoch)
             return await send({**body, "apiVersion": "policy/v1beta1"})
 
-        return await self._request(write, request, None)
+        return await self._send_uncached(Write("create", resource, name, namespace, subresource, body), request, None)
+
+    async def _send_uncached(self, write: Write, request: Callable[[], Awaitable[Raw]], origin: Origin | None) -> Raw:
+        """
+        Send a write whose response may not be the object, and therefore stays out of the caches.
+
+        Its watch event is not ignored as the operator's own write, as for a deletion.
+        """
+        self._lead.check(self._epoch)
+        if self._reports_writes:
+            self._observer.on_write(write)
+        return await self._request(write, request, origin)
 
     async def _send(
         self,
@@ -498,9 +515,11 @@ class Writer:
             raise
         finally:
             self._counts[write.resource.kind_name, write.verb, result] += 1
+            written: Raw | None = response
+            if write.subresource not in _CACHED and response and response.get("kind") != write.resource.kind:
+                written = origin = None  # a Scale or a Status does not show the object; see `record`
             for listener in () if is_rejected else self.listeners:
-                # The response to an eviction does not say whether the Pod is gone or terminating.
-                listener(write, None if write.subresource == "eviction" else response, origin)
+                listener(write, written, origin)
         return response
 
     def bounded(self, request: Callable[[], Awaitable[T]]) -> Awaitable[T]:

@@ -1,0 +1,228 @@
+"""Implement the `cluster` argument of synchronous handlers."""
+
+from __future__ import annotations
+
+import asyncio
+import builtins
+from collections.abc import Coroutine
+from typing import Any, Literal, TypeVar, cast, overload
+
+from opkit._core.api.body import Body
+from opkit._core.api.protocol import PatchType, Propagation
+from opkit._core.crd.objects import Object
+from opkit._runtime.handlers.cluster import LOG_LIMIT, AnyBody, AnyResource, Cluster, Manifest, ResourceName, Typed
+from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
+
+T = TypeVar("T")
+
+
+class BlockingCluster:
+    """
+    Access the Kubernetes API from a synchronous handler. The methods are those of `Cluster`, but they block.
+
+    Blocking in the event loop's thread would deadlock. In that thread, the methods return coroutines if the handler has
+    returned one, as a decorated async function does, and raise `RuntimeError` otherwise.
+
+    ```python
+    @opkit.reconcile("example.com", "v1", "widgets")
+    def reconcile(name: str, cluster: opkit.BlockingCluster, patch: opkit.Patch):
+        deployment = cluster.get("deployments", name)
+        patch.status["ready"] = deployment.status.get("readyReplicas", 0)
+    ```
+    """
+
+    def __init__(self, access: Cluster, loop: asyncio.AbstractEventLoop) -> None:
+        self._access = access
+        self._loop = loop
+
+    def _wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        if in_loop_thread(self._loop):
+            if self._access._calls.may_await:
+                return cast(T, coroutine)
+            # Avoid a misleading "never awaited" warning.
+            coroutine.close()
+            raise RuntimeError(
+                "a synchronous handler's `cluster` can't be used in the event loop; make the handler async"
+            )
+        return wait_for(coroutine, self._loop)
+
+    @overload
+    def get(
+        self,
+        resource: type[Typed],
+        name: str,
+        namespace: str | None = None,
+        *,
+        missing_ok: Literal[False] = False,
+        subresource: None = None,
+    ) -> Typed: ...
+
+    @overload
+    def get(
+        self,
+        resource: type[Typed],
+        name: str,
+        namespace: str | None = None,
+        *,
+        missing_ok: bool,
+        subresource: None = None,
+    ) -> Typed | None: ...
+
+    @overload
+    def get(
+        self,
+        resource: ResourceName,
+        name: str,
+        namespace: str | None = None,
+        *,
+        missing_ok: Literal[False] = False,
+        subresource: str | None = None,
+    ) -> Body: ...
+
+    @overload
+    def get(
+        self,
+        resource: ResourceName,
+        name: str,
+        namespace: str | None = None,
+        *,
+        missing_ok: bool,
+        subresource: str | None = None,
+    ) -> Body | None: ...
+
+    @overload
+    def get(
+        self,
+        resource: type[Object],
+        name: str,
+        namespace: str | None = None,
+        *,
+        missing_ok: Literal[False] = False,
+        subresource: str,
+    ) -> Body: ...
+
+    @overload
+    def get(
+        self, resource: type[Object], name: str, namespace: str | None = None, *, missing_ok: bool, subresource: str
+    ) -> Body | None: ...
+
+    def get(
+        self,
+        resource: Any,
+        name: str,
+        namespace: str | None = None,
+        *,
+        missing_ok: bool = False,
+        subresource: str | None = None,
+    ) -> Any:
+        return self._wait(self._access.get(resource, name, namespace, missing_ok=missing_ok, subresource=subresource))
+
+    def logs(
+        self,
+        name: str,
+        namespace: str | None = None,
+        *,
+        container: str | None = None,
+        tail_lines: int | None = None,
+        since_seconds: int | None = None,
+        previous: bool = False,
+        timestamps: bool = False,
+        limit_bytes: int = LOG_LIMIT,
+    ) -> str:
+        return self._wait(
+            self._access.logs(
+                name,
+                namespace,
+                container=container,
+                tail_lines=tail_lines,
+                since_seconds=since_seconds,
+                previous=previous,
+                timestamps=timestamps,
+                limit_bytes=limit_bytes,
+            )
+        )
+
+    @overload
+    def list(
+        self,
+        resource: type[Typed],
+        namespace: str | None = None,
+        label_selector: str | None = None,
+        field_selector: str | None = None,
+    ) -> builtins.list[Typed]: ...
+
+    @overload
+    def list(
+        self,
+        resource: ResourceName,
+        namespace: str | None = None,
+        label_selector: str | None = None,
+        field_selector: str | None = None,
+    ) -> builtins.list[Body]: ...
+
+    def list(
+        self,
+        resource: Any,
+        namespace: str | None = None,
+        label_selector: str | None = None,
+        field_selector: str | None = None,
+    ) -> builtins.list[Any]:
+        found: builtins.list[Any] = self._wait(self._access.list(resource, namespace, label_selector, field_selector))
+        return found
+
+    def create(
+        self,
+        body: Manifest,
+        owner: AnyBody | None = None,
+        *,
+        subresource: str | None = None,
+        resource: AnyResource | None = None,
+    ) -> Body:
+        return self._wait(self._access.create(body, owner, subresource=subresource, resource=resource))
+
+    def apply(
+        self,
+        body: Manifest,
+        owner: AnyBody | None = None,
+        force: bool = False,
+        manager: str | None = None,
+    ) -> Body:
+        return self._wait(self._access.apply(body, owner, force, manager))
+
+    def patch(
+        self,
+        resource: AnyResource,
+        name: str,
+        namespace: str | None,
+        patch: Any,
+        type: PatchType = "merge",
+        *,
+        subresource: str | None = None,
+    ) -> Body:
+        return self._wait(self._access.patch(resource, name, namespace, patch, type, subresource=subresource))
+
+    def patch_status(
+        self, resource: AnyResource, name: str, namespace: str | None, patch: Any, type: PatchType = "merge"
+    ) -> Body:
+        return self._wait(self._access.patch_status(resource, name, namespace, patch, type))
+
+    def replace(self, body: Manifest) -> Body:
+        return self._wait(self._access.replace(body))
+
+    def delete(
+        self,
+        resource: AnyResource,
+        name: str,
+        namespace: str | None = None,
+        uid: str | None = None,
+        propagation: Propagation = "background",
+        *,
+        missing_ok: bool = False,
+    ) -> None:
+        return self._wait(self._access.delete(resource, name, namespace, uid, propagation, missing_ok=missing_ok))
+
+    def attach_finalizer(self, name: str) -> None:
+        return self._wait(self._access.attach_finalizer(name))
+
+    def detach_finalizer(self, name: str) -> None:
+        return self._wait(self._access.detach_finalizer(name))
