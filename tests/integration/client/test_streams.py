@@ -2,7 +2,6 @@
 
 import asyncio
 import base64
-import contextlib
 import json
 
 import aiohttp.web
@@ -55,7 +54,7 @@ def test_exec_uses_the_operator_credentials_and_does_not_disturb_other_handlers(
             entry = {"server": server.url, "certificate-authority-data": base64.b64encode(authority.pem).decode()}
             cluster = await server.cluster(kubeconfig=kubeconfig(tmp_path / "config", entry))
             api = make_client("kubernetes", cluster.credentials())
-            with contextlib.closing(api.rest_client):
+            with api.rest_client.pool_manager:
                 commands = asyncio.gather(
                     *(asyncio.to_thread(execute, api, "web", "default", ["echo", word]) for word in "ab")
                 )

@@ -38,9 +38,31 @@ def cluster(store, clock):
 
 
 def pods(cluster):
-    """Pods are never scheduled and never run: they stay `Pending`. Deleting or evicting one has no grace period."""
+    """
+    Pods are not scheduled and never run: they stay `Pending`. Deleting or evicting one has no grace period. There is no
+    exec, attach, port-forward or proxy.
+    """
     pod = cluster.create("Pod", "a", spec=POD)
     assert pod["status"]["phase"] == "Pending" and "nodeName" not in pod["spec"]
+    assert cluster.store.endpoint_of(pod).version.subresources.isdisjoint({"exec", "attach", "portforward", "proxy"})
+
+
+def resizes(cluster):
+    """
+    A patch of a Pod's `resize` or `ephemeralcontainers` is validated as a new Pod would be, so a change of the QoS
+    class is not rejected.
+    """
+    endpoint = cluster.store.endpoint_of(cluster.create("Pod", "a", spec=POD))
+    patch = {"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}}}]}}
+    pod = cluster.store.patch(endpoint, "a", "default", patch, "strategic", Options(subresource="resize")).body()
+    assert pod["spec"]["containers"][0]["resources"] == {"requests": {"cpu": "1"}}
+
+
+def tokens(cluster):
+    """A TokenRequest returns a random string, which is not a credential."""
+    endpoint = cluster.store.endpoint_of(cluster.create("ServiceAccount", "a"))
+    issued = cluster.store.create_subresource(endpoint, "a", "default", {}, Options(subresource="token"))
+    assert re.fullmatch("[-0-9a-f]+", issued["status"]["token"])
 
 
 def workloads(cluster):
@@ -145,7 +167,22 @@ def kinds(cluster):
             cluster.create(kind, "a", version)
 
 
-ABSENT = [pods, workloads, budgets, services, volumes, accounts, permissions, quotas, webhooks, events, rules, kinds]
+ABSENT = [
+    pods,
+    resizes,
+    tokens,
+    workloads,
+    budgets,
+    services,
+    volumes,
+    accounts,
+    permissions,
+    quotas,
+    webhooks,
+    events,
+    rules,
+    kinds,
+]
 
 
 @pytest.mark.parametrize("check", ABSENT, ids=lambda check: check.__name__)

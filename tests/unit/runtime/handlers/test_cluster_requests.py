@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import copy
 import datetime
 
 import pydantic
@@ -289,7 +288,6 @@ def test_logs_returns_the_selected_part(run, options, expected):
 )
 def test_a_library_object_is_sent_and_left_unchanged(run, verb, make):
     body = make()
-    before = copy.deepcopy(vars(body))
     op, _ = run(lambda cluster: getattr(cluster, verb)(body))
     assert op.writes()[0].body == {
         "apiVersion": "v1",
@@ -297,7 +295,7 @@ def test_a_library_object_is_sent_and_left_unchanged(run, verb, make):
         "metadata": {"name": "a", "namespace": "default"},
         "binaryData": {"key": "eA=="},
     }
-    assert op.exists("configmaps", "a") and vars(body) == before
+    assert op.exists("configmaps", "a") and repr(getattr(body, "obj", body)) == repr(getattr(make(), "obj", make()))
 
 
 @pytest.mark.rule("7.24")
