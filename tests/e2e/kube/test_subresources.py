@@ -143,6 +143,29 @@ def test_resize_and_ephemeral_containers(in_handler):
     in_handler(check)
 
 
+@pytest.mark.rule("7.22")
+def test_a_handler_scales_its_own_custom_object(api, namespace, registry, running):
+    crd = definition("pools", "Pool")
+    paths = {"specReplicasPath": ".spec.size", "statusReplicasPath": ".status.size"}
+    crd["spec"]["versions"][0]["subresources"]["scale"] = paths
+    api.post(CRDS, crd).ok(201)
+    pools = Things(api, namespace, "pools", "Pool")
+    eventually(lambda: api.get(pools.path).status == 200)
+
+    @opkit.reconcile(GROUP, "v1", "pools", registry=registry)
+    async def reconcile(name, spec, resource, cluster, patch):
+        if spec["size"] == 3:
+            return
+        # The second patch starts from an outdated resource version.
+        for size in (2, 3):
+            scale = await cluster.patch(resource, name, None, {"spec": {"replicas": size}}, subresource="scale")
+        patch.status["size"] = scale.spec["replicas"]
+
+    pools.create("a", {"size": 1})
+    with running(registry):
+        eventually(lambda: pools.get("a").get("status") == {"size": 3})
+
+
 def test_metadata_only_watch(kube):
     async def main():
         cluster = RemoteCluster(kubeconfig=kube.kubeconfig)
