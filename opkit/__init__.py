@@ -30,6 +30,7 @@ from opkit._core.config.settings import (
     WatchStrategy,
 )
 from opkit._core.crd.objects import Object
+from opkit._core.readiness import is_ready
 from opkit._core.reconcile.results import Result, failure, success
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
@@ -138,6 +139,7 @@ __all__ = [
     "failure",
     "filter",
     "finalizer",
+    "is_ready",
     "login",
     "poll",
     "probe",
