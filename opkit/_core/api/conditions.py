@@ -77,6 +77,7 @@ class Conditions:
         self._generation: int | None = (body.get("metadata") or {}).get("generation") if has_generation else None
         self._now = now
         self._changes: dict[str, Condition | None] = {}
+        self._was_read = False
 
     def set(self, type: str, status: bool | str | None, reason: str, message: str = "") -> bool:
         """
@@ -105,6 +106,7 @@ class Conditions:
         return any(one.type == type and one.status == "True" for one in self)
 
     def __iter__(self) -> Iterator[Condition]:
+        self._was_read = True
         return map(_read, self._seen())
 
     def _change(self, type: str, wanted: Condition | None) -> bool:
@@ -119,6 +121,16 @@ class Conditions:
 def are_changed(conditions: Conditions) -> bool:
     """Return whether a handler set or removed any condition, even without changing its value."""
     return bool(conditions._changes)
+
+
+def is_changed(conditions: Conditions, type: str) -> bool:
+    """Return whether a handler set or removed the condition of this type, even without changing its value."""
+    return type in conditions._changes
+
+
+def were_read(conditions: Conditions) -> bool:
+    """Return whether a handler looked at any condition."""
+    return conditions._was_read
 
 
 def applied(conditions: Conditions, to: list[dict[str, Any]]) -> list[dict[str, Any]]:

@@ -140,6 +140,10 @@ class Report:
     """
     handler: str = ""
     duration: float = 0.0
+    validation_error: str = ""
+    """Why the object failed validation, if the `on_invalid` handler was called for that reason."""
+    saw_conditions: bool = False
+    """Whether the conditions that the handler set may depend on the stored ones."""
 
     @property
     def requeue_after(self) -> float | None:

@@ -23,9 +23,10 @@ from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._registry.declarations.declarations import FromSettings
 from opkit._registry.plan.parts import ControllerPlan
 from opkit._runtime.cache.predicates import PredicateChain
-from opkit._runtime.cache.store import Change, ChangeType, Store
+from opkit._runtime.cache.store import EVERYONE, Change, ChangeType, Store
 from opkit._runtime.cache.view import View
 from opkit._runtime.controller.delete_queue import DeleteQueue
+from opkit._runtime.controller.error_condition import ErrorCondition
 from opkit._runtime.controller.failure_events import FailureEvents
 from opkit._runtime.controller.finalizers import Finalizers
 from opkit._runtime.controller.foreign_finalizers import attached_by
@@ -226,6 +227,9 @@ class Controller:
             now=self._now,
             errors=self.stats.filter_errors,
         )
+        self._errors = ErrorCondition(
+            self, plan.error_condition, shared.kind.error_conditions, shared.resource, store.get, runtime.clock.wall
+        )
         self.results = self._make_results()
         self._reconciler = self._make_reconciler()
         self._reports_refusals = runtime.observer.wants("on_refusal")
@@ -249,6 +253,7 @@ class Controller:
             now=self._now,
             random=runtime.random,
             failures=FailureEvents(runtime.events, self.store.get) if runtime.settings.events.failures else None,
+            errors=self._errors,
         )
 
     def _make_reconciler(self) -> Reconciler:
@@ -264,6 +269,7 @@ class Controller:
                 auto_attach=settings.finalizers.auto_attach,
                 auto_detach=settings.finalizers.auto_detach,
                 has_condition=plan.when is not None,
+                has_error_condition=plan.error_condition is not None,
             ),
             store=self.store,
             view=self.view,
@@ -302,6 +308,9 @@ class Controller:
             change = seen
         if change.type is ChangeType.ADDED and (self._deletions is not None or self._shared.polls):
             self._on_added(change.uid)
+        errors = self._errors
+        if errors.group.by_type and change.type is ChangeType.UPDATED and errors.is_echo(change.body, change.old):
+            change = dataclasses.replace(change, origin=EVERYONE)
         result = self.predicates.evaluate(change)
         self.stats.events[change.type, result.by] += 1
         self._observer.on_event(change.uid, change.type, self.name, result.accepted, result.by or "every filter")
@@ -521,6 +530,10 @@ class Controller:
     def wants(self, raw: Raw) -> bool:
         """Return whether this controller handles an object, which need not be cached."""
         return (self._fields is None or self._fields.matches(raw)) and self.view.matches(raw)
+
+    def reconciles(self, raw: Raw) -> bool:
+        """Return whether an object matches this controller's selectors and its `when=` condition."""
+        return self._selects(raw) and self.predicates.admits(raw).accepted
 
     def is_wanted(self, raw: Raw) -> bool:
         """Return whether any controller of the resource handles an object."""

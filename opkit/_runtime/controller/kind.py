@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from typing import Protocol
 
 from opkit._runtime.cache.store import Store
+from opkit._runtime.controller.error_condition import ErrorConditions
 from opkit._runtime.controller.finalizers import FinalizerResults
 from opkit._runtime.controller.foreign_finalizers import UnknownFinalizers
 from opkit._runtime.handlers.runtime import Runtime
@@ -54,6 +55,7 @@ class KindState:
         self.memos: dict[str, Memo] = {}
         self.cleanups = FinalizerResults()
         self.unknown_finalizers = UnknownFinalizers()
+        self.error_conditions = ErrorConditions()
         self._members: list[WatchedKindVersion] = []
 
     def join(self, member: WatchedKindVersion) -> None:

@@ -14,7 +14,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol
 
 from opkit._core.api.body import Raw, is_deleting, metadata
-from opkit._core.api.conditions import are_changed
+from opkit._core.api.conditions import are_changed, were_read
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Call, Outcome, Report, Subject, skipped
 from opkit._core.reconcile.results import Result, success
@@ -85,6 +85,7 @@ class ReconcilerConfig:
     auto_detach: bool = True
     has_condition: bool = False
     """Whether the controller has a `when=` condition."""
+    has_error_condition: bool = False
     on_invalid: Handler | None = None
     """The handler that is called instead of `reconcile` if an object fails validation against the typed parameters."""
 
@@ -140,7 +141,7 @@ class Reconciler:
                 refused = _refused("reading the object", error)
                 refused.finalizing = True
                 return refused
-            return await self.finalize(raw, request)
+            return await self.finalize(raw, request, is_settled=True)
         if self._steps.has_condition and not (result := self._predicates.admits(raw)).accepted:
             return Report(Outcome.SKIPPED, why=f"filtered out by {result.by}", refused_by=result.by)
         if self._attaches:
@@ -149,7 +150,7 @@ class Reconciler:
                 return attached
             raw = attached
             if is_deleting(raw):
-                return await self.finalize(raw, request)
+                return await self.finalize(raw, request, is_settled=True)
         handler = self._steps.reconcile
         call = self._call_typed if handler.typed else self._call
         if not self._controller.secondaries.is_used:
@@ -185,16 +186,21 @@ class Reconciler:
         async with self._controller.secondaries.prepared(request.body, self._steps.delete):
             return await self._call(self._steps.delete, request.body, request, reason)
 
-    async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
+    async def finalize(
+        self, raw: Raw, request: Request, only: Collection[str] | None = None, *, is_settled: bool = False
+    ) -> Report:
         """
         Call the handlers of this operator's finalizers (or those in `only`) in order, and remove each finalizer on
         success.
+
+        `is_settled` says that the caller passes the report to `Results.settle`, which sends a failed handler's patch
+        together with the error condition.
         """
         report = skipped("being deleted, and has none of our finalizers")
         for finalizer in self._finalizers.of(raw):
             if only is not None and finalizer.name not in only:
                 continue
-            report = await self._finalize_one(finalizer, raw, request)
+            report = await self._finalize_one(finalizer, raw, request, is_settled)
             report.finalizing = True
             if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED) or report.requeue_after is not None:
                 return report
@@ -211,7 +217,7 @@ class Reconciler:
             raw = left  # the next finalizer sees spec changes made during the deletion
         return report
 
-    async def _finalize_one(self, finalizer: Finalizer, raw: Raw, request: Request) -> Report:
+    async def _finalize_one(self, finalizer: Finalizer, raw: Raw, request: Request, is_settled: bool) -> Report:
         if self._finalizers.has_succeeded(raw, finalizer.name):
             return skipped(f"{finalizer.name} has succeeded already")
         async with self._controller.secondaries.prepared(raw, finalizer.handler):
@@ -219,6 +225,8 @@ class Reconciler:
             report = await self._call(finalizer.handler, raw, request, run=run)
         if report.outcome is Outcome.SUCCESS and report.requeue_after is None and run.requeue_after is not None:
             report.result = success(run.requeue_after)
+        if is_settled and self._steps.has_error_condition and report.outcome is Outcome.FAILURE:
+            return report
         try:
             await self._results.deliver(report)
         except (ApiError, *UNSENDABLE) as error:
@@ -234,7 +242,9 @@ class Reconciler:
         except InvalidObject as error:
             if self._steps.on_invalid is not None:
                 run.errors = error.errors
-                return await self._call(self._steps.on_invalid, raw, request, run=run)
+                report = await self._call(self._steps.on_invalid, raw, request, run=run)
+                report.validation_error = str(error)
+                return report
             report = _failed(error, str(error))
             report.is_invalid, report.handler, report.subject = True, handler.name, _subject(run)
             return report
@@ -287,11 +297,25 @@ class Reconciler:
         report.patch = made.get("patch") or None
         if "conditions" in made and are_changed(run.conditions):
             report.conditions = run.conditions
+        if self._steps.has_error_condition:
+            report.saw_conditions = _saw_conditions(handler, run)
         if call is not None:
             call.duration = report.duration
             call.outcome, call.result, call.error = report.outcome, report.result, report.error
             report.call = call
         return report
+
+
+def _saw_conditions(handler: Handler, run: Run) -> bool:
+    """Return whether a handler may have left a condition alone because of its stored value."""
+    made = run.__dict__
+    if "conditions" in made and were_read(run.conditions):
+        return True
+    if "patch" not in made:
+        return False
+    if "status" in made or "status" in run.patch._models or any(one.part == "status" for one in handler.typed):
+        return True
+    return isinstance(status := run.patch.get("status"), dict) and "conditions" in status
 
 
 def _subject(run: Run) -> Subject:

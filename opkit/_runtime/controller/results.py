@@ -5,18 +5,20 @@ Process a finished reconcile: send the handler's patch (even after a failure), l
 from __future__ import annotations
 
 import asyncio
+import functools
 import logging
 import random
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from opkit._core.api.body import identity
-from opkit._core.api.conditions import Conditions
+from opkit._core.api.conditions import applied
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.reconcile.report import Outcome, Report, Subject
+from opkit._runtime.controller.error_condition import ErrorCondition, ErrorEdit
 from opkit._runtime.controller.failure_events import FailureEvents
-from opkit._runtime.controller.retry_policy import RetryPolicy, is_throttled, logger
-from opkit._runtime.writer.delivery import Delivery
+from opkit._runtime.controller.retry_policy import RetryPolicy, is_free_retry, logger
+from opkit._runtime.writer.delivery import ConditionsEdit, Delivery
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, NotFound, describe, is_not_leading, is_permanent, is_temporary, shortened
@@ -41,6 +43,7 @@ class Results:
         now: Callable[[], float],
         random: random.Random,
         failures: FailureEvents | None = None,
+        errors: ErrorCondition | None = None,
     ) -> None:
         """
         Create the result processor. Without `failures`, failed reconciles are logged but no Kubernetes Events are
@@ -54,6 +57,7 @@ class Results:
         self._now = now
         self._random = random
         self._failures = failures
+        self._errors = errors
         self.last_run: dict[str, float] = {}
         """The time when each object's last reconcile ended, by UID."""
         self.failing: dict[str, str] = {}
@@ -66,8 +70,11 @@ class Results:
         """
         Send a finished reconcile's patch, record its outcome, and return the retry, requeue or resync to queue, if any.
         """
-        if (report.patch is not None or report.conditions is not None) and report.outcome is not Outcome.CANCELLED:
-            await self._write(report)
+        edit = self._errors and self._errors.edit_for(request, report, saw_failure=request.key in self.failing)
+        if edit is not None:
+            await self._write_with_error(report, edit)
+        elif (report.patch is not None or report.conditions is not None) and report.outcome is not Outcome.CANCELLED:
+            await self._write(report, self.deliver(report))
         if report.outcome is Outcome.SUCCESS:
             if self.failing:
                 self._recovered(request.key)
@@ -79,37 +86,71 @@ class Results:
         if report.outcome is not Outcome.SKIPPED:
             self.last_run[request.key] = now
         again = self.policy.after(request, report, now, self._random)
-        if report.outcome is Outcome.FAILURE and self._failures is not None:
-            was_race = again is not None and again.conflicts > 0
-            if not (was_race or is_throttled(report)):
-                self._failures.post(request.key, report)
-        return again
+        if report.outcome is Outcome.FAILURE and self._failures is not None and not is_free_retry(request, report):
+            self._failures.post(request.key, report)
+        return again if edit is None else edit.follow_up(again, now)
 
     def _recovered(self, uid: str) -> None:
         self.invalid.discard(uid)
         if self.failing.pop(uid, None) is not None and self._failures is not None:
             self._failures.forget(uid)
 
-    async def _write(self, report: Report) -> None:
+    async def _write_with_error(self, report: Report, edit: ErrorEdit) -> None:
         """
-        Send the patch that a handler has built. A failed patch fails the reconcile, but does not replace an earlier
-        error.
+        Send a handler's patch, and set or clear the error condition.
+
+        The conditions go last, so that a rejected patch does not make the object look ready for a moment.
+        """
+        patch, conditions, subject = report.patch or {}, report.conditions, edit.subject
+        report.patch = report.conditions = None
+        status: dict[str, Any] = {}
+
+        async def send_rest() -> None:
+            nonlocal status
+            if conditions is not None:
+                _check_status(patch)
+            rest, status = edit.take(patch, conditions)
+            if rest:
+                self._warn_of_drop(subject, await self._send(subject, rest, None))
+
+        async def send_status(fields: dict[str, Any]) -> None:
+            assert self._errors is not None
+            lost = await self._send(subject, {"status": fields}, edit, fresh=edit.needs_read)
+            if edit.has_error and not {"status", "status.conditions"}.isdisjoint(lost):
+                self._errors.note_pruned(subject)
+            else:
+                self._warn_of_drop(subject, lost)
+
+        await self._write(report, send_rest())
+        outcome = report.outcome
+        if await self._write(report, send_status(status)):
+            return
+        # The handler's status may be what the server rejects, so send the error alone.
+        if edit.drop_changes() or status or report.outcome is not outcome:
+            await self._write(report, send_status({}))
+
+    async def _write(self, report: Report, sending: Awaitable[None]) -> bool:
+        """
+        Await a write, and return `False` if it failed. That fails the reconcile, but does not replace an earlier error.
         """
         try:
-            await self.deliver(report)
+            await sending
         except ApiError as error:
             if isinstance(error, NotFound) and error.is_about_an_object:
-                return  # the object was deleted, and the watch will report it
+                return True  # the object was deleted, and the watch will report it
             if is_not_leading(error):
                 raise asyncio.CancelledError from error  # the next leader repeats this reconcile
             if report.outcome is Outcome.FAILURE:
                 self.warn(report, "The patch of the failed reconcile also failed: %s", error)
-                return
-            report.by_runtime = True
-            report.fail(f"the patch failed: {error}", error)
+            else:
+                report.by_runtime = True
+                report.fail(f"the patch failed: {error}", error)
+            return False
         except UNSENDABLE as error:
             if report.outcome is not Outcome.FAILURE:
                 report.fail(f"the patch can't be sent: {describe(error)}", error)
+            return False
+        return True
 
     async def deliver(self, report: Report) -> None:
         """
@@ -124,7 +165,10 @@ class Results:
             return
         if conditions is not None:
             _check_status(patch)
-        lost = await self._send(subject, patch, conditions)
+        edit = functools.partial(applied, conditions) if conditions is not None else None
+        self._warn_of_drop(subject, await self._send(subject, patch, edit))
+
+    def _warn_of_drop(self, subject: Subject, lost: list[str]) -> None:
         if lost and not self._has_warned_of_drop:
             self._has_warned_of_drop = True
             logger.warning(
@@ -134,21 +178,23 @@ class Results:
                 extra=subject.log_fields(),
             )
 
-    async def _send(self, subject: Subject, patch: dict[str, Any], conditions: Conditions | None) -> list[str]:
+    async def _send(
+        self, subject: Subject, patch: dict[str, Any], conditions: ConditionsEdit | None, *, fresh: bool = False
+    ) -> list[str]:
         """Send a patch to the API version that it was made for, and return the fields that the server dropped."""
         served = self._resource.now
         if subject.resource.namespaced != served.namespaced:
             # A CRD's scope is immutable, so the CRD was recreated and its old objects were deleted.
             raise ObjectGone.was(subject.body)
         if subject.resource == served:
-            return await self._delivery(served, subject).send(patch, conditions)
+            return await self._delivery(served, subject).send(patch, conditions, fresh=fresh)
         try:
             # Prefer the reconcile's API version. If that is no longer served, fall back to the current one.
-            return await self._delivery(subject.resource, subject).send(patch, conditions)
+            return await self._delivery(subject.resource, subject).send(patch, conditions, fresh=fresh)
         except NotFound as error:
             if error.is_about_an_object:
                 raise
-            return await self._delivery(self._resource.now, subject).send(patch, conditions)
+            return await self._delivery(self._resource.now, subject).send(patch, conditions, fresh=fresh)
 
     def _delivery(self, resource: Resource, subject: Subject) -> Delivery:
         meta = subject.body["metadata"]
@@ -170,7 +216,7 @@ class Results:
         if report.patch is None and report.conditions is None:
             return
         if lives:
-            await self._write(report)
+            await self._write(report, self.deliver(report))
         else:
             self.warn(
                 report,
@@ -187,6 +233,8 @@ class Results:
         """Forget a deleted object's last reconcile time and error."""
         self.last_run.pop(uid, None)
         self._recovered(uid)
+        if self._errors is not None:
+            self._errors.forget(uid)
 
     def warn(self, report: Report, message: str, *details: Any) -> None:
         """

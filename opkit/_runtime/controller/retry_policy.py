@@ -105,10 +105,19 @@ def is_throttled(report: Report) -> bool:
     return report.by_runtime and isinstance(report.error, ApiError) and report.error.status == 429
 
 
-def _after_conflict(request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
+def is_free_retry(request: Request, report: Report) -> bool:
+    """Return whether a failed reconcile is retried without counting as an attempt, and so is not worth reporting."""
+    return _is_free_conflict(request, report) or is_throttled(report)
+
+
+def _is_free_conflict(request: Request, report: Report) -> bool:
     if not isinstance(report.error, ApiError) or report.error.status != 409 or isinstance(report.error, AlreadyOwned):
-        return None
-    if request.conflicts >= _FREE_CONFLICTS:
+        return False
+    return request.conflicts < _FREE_CONFLICTS
+
+
+def _after_conflict(request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
+    if not _is_free_conflict(request, report):
         return None
     again = _request(request, now + 0.1 + 0.8 * rng.random(), Trigger.RETRY)
     again.attempt, again.conflicts = request.attempt, request.conflicts + 1

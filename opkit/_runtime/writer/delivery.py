@@ -12,11 +12,11 @@ import asyncio
 import contextlib
 import functools
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata, reference, without_nulls
-from opkit._core.api.conditions import Conditions, applied, stored
+from opkit._core.api.conditions import stored
 from opkit._core.api.patches import is_safe_to_resend, would_change
 from opkit._core.api.protocol import PatchType
 from opkit._core.api.resource import Resource
@@ -33,6 +33,9 @@ _TRIES = 4
 # Delays in seconds between attempts when neither the object nor its subresource accepts a status. A busy kube-apiserver
 # 1.20 needs up to half a second to apply a CRD change.
 _PAUSES = (0.1, 0.2, 0.4, 0.8)
+
+ConditionsEdit = Callable[[list[Raw]], list[Raw]]
+"""A function from an object's stored conditions to the wanted ones. It is called again after a conflict."""
 
 
 class Delivery:
@@ -62,13 +65,15 @@ class Delivery:
             writer.patch, resource, name, namespace, origin=origin, manager=manager, only=only, seen=seen
         )
 
-    async def send(self, patch: dict[str, Any], conditions: Conditions | None = None) -> list[str]:
+    async def send(
+        self, patch: dict[str, Any], conditions: ConditionsEdit | None = None, *, fresh: bool = False
+    ) -> list[str]:
         """
         Send a merge patch: the status to the status subresource if there is one, and the rest to the object.
 
         Each part is a separate request, and is sent even if the other fails. Changed `conditions` go with the status,
-        which is then always a separate request. Return the fields that the server dropped because the schema lacks
-        them.
+        which is then always a separate request. With `fresh`, they are read from the server instead of the cache.
+        Return the fields that the server dropped because the schema lacks them.
         """
         # Merely reading `patch.status` leaves an empty map. None removes the field, and is sent.
         rest = {key: value for key, value in as_json(patch, nulls=True).items() if value != {}}
@@ -87,14 +92,14 @@ class Delivery:
                 if conditions is None:
                     lost += _missing(await self.patch_status(status), status)
                 else:
-                    lost += await self._patch_conditions(status.get("status") or {}, conditions)
+                    lost += await self._patch_conditions(status.get("status") or {}, conditions, fresh)
             except ApiError as error:
                 failed = failed or error
         if failed is not None:
             raise failed
         return lost
 
-    async def _patch_conditions(self, status: Raw, conditions: Conditions) -> list[str]:
+    async def _patch_conditions(self, status: Raw, conditions: ConditionsEdit, fresh: bool) -> list[str]:
         """
         Send a status with conditions, and return the fields that the server dropped.
 
@@ -103,13 +108,15 @@ class Delivery:
         """
         assert self._only is not None
         known = self._writer.newest(self._resource, self._only)
+        if fresh:
+            known = await self._writer.fresh(self._resource, known)
         for tries_left in reversed(range(_TRIES)):
             before = stored(known)
             if before is None:
                 logger.warning(
                     "The conditions of %s are not a valid list of conditions, and will be replaced.", reference(known)
                 )
-            wanted = applied(conditions, before or [])
+            wanted = conditions(before or [])
             if wanted == before:
                 return _missing(await self.patch_status({"status": status}), {"status": status}) if status else []
             meta = metadata(known)
