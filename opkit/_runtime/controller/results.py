@@ -70,7 +70,8 @@ class Results:
         """
         Send a finished reconcile's patch, record its outcome, and return the retry, requeue or resync to queue, if any.
         """
-        edit = self._errors and self._errors.edit_for(request, report, saw_failure=request.key in self.failing)
+        errors = self._errors
+        edit = errors.edit_for(request, report, saw_failure=request.key in self.failing) if errors else None
         if edit is not None:
             await self._write_with_error(report, edit)
         elif (report.patch is not None or report.conditions is not None) and report.outcome is not Outcome.CANCELLED:
