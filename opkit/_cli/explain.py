@@ -33,7 +33,7 @@ from opkit._endpoints.status.formatting import describe_triggers, duration, form
 @status_client_options
 def explain(client: StatusClient, resource: str, name: str, namespace: str | None, follow: bool, output: str) -> None:
     """
-    Show why an object was or was not reconciled: its recent events and reconciles, oldest first.
+    Show why an object was or was not reconciled: its recent events, reconciles and writes, oldest first.
 
     RESOURCE is a plural, singular, kind or short name. Without --url, the operator running on this machine is queried.
     The exit status is 1 if the operator is unreachable, and 3 if it does not know the object.

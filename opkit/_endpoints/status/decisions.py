@@ -45,7 +45,15 @@ def describe_decisions(decisions: Iterable[Decision]) -> list[Line]:
     history = _CollapsedHistory()
     for decision in _relevant(decisions):
         history.add(decision)
-    return [_line(entry, _prefixes(history.decisions)) for entry in history.decisions]
+    prefixes = _prefixes(history.decisions)
+    return [_line(part, prefixes) for entry in history.decisions for part in _parts(entry)]
+
+
+def _parts(entry: Decision) -> list[Decision]:
+    """Split a group of writes to other objects into one entry for each line."""
+    if entry["what"] != "writes":
+        return [entry]
+    return [{**entry, "write": one} for one in entry["writes"]] + ([entry] if entry["more"] else [])
 
 
 class _CollapsedHistory:
@@ -119,6 +127,7 @@ def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
             ]
             requests = [other for other in requests if other not in causes]
             entry = {**entry, "sources": tuple(dict.fromkeys(other["source"] for other in causes))}
+            entry["more_sources"] = sum(other.get("more_sources", 0) for other in causes)
         if entry["what"] == "request" and entry["added"] in _AS_ASKED and not entry["due_in"]:
             continue  # the run itself is shown instead
         if entry["what"] == "event":
@@ -139,7 +148,8 @@ def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
 def _repeat_key(entry: Decision) -> Hashable:
     """Return a key that is equal for two entries of an object's history if one merely repeats the other."""
     names = ("what", "controller", "type", "outcome", "message", "verb", "resource", "subresource", "sent", "why")
-    return tuple(entry.get(name) for name in (*names, "sources", "subject"))
+    writes = tuple(tuple(one.values()) for one in entry.get("writes", ()))
+    return (writes, *(entry.get(name) for name in (*names, "sources", "subject", "more", "more_deletions")))
 
 
 def _prefixes(decisions: Iterable[Decision]) -> dict[str, str]:
@@ -203,7 +213,8 @@ def _request(entry: Decision) -> str:
 
 
 def _run(entry: Decision) -> str:
-    failed, why = entry["outcome"] == "failure", describe_triggers(entry["trigger"], entry.get("sources", ()))
+    failed = entry["outcome"] == "failure"
+    why = describe_triggers(entry["trigger"], entry.get("sources", ()), entry.get("more_sources", 0))
     again = " again" if "RETRY" in entry["trigger"] else ""
     how = f"failed{again}: {one_line(entry['message'])}" if failed else entry["outcome"]
     subject = entry["subject"]
@@ -221,6 +232,21 @@ def _run(entry: Decision) -> str:
 def _write(entry: Decision) -> str:
     what = f"{entry['verb']} of {entry['resource']}" + (f"/{entry['subresource']}" if entry["subresource"] else "")
     return f"{what} was sent{_times(entry)}" if entry["sent"] else f"{what} was not sent: it {entry['why']}"
+
+
+_DONE = {"apply": "applied", "create": "created", "delete": "deleted", "patch": "patched", "replace": "replaced"}
+
+
+def _writes(entry: Decision) -> str:
+    if (write := entry.get("write")) is None:
+        more, deletions = entry["more"], entry["more_deletions"]
+        including = f", including {deletions} deletion{'s' if deletions > 1 else ''}" if deletions else ""
+        return f"and {more} more write{'s' if more > 1 else ''} to other objects{including}{_times(entry)}"
+    target = f"{write['kind']} {'/'.join(filter(None, (write['namespace'], write['name'])))}"
+    target = one_line(f"the {write['subresource']} of {target}" if write["subresource"] else target)
+    if not write["confirmed"]:
+        return f"tried to {write['verb']} {target}; the outcome is unknown{_times(entry)}"
+    return f"{_DONE.get(write['verb'], write['verb'])} {target}{_times(entry)}"
 
 
 def _next(entry: Decision) -> str:
@@ -246,6 +272,7 @@ _SENTENCES: dict[str, tuple[str, Callable[[Decision], str]]] = {
     "request": ("request", _request),
     "run": ("run", _run),
     "write": ("write", _write),
+    "writes": ("write", _writes),
     "next": ("next", _next),
     "dropped": ("ignored", _dropped),
     "warning": ("warning", _warning),

@@ -8,6 +8,7 @@ is eventually disconnected.
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
 import json
 from collections.abc import AsyncGenerator, AsyncIterator
@@ -117,14 +118,14 @@ async def _send(
 
 def new_entries(before: list[Any], now: list[Any]) -> list[Any]:
     """
-    Return the entries of the log `now` that are new since its earlier copy `before`. Old entries may have been dropped.
+    Return the entries of the log `now` that are new since its earlier copy `before`. Any entry may have been dropped.
     """
-    keys = [(one["at"], one["what"]) for one in before]
-    for start in range(len(keys)):
-        rest = keys[start:]
-        if [(one["at"], one["what"]) for one in now[: len(rest)]] == rest:
-            return now[len(rest) :]
-    return now
+    known, new = collections.Counter((one["at"], one["what"]) for one in before), []
+    for one in now:
+        known[key := (one["at"], one["what"])] -= 1
+        if known[key] < 0:
+            new.append(one)
+    return new
 
 
 def _without_volatile_fields(data: Any) -> Any:

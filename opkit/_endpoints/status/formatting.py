@@ -25,13 +25,15 @@ _REASONS = {
 _SOURCES = 3
 
 
-def describe_triggers(triggers: Collection[str], sources: Sequence[str] = ()) -> str:
+def describe_triggers(triggers: Collection[str], sources: Sequence[str] = (), more: int = 0) -> str:
     """
     Return the cause of a reconcile as a phrase, such as "the object changed".
 
-    `sources` names the related objects whose changes triggered the reconcile, if they are known.
+    `sources` names the related objects whose changes triggered the reconcile, if they are known. `more` counts those
+    that it omits.
     """
-    named = [*sources[:_SOURCES], f"{len(sources) - _SOURCES} more"] if len(sources) > _SOURCES else sources
+    more += len(sources[_SOURCES:])
+    named = [*sources[:_SOURCES], f"{more} more"] if more else sources
     reasons = {**_REASONS, "SECONDARY": f"{one_line(join_names(named))} changed"} if sources else _REASONS
     known = [reason for trigger, reason in reasons.items() if trigger in triggers]
     others = sorted(trigger for trigger in triggers if trigger not in _REASONS)

@@ -207,6 +207,8 @@ class Controller:
         self._coordinator = shared.kind.coordinator
         self._observer = shared.kind.observer
         self._decision_log = shared.kind.decision_log
+        if shared.kind.note_write not in runtime.writer.listeners:
+            runtime.writer.listeners.append(shared.kind.note_write)
         settings = runtime.settings
         self.stats = runtime.counters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
         # Include the resource: controllers of different resources may share a name, but are different write origins.
@@ -477,6 +479,7 @@ class Controller:
             report = undecodable("it is nested too deeply")
         if lead.is_elected and not lead.is_held_since(epoch):
             raise asyncio.CancelledError  # the failure would only reflect the lost leadership
+        self._runtime.flush_client_writes()  # so that the history lists them before this reconcile's result
         again = await self.results.settle(request, report)
         now = self._now()
         self.note_run(request, report, again, now)

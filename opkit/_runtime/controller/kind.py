@@ -10,19 +10,24 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Protocol
 
-from opkit._runtime.cache.store import Store
+from opkit._core.api.body import Raw, metadata
+from opkit._core.api.resource import Resource
+from opkit._runtime.cache.store import Origin, Store
 from opkit._runtime.controller.error_condition import ErrorConditions
 from opkit._runtime.controller.finalizers import FinalizerResults
 from opkit._runtime.controller.foreign_finalizers import UnknownFinalizers
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Memo
-from opkit._runtime.observers.decision_log import DecisionLog
-from opkit._runtime.observers.observer import Observers
+from opkit._runtime.observers.decision_log import DecisionLog, OtherWrite
+from opkit._runtime.observers.observer import Observers, Write
 from opkit._workqueue.coordinator import Coordinator
 
 
 class WatchedKindVersion(Protocol):
     """Expose the caches and pending delete handler calls of one watched API version of a kind."""
+
+    @property
+    def resource(self) -> Resource: ...
 
     @property
     def stores(self) -> dict[tuple[str | None, str | None], Store]: ...
@@ -61,6 +66,32 @@ class KindState:
     def join(self, member: WatchedKindVersion) -> None:
         """Register a watched API version of this kind."""
         self._members.append(member)
+
+    def note_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
+        """Add a write to the history of the object of this kind whose reconcile sent it, if it is to another object."""
+        if origin is None or not self.decision_log.knows(uid := origin[1]):
+            return
+        body = response or {}
+        is_status = body.get("kind") == "Status"
+        target = (body.get("details") if is_status else body.get("metadata")) or {}
+        if target.get("uid") == uid or (not target.get("uid") and self._names(write, uid)):
+            return
+        # An injected client knows only the plural, and the server may have generated the name.
+        kind = write.resource.kind or (not is_status and body.get("kind")) or write.resource.kind_name
+        name = write.name or target.get("name")
+        namespace = write.namespace if write.resource.namespaced else None
+        self.decision_log.note_write(
+            uid,
+            origin[0].rpartition("@")[0] or origin[0],
+            OtherWrite(write.verb, kind, namespace, name, write.subresource, response is not None),
+        )
+
+    def _names(self, write: Write, uid: str) -> bool:
+        """Return whether a write is addressed to the cached object with this UID."""
+        raw = next((raw for store in self._stores() if (raw := store.get(uid)) is not None), None)
+        if raw is None or not any(write.resource.kind_key == one.resource.kind_key for one in self._members):
+            return False
+        return (write.name, write.namespace) == (metadata(raw).get("name"), metadata(raw).get("namespace"))
 
     def forget(self, uid: str, name: str) -> None:
         """

@@ -8,8 +8,8 @@ demand. Object bodies are never kept.
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
 
 from opkit._core.api.body import Raw
 from opkit._core.reconcile.report import Outcome, Report, run_id
@@ -25,6 +25,12 @@ _FULL = KEPT + 10  # trim in batches, not after every decision
 _CHANGES = 5
 """The number of updates by other clients that always stay in an object's history. Retries would soon push them out."""
 
+_WRITES = 10
+"""The number of consecutive writes to other objects that are named. Deletions come first, up to twice as many."""
+
+_SOURCES = 10
+"""The number of consecutive requests by secondary objects that are kept. The last one counts any further requests."""
+
 _GONE = 200
 """The number of most recently deleted objects per kind whose history is kept for `opkit explain`."""
 
@@ -34,12 +40,24 @@ _FIELDS: dict[str, tuple[str, ...]] = {
     "request": ("controller", "trigger", "added", "due_in", "attempt"),
     "run": ("controller", "handler", "attempt", "trigger", "outcome", "duration", "message", "run", "finalizing"),
     "write": ("verb", "resource", "subresource", "sent", "why"),
+    "writes": ("controller", "writes", "more", "more_deletions"),
     "next": ("controller", "due_in", "trigger", "attempt"),
     "dropped": ("controller", "why"),
     "warning": ("message",),
 }
 
 Decision = tuple[Any, ...]
+
+
+class OtherWrite(NamedTuple):
+    """Describe a reconcile's write to another object, such as a child."""
+
+    verb: str
+    kind: str
+    namespace: str | None
+    name: str | None
+    subresource: str | None
+    confirmed: bool
 
 
 class DecisionLog(Observer):
@@ -81,8 +99,43 @@ class DecisionLog(Observer):
 
     def note_source(self, uid: str, resource: str, namespace: str | None, name: str) -> None:
         """Record which secondary object's change caused the reconcile that was just queued for an object."""
-        if (decisions := self._decisions.get(uid)) and decisions[-1][1] == "request":
-            decisions[-1] = (*decisions[-1][:7], resource, namespace, name)
+        if not (decisions := self._decisions.get(uid)) or decisions[-1][1] != "request":
+            return
+        request = decisions.pop()
+        # Deleting many children queues a request for each, which would push out the rest of the history.
+        places = [at for at in _since_progress(decisions) if len(decisions[at]) > 7 and decisions[at][1] == "request"]
+        places = [at for at in places if decisions[at][2] == request[2]]
+        if len(places) < _SOURCES:
+            decisions.append((*request[:7], resource, namespace, name, 0))
+        else:
+            last = decisions[places[0]]
+            decisions[places[0]] = (*last[:-1], last[-1] + 1)
+
+    def note_write(self, uid: str, controller: str, write: OtherWrite) -> None:
+        """Add a write to another object to the history of the reconciled one. Consecutive writes share one entry."""
+        decisions = self._decisions.get(uid)
+        if decisions is None and (decisions := self._gone.get(uid)) is None:
+            return
+        writes: tuple[OtherWrite, ...] = ()
+        more = more_deletions = 0
+        place = next((at for at in _since_progress(decisions) if decisions[at][1:3] == ("writes", controller)), None)
+        if place is not None:
+            *_, writes, more, more_deletions = decisions.pop(place)
+        if len(writes) < _WRITES:
+            writes += (write,)
+        elif write.verb != "delete":
+            more += 1
+        elif others := [at for at, one in enumerate(writes) if one.verb != "delete"][1:]:
+            writes, more = (*writes[: others[-1]], *writes[others[-1] + 1 :], write), more + 1
+        elif len(writes) < 2 * _WRITES:
+            writes += (write,)
+        else:
+            more, more_deletions = more + 1, more_deletions + 1
+        self._note(uid, "writes", controller, _shared(writes, decisions), more, more_deletions)
+
+    def knows(self, uid: str) -> bool:
+        """Return whether an object has a history, even if it was deleted."""
+        return uid in self._decisions or uid in self._gone
 
     def on_run(self, uid: str, controller: str, attempt: int, triggers: frozenset[Trigger], report: Report) -> None:
         if report.outcome is Outcome.SKIPPED:
@@ -170,6 +223,20 @@ class DecisionLog(Observer):
         return len(self._decisions)
 
 
+def _since_progress(decisions: list[Decision]) -> Iterator[int]:
+    """Yield the positions of the trailing events, requests and writes to other objects, newest first."""
+    for place in reversed(range(len(decisions))):
+        if decisions[place][1] not in ("event", "request", "writes"):
+            return
+        yield place
+
+
+def _shared(writes: tuple[OtherWrite, ...], decisions: list[Decision]) -> tuple[OtherWrite, ...]:
+    """Reuse the record of the newest write from the previous entry, because most reconciles repeat their writes."""
+    before = next((one[3] for one in reversed(decisions) if one[1] == "writes"), ())
+    return (*writes[:-1], before[before.index(writes[-1])]) if writes[-1] in before else writes
+
+
 def _cut(decisions: list[Decision]) -> None:
     """
     Trim an object's history to its latest entries, but keep the latest updates by other clients even if they are older.
@@ -194,14 +261,18 @@ def _render(decision: Decision) -> dict[str, Any]:
     at, kind, *details = decision
     record: dict[str, Any] = {"at": at, "what": kind}
     if kind == "request" and len(details) > len(_FIELDS[kind]):
-        *details, resource, namespace, source = details
+        *details, resource, namespace, source, more = details
+        if more:
+            record["more_sources"] = more
         record["source"] = f"{resource} {namespace}/{source}" if namespace else f"{resource} {source}"
     elif kind == "event" and len(details) > len(_FIELDS[kind]):
         *details, old, new = details
         record["generations"] = [old, new]
     for name, value in zip(_FIELDS[kind], details, strict=True):
         record[name] = sorted(str(item) for item in value) if isinstance(value, frozenset) else _plain(value)
-    if kind == "run":
+    if kind == "writes":
+        record["writes"] = [one._asdict() for one in details[1]]
+    elif kind == "run":
         record["run"] = run_id(record["run"]) if record["run"] else None
     return record
 
