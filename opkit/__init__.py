@@ -16,8 +16,10 @@ from typing import TYPE_CHECKING, Any
 
 from opkit import _aliases, filter, schema
 from opkit._core.api.body import Body, Meta
+from opkit._core.api.children import create_only
 from opkit._core.api.conditions import Condition, Conditions
 from opkit._core.api.resource import Resource
+from opkit._core.api.watch import watch
 from opkit._core.config.settings import (
     ConflictStrategy,
     LeaderElectionMode,
@@ -42,6 +44,7 @@ from opkit._registry.decorators import (
     probe,
     rbac,
     reconcile,
+    references,
     resource,
     secondary,
     shutdown,
@@ -78,7 +81,7 @@ if TYPE_CHECKING:
     from opkit._leaderelection.shard_ownership import Scope, Shards
     from opkit._runtime.handlers.blocking_cluster import BlockingCluster
     from opkit._runtime.handlers.cluster import Cluster
-    from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Stopping
+    from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Secondary, Stopping
     from opkit._runtime.operator import Operator
 
 __all__ = [
@@ -126,6 +129,7 @@ __all__ = [
     "Retry",
     "Role",
     "Scope",
+    "Secondary",
     "Settings",
     "Shards",
     "StartupError",
@@ -136,6 +140,7 @@ __all__ = [
     "Unreachable",
     "WatchStrategy",
     "column",
+    "create_only",
     "delete",
     "failure",
     "filter",
@@ -146,6 +151,7 @@ __all__ = [
     "probe",
     "rbac",
     "reconcile",
+    "references",
     "resource",
     "scale",
     "schema",
@@ -153,6 +159,7 @@ __all__ = [
     "shutdown",
     "startup",
     "success",
+    "watch",
 ]
 
 
@@ -166,7 +173,7 @@ _ON_DEMAND = {
     "Operator": "opkit._runtime.operator",
     **dict.fromkeys(("column", "scale"), "opkit._core.crd.columns"),
     **dict.fromkeys(("Scope", "Shards"), "opkit._leaderelection.shard_ownership"),
-    **dict.fromkeys(("Event", "Memo", "Patch", "Requeue", "Stopping"), "opkit._runtime.handlers.values"),
+    **dict.fromkeys(("Event", "Memo", "Patch", "Requeue", "Secondary", "Stopping"), "opkit._runtime.handlers.values"),
 }
 _SUBMODULES = ("backlog", "metrics", "observer", "queue", "settings")
 

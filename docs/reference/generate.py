@@ -25,12 +25,12 @@ from opkit._registry.declarations.declarations import FromSettings
 from opkit._registry.declarations.signature import HandlerRole
 
 MODULES = ("filter", "schema", "testing", "metrics", "observer", "queue", "backlog")
-DECORATORS = "reconcile finalizer delete secondary poll resource rbac startup shutdown login probe"
+DECORATORS = "reconcile finalizer delete references secondary poll resource rbac startup shutdown login probe"
 ROLES = {
     "reconcile, finalizer": HandlerRole.RECONCILE,
     "on_invalid": HandlerRole.INVALID,
     "delete": HandlerRole.DELETE,
-    "mapper": HandlerRole.SECONDARY,
+    "mapper, references": HandlerRole.SECONDARY,
     "poll": HandlerRole.POLL,
     "poll with each": HandlerRole.POLL_EACH,
     "startup, shutdown, probe": HandlerRole.ACTIVITY,

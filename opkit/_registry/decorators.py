@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from opkit._core.api.body import Body
+from opkit._core.api.watch import Watch
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.crd.objects import Object, bind_resource
 from opkit._core.reconcile.retry import Retry
@@ -31,6 +32,7 @@ from opkit._registry.declarations.declarations import (
     PermissionDeclaration,
     PollDeclaration,
     ReconcileDeclaration,
+    ReferenceDeclaration,
     SecondaryDeclaration,
     SourceLocation,
     calling_frame,
@@ -78,7 +80,7 @@ _KNOWN_ELSEWHERE = {
 
 
 # Example arguments for decorators that do not name a reconciled resource.
-_EXAMPLES = {"rbac": "('secrets', verbs=['get'])"}
+_EXAMPLES = {"rbac": "('secrets', verbs=['get'])", "references": "('secrets', of='webapps')"}
 
 
 def recording_mistakes(decorator: Callable[P, R]) -> Callable[P, R]:
@@ -121,7 +123,7 @@ def reconcile(
     when: BodyFilter | None = None,
     default_filters: bool = True,
     strategy: ReconcileStrategy | None = None,
-    owns: Iterable[ResourceName] = (),
+    owns: Iterable[ResourceName | Watch] | Watch = (),
     retry: Retry | None = None,
     timeout: Seconds | FromSettings | None = FROM_SETTINGS,
     resync: Seconds | FromSettings | None = FROM_SETTINGS,
@@ -145,7 +147,8 @@ def reconcile(
       only finalizers are called; a change that makes it true triggers a reconcile.
     - `default_filters`: `False` disables the default filters, so that only your own filters apply to updates.
     - `strategy`: which updates the default filters accept.
-    - `owns`: secondary resources with owner references to this one. Their events reconcile the owner.
+    - `owns`: secondary resources with owner references to this one. Their events reconcile the owner. Each is a
+      resource name or an `opkit.watch(...)`.
     - `retry`: the retry policy for failed reconciles.
     - `timeout`: the time limit for one reconcile, in seconds; `None` means no limit.
     - `resync`: seconds after the last reconcile until an unchanged object is reconciled again; `None` disables resync.
@@ -206,10 +209,8 @@ def finalizer(
     ```python
     @opkit.finalizer("example.com", "v1", "webapps", name="example.com/remove-route")
     async def remove_route(name, cluster):
-        try:
-            await cluster.delete("configmaps", f"route-{name}", namespace="gateway")
-        except opkit.NotFound:
-            pass  # a finalizer can be called twice
+        # A finalizer can be called twice, so the ConfigMap may be gone.
+        await cluster.delete("configmaps", f"route-{name}", namespace="gateway", missing_ok=True)
     ```
     """
     return _declaring(FinalizerDeclaration, locals())
@@ -217,7 +218,7 @@ def finalizer(
 
 @recording_mistakes
 def secondary(
-    *resource: ResourceNamePart,
+    *resource: ResourceNamePart | Watch,
     of: ResourceName | None = None,
     on_add: BodyFilter | None = None,
     on_update: UpdateFilter | None = None,
@@ -228,8 +229,8 @@ def secondary(
     """
     Register a function that maps a secondary object to the primary objects that depend on it.
 
-    The function returns a name (in the secondary object's namespace), a `(namespace, name)` pair, or an iterable of
-    these.
+    Pass the secondary resource, or an `opkit.watch(...)` of it. The function returns a name (in the secondary object's
+    namespace), a `(namespace, name)` pair, or an iterable of these.
 
     - `of`: the primary resource.
     - `on_add`: a filter for additions, `(body)`. There are no default filters.
@@ -245,6 +246,31 @@ def secondary(
     ```
     """
     return _declaring(SecondaryDeclaration, locals())
+
+
+@recording_mistakes
+def references(
+    *resource: ResourceNamePart | Watch, of: ResourceName | None = None, registry: Registry | None = None
+) -> Callable[[F], F]:
+    """
+    Register a function that returns the names of the objects that a primary object refers to.
+
+    Creating, changing or deleting such an object reconciles the primary objects that refer to it, and `secondary()`
+    includes it. Pass the referenced resource, or an `opkit.watch(...)` of it.
+
+    The function takes the primary object's `body` or `spec`, and must depend on nothing else. It returns a name (in the
+    primary object's namespace), a `(namespace, name)` pair, an iterable of these, or `None`.
+
+    - `of`: the primary resource.
+    - `registry`: the registry to use.
+
+    ```python
+    @opkit.references("secrets", of="webapps")
+    def tls_secret(spec):
+        return spec.get("tlsSecretName")
+    ```
+    """
+    return _declaring(ReferenceDeclaration, locals())
 
 
 @recording_mistakes
@@ -432,6 +458,8 @@ def _unknown_option(decorator: str, name: str, options: list[str]) -> str:
     import difflib  # only needed for invalid calls
 
     close = difflib.get_close_matches(name, options, n=1)
+    if decorator in ("secondary", "references") and name in ("label_selector", "field_selector", "metadata_only"):
+        return f"{message}; pass it to opkit.watch, as in @opkit.{decorator}(opkit.watch('secrets', {name}=...), ...)"
     if name in _KNOWN_ELSEWHERE:
         return f"{message}; you may be looking for {_KNOWN_ELSEWHERE[name]}"
     if close:

@@ -138,11 +138,17 @@ class _ResourceRules:
         """Add the RBAC rules for a reconciled resource, and for the resources that it owns or watches."""
         for kind in self._named([resource.resource], resource.controllers[0].reconcile):
             self._add_primary(kind, has_finalizers=bool(resource.finalizers))
+            if any(controller.error_condition for controller in resource.controllers):
+                # Needed even if no test makes a reconcile fail.
+                self._rules.allow(kind, ("get", "patch"), "status" if kind.has_status else "")
         for controller in resource.controllers:
             for kind in self._named(controller.owns, controller.reconcile):
                 self._rules.allow(kind, {*_READ, *self._used(kind, _OWNED)})
         for secondary in resource.secondaries:
             for kind in self._named([secondary.resource], secondary.mapper):
+                self._rules.allow(kind, _READ)
+        for reference in resource.references:
+            for kind in self._named([reference.resource], reference.function):
                 self._rules.allow(kind, _READ)
 
     def _add_primary(self, kind: RbacKind, *, has_finalizers: bool) -> None:

@@ -132,17 +132,17 @@ _ALL = (
     ),
     Argument(
         "secondary",
-        "Callable[[str], list[opkit.Body]]",
-        '`secondary("deployments")` returns copies of the cached Deployments that this object owns or is '
-        "mapped to, including the operator's own writes. Given an `opkit.Object` subclass, it returns "
-        "instances of that class. Raises `opkit.NotSynced` until the resource has been listed.",
+        "opkit.Secondary",
+        '`secondary("deployments")` returns copies of the cached Deployments that this object owns, refers to or is '
+        'mapped to, including the operator\'s own writes. `secondary("deployments", name)` returns one or `None`. '
+        "Raises `opkit.NotSynced` until the resource has been listed.",
         ArgumentGroup.RUN,
     ),
     Argument(
         "cluster",
         "opkit.Cluster, or opkit.BlockingCluster in a synchronous handler",
-        "The API client: `get`, `list`, `create`, `apply`, `patch`, `patch_status`, `replace`, `delete`, "
-        "`attach_finalizer`, `detach_finalizer`.",
+        "The API client: `sync`, `get`, `list`, `create`, `apply`, `patch`, `patch_status`, `replace`, `delete`, "
+        "`logs`, `attach_finalizer`, `detach_finalizer`.",
         ArgumentGroup.API,
     ),
     Argument(

@@ -110,6 +110,10 @@ class SecondaryDeclaration(ResourceDeclaration):
     """Record an `@opkit.secondary` function, which maps a related object to the primary objects to reconcile."""
 
 
+class ReferenceDeclaration(ResourceDeclaration):
+    """Record an `@opkit.references` function, which returns the names that a primary object refers to."""
+
+
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class FilterDeclaration(ResourceDeclaration):
     """Record an event filter for a resource."""

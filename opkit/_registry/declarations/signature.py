@@ -287,6 +287,7 @@ class HandlerRole(enum.Enum):
     FINALIZER = "finalizer"
     DELETE = "delete handler"
     SECONDARY = "mapper of secondary objects"
+    REFERENCES = "references function"
     POLL = "poll"
     POLL_EACH = "per-object poll"
     ACTIVITY = "startup, shutdown, login or probe handler"
@@ -304,12 +305,12 @@ class HandlerRole(enum.Enum):
     @property
     def is_lenient(self) -> bool:
         """Return whether this type of handler is also called for objects that fail validation against its models."""
-        return self is not HandlerRole.RECONCILE
+        return self not in (HandlerRole.RECONCILE, HandlerRole.REFERENCES)
 
     @property
     def has_clients(self) -> bool:
         """Return whether this type of handler can request a `kubernetes` or `pykube` client."""
-        return self not in (HandlerRole.SECONDARY, HandlerRole.ACTIVITY)
+        return self not in (HandlerRole.SECONDARY, HandlerRole.REFERENCES, HandlerRole.ACTIVITY)
 
 
 _KNOWN = {
@@ -322,6 +323,7 @@ _KNOWN = {
         ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API, ArgumentGroup.DELETE
     ),
     HandlerRole.SECONDARY: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR),
+    HandlerRole.REFERENCES: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR),
     HandlerRole.POLL: names(ArgumentGroup.OPERATOR, ArgumentGroup.API),
     HandlerRole.POLL_EACH: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.API),
     HandlerRole.ACTIVITY: names(ArgumentGroup.OPERATOR),
@@ -359,8 +361,8 @@ def read_signature(
     name = function_name(function)
     form = _unsupported_kind(function)
     problems = [f"{name}() is {form}; a {role.value} must be a plain or an async function"] if form else []
-    # Mappers are called inside the watch loop, which must not wait.
-    if role is HandlerRole.SECONDARY and is_async(function):
+    # These are called inside the watch loop, which must not wait.
+    if role in (HandlerRole.SECONDARY, HandlerRole.REFERENCES) and is_async(function):
         problems.append(f"{name}() is async; a {role.value} is called for each event and must be synchronous")
     parameters = parameters_of(function)
     if parameters is None:

@@ -27,6 +27,7 @@ from opkit._registry.declarations.declarations import (
     PermissionDeclaration,
     PollDeclaration,
     ReconcileDeclaration,
+    ReferenceDeclaration,
     ResourceDeclaration,
     SecondaryDeclaration,
 )
@@ -161,6 +162,7 @@ _NOUNS: dict[type[Declaration], str] = {
     FilterDeclaration: "filter",
     FinalizerDeclaration: "finalizer",
     SecondaryDeclaration: "mapper of secondary objects",
+    ReferenceDeclaration: "references function",
     PollDeclaration: "poll",
 }
 
@@ -230,7 +232,9 @@ class _Compiler:
     def _name_resources(self) -> None:
         for declaration in self._declarations:
             if isinstance(declaration, ResourceDeclaration) and not isinstance(declaration, ClassDeclaration):
-                named = self.problems.attempt(declaration.place, resources.named, declaration.resource)
+                is_secondary = isinstance(declaration, (SecondaryDeclaration, ReferenceDeclaration))
+                words = resources.without_watch(declaration.resource) if is_secondary else declaration.resource
+                named = self.problems.attempt(declaration.place, resources.named, words)
                 if named is not None:
                     self._named[id(declaration)] = named
 
@@ -272,7 +276,7 @@ class _Compiler:
         """
         Return the primary resource of a handler or filter: the one in its `of=` option, or else the one that it names.
         """
-        if isinstance(declaration, (SecondaryDeclaration, PollDeclaration)):
+        if isinstance(declaration, (SecondaryDeclaration, ReferenceDeclaration, PollDeclaration)):
             return self.problems.attempt(declaration.place, options.resource, declaration.of, "of")
         return self._named.get(id(declaration))
 

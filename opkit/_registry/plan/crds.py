@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.watch import Watch
 from opkit._core.crd.objects import Object
 from opkit._registry.declarations.declarations import ClassDeclaration, Declaration
 from opkit._registry.plan import options
@@ -37,11 +38,22 @@ def declared_classes(declarations: Iterable[Declaration]) -> list[ClassDeclarati
             found[id(declaration.function)] = declaration
             continue
         named = [getattr(declaration, "resource", ()), declaration.options.get("of"), declaration.options.get("owns")]
-        for cls in (one for words in named for one in (words if isinstance(words, (tuple, list)) else (words,))):
+        for cls in _flattened(named):
             of_class = getattr(cls, "__opkit_declaration__", None) if isinstance(cls, type) else None
             if of_class is not None and of_class.function is cls:
                 found.setdefault(id(cls), of_class)
     return list(found.values())
+
+
+def _flattened(words: Any) -> Iterator[Any]:
+    """Yield the strings and classes in nested decorator arguments that name resources."""
+    if isinstance(words, Watch):
+        yield from words.resource
+    elif isinstance(words, (tuple, list)):
+        for one in words:
+            yield from _flattened(one)
+    else:
+        yield words
 
 
 def compile_definitions(declarations: Sequence[ClassDeclaration], problems: Problems) -> GeneratedCrds:

@@ -7,10 +7,12 @@ import operator
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from opkit._core.api.resource import ResourceSelector
 from opkit._registry.declarations.declarations import (
     Declaration,
     FilterDeclaration,
     PollDeclaration,
+    ReferenceDeclaration,
     ResourceDeclaration,
     SourceLocation,
 )
@@ -63,13 +65,9 @@ def compile_handler(declaration: Declaration, role: HandlerRole, problems: Probl
 
 def _object_names(declaration: Declaration) -> ObjectNames | None:
     """Return the parameter names that can mean a handler's object, or `None` if the handler has no valid resource."""
-    named = _named_by(declaration)
-    if named is None:
+    named, selector = _named_by(declaration), _own_resource(declaration)
+    if selector is None:
         return None
-    try:
-        selector = resources.named(named)
-    except (TypeError, ValueError):
-        return None  # the invalid resource is reported elsewhere
     cls = named[0] if isinstance(named, tuple) and len(named) == 1 else named
     return ObjectNames(
         str(selector),
@@ -79,11 +77,20 @@ def _object_names(declaration: Declaration) -> ObjectNames | None:
     )
 
 
+def _own_resource(declaration: Declaration) -> ResourceSelector | None:
+    """Return the resource that a handler is called for, or `None` if it has no valid one."""
+    named = _named_by(declaration)
+    try:
+        return resources.named(named) if named is not None else None
+    except (TypeError, ValueError):
+        return None  # the invalid resource is reported elsewhere
+
+
 def _named_by(declaration: Declaration) -> Any:
     """Return the decorator arguments that name the resource that a handler is called for."""
-    if isinstance(declaration, ResourceDeclaration):
-        return declaration.resource
-    return declaration.of if isinstance(declaration, PollDeclaration) else None
+    if isinstance(declaration, (PollDeclaration, ReferenceDeclaration)):
+        return declaration.of
+    return resources.without_watch(declaration.resource) if isinstance(declaration, ResourceDeclaration) else None
 
 
 def _typed_problems(signature: Signature, declaration: Declaration) -> Iterator[str]:
@@ -103,7 +110,7 @@ def _typed_problems(signature: Signature, declaration: Declaration) -> Iterator[
                 models.adapter(one.type)
             except TypeError as error:
                 yield f"{name}() is annotated with {_shown(one.type)}: {error}"
-        elif not resources.named(one.type).may_equal(resources.named(_named_by(declaration))):
+        elif (own := _own_resource(declaration)) is not None and not resources.named(one.type).may_equal(own):
             yield f"{name}() is annotated with {one.type.__name__}, which is the class of another resource"
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._registry.declarations.declarations import (
     Declaration,
     DeleteDeclaration,
@@ -14,12 +15,13 @@ from opkit._registry.declarations.declarations import (
     FinalizerDeclaration,
     PollDeclaration,
     ReconcileDeclaration,
+    ReferenceDeclaration,
     SecondaryDeclaration,
 )
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options
 from opkit._registry.plan.functions import compile_filter, compile_filters, compile_handler, declared_filter
-from opkit._registry.plan.parts import ControllerPlan, Finalizer, Handler, Poll, ResourcePlan, Secondary
+from opkit._registry.plan.parts import ControllerPlan, Finalizer, Handler, Poll, Reference, ResourcePlan, Secondary
 from opkit._registry.plan.problems import Problems
 from opkit._registry.predicates.expressions import FilterKind, function_name
 
@@ -35,11 +37,12 @@ class ResourceGroup:
         self.filters: list[FilterDeclaration] = []
         self.finalizers: list[FinalizerDeclaration] = []
         self.secondaries: list[tuple[ResourceSelector, SecondaryDeclaration]] = []
+        self.references: list[tuple[ResourceSelector, ReferenceDeclaration]] = []
         self.polls: list[PollDeclaration] = []
 
     def take(self, declaration: Declaration, resource: ResourceSelector) -> None:
         """
-        Add a handler or filter. `resource` is the one in its decorator: for `@opkit.secondary`, the secondary resource.
+        Add a handler or filter. `resource` is the one in its decorator, which may be a secondary resource.
         """
         match declaration:
             case ReconcileDeclaration():
@@ -52,6 +55,8 @@ class ResourceGroup:
                 self.finalizers.append(declaration)
             case SecondaryDeclaration():
                 self.secondaries.append((resource, declaration))
+            case ReferenceDeclaration():
+                self.references.append((resource, declaration))
             case PollDeclaration():
                 self.polls.append(declaration)
 
@@ -79,6 +84,7 @@ class ResourceGroup:
             finalizers=self._finalizers(),
             secondaries=tuple(self._secondary(resource, one) for resource, one in self.secondaries),
             polls=tuple(self._poll(one) for one in self.polls),
+            references=tuple(self._reference(resource, one) for resource, one in self.references),
         )
 
     def _name(self, declaration: ReconcileDeclaration) -> str:
@@ -157,6 +163,7 @@ class ResourceGroup:
             delete=delete,
             filters=compile_filters(declaration, filters, self.problems),
             when=compile_filter(declaration.when, FilterKind.GENERIC, "when", place, self.problems),
+            owned=attempt(place, options.watched, declaration.owns, "owns") or (),
             **checked,
         )
 
@@ -218,7 +225,15 @@ class ResourceGroup:
             of=self.resource,
             mapper=compile_handler(declaration, HandlerRole.SECONDARY, self.problems),
             filters=compile_filters(declaration, (), self.problems),
+            watch=self._watch(declaration),
         )
+
+    def _reference(self, resource: ResourceSelector, declaration: ReferenceDeclaration) -> Reference:
+        function = compile_handler(declaration, HandlerRole.REFERENCES, self.problems)
+        return Reference(resource, function, self._watch(declaration))
+
+    def _watch(self, declaration: SecondaryDeclaration | ReferenceDeclaration) -> WatchOptions:
+        return self.problems.attempt(declaration.place, options.watch, declaration.resource) or EVERYTHING
 
     def _poll(self, declaration: PollDeclaration) -> Poll:
         place, attempt = declaration.place, self.problems.attempt

@@ -10,11 +10,13 @@ from opkit._core.api.conditions import is_condition_type
 from opkit._core.api.names import DOMAIN, KEY, bounded
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import FieldSelector, LabelSelector
+from opkit._core.api.watch import EVERYTHING, Watch, WatchOptions
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
-from opkit._registry.plan.resources import named
+from opkit._registry.plan.parts import Watched
+from opkit._registry.plan.resources import named, watch_in, without_watch
 from opkit._registry.predicates.expressions import Filter, FilterKind, FunctionFilter, function_name
 
 _DOMAIN = bounded(DOMAIN, 253)
@@ -79,7 +81,7 @@ def resource(value: Any, what: str) -> ResourceSelector:
     """
     Parse a decorator option that names a resource: a string, a tuple of name parts, or an `opkit.Object` subclass.
     """
-    if not isinstance(value, (str, tuple, list, type)):
+    if not isinstance(value, (str, tuple, list, type, Watch)):
         raise TypeError(
             f'{what} must be a resource, as in "webapps" or ("example.com", "v1", "webapps"), not {value!r}'
         )
@@ -89,15 +91,26 @@ def resource(value: Any, what: str) -> ResourceSelector:
         raise TypeError(f"{what}={value!r}: {error}") from None
 
 
-def resources(value: Any, what: str) -> tuple[ResourceSelector, ...]:
-    """Parse a list of resources. A single string or class counts as a list of one."""
-    if isinstance(value, (str, type)):
+def watch(words: Any) -> WatchOptions:
+    """Validate the options of the `opkit.watch(...)` that names a secondary resource. A plain name has none."""
+    if (given := watch_in(words)) is None:
+        return EVERYTHING
+    return WatchOptions(
+        selector(given.label_selector, f"{given}: label_selector", LabelSelector.parse),
+        selector(given.field_selector, f"{given}: field_selector", FieldSelector.parse),
+        flag(given.metadata_only, f"{given}: metadata_only"),
+    )
+
+
+def watched(value: Any, what: str) -> tuple[Watched, ...]:
+    """Parse a list of secondary resources. A single string, class or `opkit.watch(...)` counts as a list of one."""
+    if isinstance(value, (str, type, Watch)):
         value = (value,)
     if not isinstance(value, Iterable):
         raise TypeError(
             f'{what} must be a list of resources, as in ["pods", ("apps", "v1", "deployments")], not {value!r}'
         )
-    found = tuple(resource(item, f"a resource in {what}") for item in value)
+    found = tuple(Watched(resource(without_watch(item), f"a resource in {what}"), watch(item)) for item in value)
     # Watch a resource only once, even if it is listed twice.
     return tuple(dict.fromkeys(found))
 
@@ -133,7 +146,6 @@ CONTROLLER: Mapping[str, Callable[[Any], Any]] = {
     "label_selector": functools.partial(selector, what="label_selector", parse=LabelSelector.parse),
     "field_selector": functools.partial(selector, what="field_selector", parse=FieldSelector.parse),
     "default_filters": functools.partial(flag, what="default_filters"),
-    "owns": functools.partial(resources, what="owns"),
     "strategy": strategy,
     "retry": retry,
     "timeout": _limit("timeout"),

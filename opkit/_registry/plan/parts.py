@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
@@ -73,6 +74,17 @@ class Filters:
     generic: Filter | None = None
 
 
+@dataclasses.dataclass(frozen=True, slots=True)
+class Watched:
+    """Name a secondary resource, with the options of its watch."""
+
+    resource: ResourceSelector
+    watch: WatchOptions = EVERYTHING
+
+    def __str__(self) -> str:
+        return f"{self.resource} ({self.watch})" if self.watch != EVERYTHING else str(self.resource)
+
+
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class ControllerPlan:
     """
@@ -95,7 +107,8 @@ class ControllerPlan:
     filters: Filters = Filters()
     when: Filter | None = None
     """The `when=` condition that an object must meet to be reconciled, checked before every reconcile."""
-    owns: tuple[ResourceSelector, ...] = ()
+    owned: tuple[Watched, ...] = ()
+    """The watches that the option `owns` declares."""
     strategy: ReconcileStrategy | None = None
     retry: Retry | None = None
     resync: float | FromSettings | None = FROM_SETTINGS
@@ -104,6 +117,11 @@ class ControllerPlan:
     """The time limit for one reconcile, in seconds; `None` means no limit."""
     error_condition: str | None = None
     """The type of the status condition that reports failed reconciles."""
+
+    @property
+    def owns(self) -> tuple[ResourceSelector, ...]:
+        """Return the resources that the option `owns` names."""
+        return tuple(dict.fromkeys(one.resource for one in self.owned))
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -116,6 +134,16 @@ class Secondary:
     of: ResourceSelector
     mapper: Handler
     filters: Filters = Filters()
+    watch: WatchOptions = EVERYTHING
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Reference:
+    """Describe a watched secondary resource, and the function that names the objects that a primary refers to."""
+
+    resource: ResourceSelector
+    function: Handler
+    watch: WatchOptions = EVERYTHING
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -142,6 +170,12 @@ class ResourcePlan:
     finalizers: tuple[Finalizer, ...] = ()
     secondaries: tuple[Secondary, ...] = ()
     polls: tuple[Poll, ...] = ()
+    references: tuple[Reference, ...] = ()
+
+    @property
+    def relations(self) -> tuple[Secondary | Reference, ...]:
+        """Return the secondary resources that a user's function relates to this resource."""
+        return (*self.secondaries, *self.references)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -186,7 +220,7 @@ class Parts:
             yield plan.resource
             for controller in plan.controllers:
                 yield from controller.owns
-            yield from (secondary.resource for secondary in plan.secondaries)
+            yield from (relation.resource for relation in plan.relations)
 
     def handlers(self) -> Iterator[Handler]:
         """Yield the reconcile, delete, finalizer and poll handlers, which may request third-party clients."""

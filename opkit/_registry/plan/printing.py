@@ -12,10 +12,22 @@ import os
 from collections.abc import Iterator
 from typing import Any
 
+from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import WatchStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
-from opkit._registry.plan.parts import ControllerPlan, Filters, Finalizer, Handler, Parts, Poll, ResourcePlan, Secondary
+from opkit._registry.plan.parts import (
+    ControllerPlan,
+    Filters,
+    Finalizer,
+    Handler,
+    Parts,
+    Poll,
+    Reference,
+    ResourcePlan,
+    Secondary,
+    Watched,
+)
 
 _FROM_SETTINGS = "from settings"
 
@@ -45,8 +57,10 @@ def _resource_lines(resource: ResourcePlan) -> Iterator[str]:
         yield "finalizers, in this order"
         yield from _indented(_finalizer_lines(resource.finalizers))
     for secondary in resource.secondaries:
-        yield f"secondary {secondary.resource}: {_handler(secondary.mapper)}"
+        yield f"secondary {Watched(secondary.resource, secondary.watch)}: {_handler(secondary.mapper)}"
         yield from _indented(_filter_lines(secondary.filters))
+    for reference in resource.references:
+        yield f"references {Watched(reference.resource, reference.watch)}: {_handler(reference.function)}"
     for poll in resource.polls:
         each = ", each object" if poll.each else ""
         yield f"poll every {_time(poll.interval)}{each}: {_handler(poll.handler)}"
@@ -67,6 +81,10 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
                 yield _row("updates", _default_filters(controller))
             case "filters":
                 yield from _filter_lines(value)
+            case "owned" if value:
+                yield _row("owns", _option(value))
+            case "error_condition" if value:
+                yield _row("errors", f"set the condition {value} to False")
             case "retry":
                 yield _row("retry", _retry(value))
             case "resync":
@@ -140,18 +158,16 @@ def _summary(plan: Parts) -> str:
     return ", ".join(counts) + (f"; {shared} if watches are shared" if shared != each else "")
 
 
-def watches(
-    plan: Parts, strategy: WatchStrategy = WatchStrategy.PER_CONTROLLER
-) -> list[tuple[str, str | None, str | None]]:
-    """Return the watches needed per namespace, as (resource, label selector, field selector)."""
-    found: dict[tuple[str, str | None, str | None], None] = {}
+def watches(plan: Parts, strategy: WatchStrategy = WatchStrategy.PER_CONTROLLER) -> list[tuple[str, WatchOptions]]:
+    """Return the resource and options of each watch that is needed per namespace."""
+    found: dict[tuple[str, WatchOptions], None] = {}
     for resource in plan.resources:
         shared = strategy is WatchStrategy.SHARED and len(resource.controllers) > 1
         for controller in resource.controllers:
             labels = None if shared else controller.label_selector
-            found[str(resource.resource), labels, controller.field_selector] = None
-            found.update({(str(owned), None, None): None for owned in controller.owns})
-        found.update({(str(one.resource), None, None): None for one in resource.secondaries})
+            found[str(resource.resource), WatchOptions(labels, controller.field_selector)] = None
+            found.update({(str(one.resource), one.watch): None for one in controller.owned})
+        found.update({(str(one.resource), one.watch): None for one in resource.relations})
     return list(found)
 
 
@@ -164,6 +180,7 @@ def as_dict(plan: Parts) -> dict[str, Any]:
                 "controllers": [_controller_dict(one) for one in resource.controllers],
                 "finalizers": [_finalizer_dict(one) for one in resource.finalizers],
                 "secondaries": [_secondary_dict(one) for one in resource.secondaries],
+                "references": [_reference_dict(one) for one in resource.references],
                 "polls": [_poll_dict(one) for one in resource.polls],
             }
             for resource in plan.resources
@@ -175,10 +192,7 @@ def as_dict(plan: Parts) -> dict[str, Any]:
         "permissions": [dataclasses.asdict(one) for one in plan.permissions],
         "definitions": [body["metadata"]["name"] for body in plan.definitions],
         "notes": list(plan.notes),
-        "watches": [
-            {"resource": resource, "label_selector": labels, "field_selector": fields}
-            for resource, labels, fields in watches(plan)
-        ],
+        "watches": [{"resource": resource, **options._asdict()} for resource, options in watches(plan)],
     }
 
 
@@ -190,8 +204,8 @@ def _controller_dict(controller: ControllerPlan) -> dict[str, Any]:
             # Null means that the settings apply, so a disabled option is written as a string.
             value = None if value is FROM_SETTINGS else value or "off"
         options[field.name] = _plain(value)
-    del options["resource"]  # already in the enclosing object
-    return options
+    del options["resource"], options["owned"]  # the enclosing objects have the resource and the watches
+    return {**options, "owns": _plain(controller.owns)}
 
 
 def _plain(value: Any) -> Any:
@@ -229,6 +243,10 @@ def _secondary_dict(secondary: Secondary) -> dict[str, Any]:
         "mapper": _handler_dict(secondary.mapper),
         "filters": _filters_dict(secondary.filters),
     }
+
+
+def _reference_dict(reference: Reference) -> dict[str, Any]:
+    return {"resource": str(reference.resource), "function": _handler_dict(reference.function)}
 
 
 def _poll_dict(poll: Poll) -> dict[str, Any]:

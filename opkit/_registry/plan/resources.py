@@ -12,13 +12,19 @@ from collections.abc import Iterable
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.watch import Watch
 from opkit._core.crd.objects import resource_args_of
 from opkit._registry.plan.resource_names import CORE
 
 
 def named(words: Any) -> ResourceSelector:
     """Parse a resource from a string, a tuple of name parts or an `opkit.Object` subclass. Raises `TypeError`."""
-    given = (words,) if isinstance(words, (str, type)) else tuple(words)
+    given = (words,) if isinstance(words, (str, type, Watch)) else tuple(words)
+    if any(isinstance(word, Watch) for word in given):
+        raise TypeError(
+            "opkit.watch(...) stands for a whole secondary resource, in owns=, @opkit.secondary or @opkit.references; "
+            "name the resource directly here"
+        )
     if len(given) == 1 and isinstance(given[0], type):
         given = resource_args_of(given[0])
     selector = ResourceSelector.parse(*given)
@@ -26,6 +32,18 @@ def named(words: Any) -> ResourceSelector:
     if selector.group is None and selector.name.lower() in CORE:
         return dataclasses.replace(selector, group="")
     return selector
+
+
+def without_watch(words: Any) -> Any:
+    """Return the arguments that name a secondary resource, which may be wrapped in an `opkit.watch(...)`."""
+    found = watch_in(words)
+    return words if found is None else found.resource
+
+
+def watch_in(words: Any) -> Watch | None:
+    """Return the `opkit.watch(...)` that a decorator received in place of a resource's name, if any."""
+    only = words[0] if isinstance(words, tuple) and len(words) == 1 else words
+    return only if isinstance(only, Watch) else None
 
 
 def joined(one: ResourceSelector, other: ResourceSelector) -> ResourceSelector:

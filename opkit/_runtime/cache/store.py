@@ -23,6 +23,7 @@ from typing import Any
 from opkit._client.undecodable import UNDECODABLE, reason_of
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.protocol import Batch, EventType, Mark, WatchEvent
+from opkit._core.api.watch import cached_metadata
 
 OPEN = 1_000
 """
@@ -181,7 +182,8 @@ class Store:
     write's response until the watch delivers the same version.
     """
 
-    def __init__(self, keep_managed_fields: bool = False) -> None:
+    def __init__(self, keep_managed_fields: bool = False, *, metadata_only: bool = False) -> None:
+        self.metadata_only = metadata_only
         self._keep_managed_fields = keep_managed_fields
         self._seen = Bodies()
         self._uids: dict[_Name, str] = {}
@@ -312,6 +314,8 @@ class Store:
             return
         if not self._keep_managed_fields:
             meta.pop("managedFields", None)
+        if self.metadata_only:
+            raw = cached_metadata(raw)
         uid = meta.get("uid") or identity(raw)  # hot path: avoid a call
         if self.outdated:
             self.outdated.pop(uid, None)
@@ -475,6 +479,8 @@ class Store:
             return
         if not self._keep_managed_fields:
             response["metadata"].pop("managedFields", None)
+        if self.metadata_only:
+            response = cached_metadata(response)
         seen = self._seen.get(uid)
         if seen is None:
             if created:  # otherwise it is already deleted, and a response must not revive it

@@ -52,6 +52,9 @@ class WatchedVersions:
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
         return [raw for member in self._members for raw in member.bodies(name, namespace)]
 
+    def partial_bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
+        return [raw for member in self._members for raw in member.partial_bodies(name, namespace)]
+
     def begin_write(self, name: str, namespace: str | None) -> None:
         for member in self._members:
             member.begin_write(name, namespace)

@@ -12,6 +12,7 @@ from typing import Protocol
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import Resource
+from opkit._core.api.watch import WatchOptions
 from opkit._runtime.cache.store import Origin, Store
 from opkit._runtime.controller.error_condition import ErrorConditions
 from opkit._runtime.controller.finalizers import FinalizerResults
@@ -30,7 +31,7 @@ class WatchedKindVersion(Protocol):
     def resource(self) -> Resource: ...
 
     @property
-    def stores(self) -> dict[tuple[str | None, str | None], Store]: ...
+    def stores(self) -> dict[WatchOptions, Store]: ...
 
     def has_pending_delete(self, uid: str) -> bool: ...
 

@@ -9,63 +9,26 @@ survive a change of the served API version. The manager owns the watches themsel
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from typing import Any, Protocol
+from typing import Any
 
-from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
+from opkit._core.api.body import Raw, identity, is_deleting, reference
 from opkit._core.api.protocol import Batch, Mark, Topology, WatchScope
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.api.selector import LabelSelector
+from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.config.settings import OnLeave, WatchStrategy
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
-from opkit._runtime.cache.progress import WatchProgress
 from opkit._runtime.cache.store import Change, ChangeType, Origin, Store
 from opkit._runtime.cache.view import View
 from opkit._runtime.controller.controller import Controller, Polls, SharedResourceState
 from opkit._runtime.controller.finalizers import Finalizers
 from opkit._runtime.controller.kind import KindState
 from opkit._runtime.controller.selector_exit import SelectorExit
+from opkit._runtime.controller.watch_listeners import WatchListeners
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._workqueue.requests import Request
-
-Selector = tuple[str | None, str | None]
-"""The label selector and the field selector of a watch."""
-
-EVERYTHING: Selector = (None, None)
-
-
-class DependentsListener(Protocol):
-    """Receive the changes of a resource that is watched as a secondary resource."""
-
-    @property
-    def owner(self) -> str | None:
-        """
-        Return the primary kind that owns the secondary objects, or `None` if a mapper function links them instead.
-        """
-
-    def adopt(self) -> None:
-        """Process the secondary objects that are already cached as if they had just been added."""
-
-    def offer(self, change: Change) -> None:
-        """Index a change of a secondary object, and queue reconciles of its primary objects."""
-
-    def forget(self, uid: str) -> None:
-        """Remove a secondary object from the index, because it was evicted from the cache although it still exists."""
-
-    def track(self, raw: Raw, is_late: bool) -> None:
-        """
-        Remember a secondary object that a handler has read or written, so that a later list can reveal its deletion.
-
-        `is_late` means that a list ended during the handler's API call.
-        """
-
-    def end_list(self, namespace: str | None) -> None:
-        """
-        Reconcile the primary objects of remembered secondary objects that a finished list of a namespace (or all)
-        lacks.
-        """
 
 
 class ServedResource:
@@ -82,14 +45,10 @@ class ServedResource:
         self.finalizers = Finalizers(self.served_as, declared, runtime.writer, kind.cleanups)
         kind.unknown_finalizers.declared.update(finalizer.name for finalizer in declared)
         self._shared = SharedResourceState(self.served_as, runtime, kind, self.finalizers)
-        self.stores: dict[Selector, Store] = {}
+        self.stores: dict[WatchOptions, Store] = {}
         self.controllers: list[Controller] = []
-        self._readers: dict[Selector, list[Controller]] = {}
-        self._dependents: list[DependentsListener] = []
-        self._listed: dict[str | None, float] = {}
-        """By namespace (`None` for the whole cluster): when the last list of the watch without a selector ended."""
-        self.progress = WatchProgress()
-        """The sync state and resource versions of this resource's watches that have no selector."""
+        self._readers: dict[WatchOptions, list[Controller]] = {}
+        self._listeners: dict[WatchOptions, WatchListeners] = {}
         planned = [controller for plan in plans for controller in plan.controllers]
         for plan in planned:
             self._add_controller(plan, alone=len(planned) == 1)
@@ -99,7 +58,7 @@ class ServedResource:
         self.terminating: dict[str, str] = {}
         """The deletion timestamp of each object that waits for one of our finalizers, by UID."""
         self._swept: set[str | None] = set()
-        self._writing: dict[tuple[str | None, str], list[dict[Selector, Store]]] = {}
+        self._writing: dict[tuple[str | None, str], list[dict[WatchOptions, Store]]] = {}
         kind.join(self)
 
     @property
@@ -117,10 +76,11 @@ class ServedResource:
     def follow(self, topology: Topology, *, is_served: bool) -> None:
         """Record the namespaces in which this resource is watched, and which of its secondary resources exist."""
         scopes = topology.namespaces if self.resource.namespaced else frozenset({None})
-        self.progress.set_scopes(scopes if is_served else frozenset())
-        mapped = [one.resource for plan in self.plans for one in plan.secondaries]
+        for listeners in self._listeners.values():
+            listeners.progress.set_scopes(scopes if is_served else frozenset())
+        related = [one.resource for plan in self.plans for one in plan.relations]
         for controller in self.controllers:
-            controller.secondaries.follow([*controller.plan.owns, *mapped], topology)
+            controller.secondaries.follow([*controller.plan.owns, *related], topology)
 
     def _add_controller(self, plan: ControllerPlan, alone: bool) -> None:
         selector = self._watch_selector(plan, alone)
@@ -131,21 +91,18 @@ class ServedResource:
             fields=plan.field_selector is not None,
             needs_finalizing=self._needs_finalizing,
         )
-        controller = Controller(plan, self._shared, self._store(selector), view)
+        controller = Controller(plan, self._shared, self.watch(selector).store, view)
         self.controllers.append(controller)
         self._readers.setdefault(selector, []).append(controller)
 
-    def _watch_selector(self, plan: ControllerPlan, alone: bool) -> Selector:
+    def _watch_selector(self, plan: ControllerPlan, alone: bool) -> WatchOptions:
         """Return the label and field selectors of the watch that feeds a controller."""
         if plan.field_selector is not None:
-            return (None, plan.field_selector)
+            return WatchOptions(field_selector=plan.field_selector)
         settings = self._runtime.settings
         shared = settings.watch.strategy is WatchStrategy.SHARED and not alone
         watched_on = settings.finalizers.on_leave == OnLeave.KEEP and bool(self.finalizers.declared)
-        return EVERYTHING if shared or watched_on else (plan.label_selector, None)
-
-    def _store(self, selector: Selector) -> Store:
-        return self.stores.setdefault(selector, Store(self._runtime.settings.watch.keep_managed_fields))
+        return EVERYTHING if shared or watched_on else WatchOptions(plan.label_selector)
 
     def _needs_finalizing(self, raw: Raw) -> bool:
         is_kept = self._runtime.settings.finalizers.on_leave == OnLeave.KEEP and bool(self.finalizers.of(raw))
@@ -160,50 +117,42 @@ class ServedResource:
             coordinator=self.coordinator,
         )
 
-    def watch_everything(self) -> Store:
-        """Request a watch of all objects of the resource, without a selector, and return its cache."""
-        return self._store(EVERYTHING)
+    def watch(self, options: WatchOptions) -> WatchListeners:
+        """Request a watch of this resource unless one has the same options, and return its cache and listeners."""
+        if options not in self.stores:
+            keep_managed_fields = self._runtime.settings.watch.keep_managed_fields
+            store = self.stores[options] = Store(keep_managed_fields, metadata_only=options.metadata_only)
+            self._listeners[options] = WatchListeners(options, store, self._runtime.clock.now)
+        return self._listeners[options]
 
-    def add_dependents(self, dependents: DependentsListener) -> None:
-        """Register a listener that receives this resource's changes as those of a secondary resource."""
-        self._dependents.append(dependents)
-        dependents.adopt()
+    def watch_of(self, controller: Controller) -> WatchListeners:
+        """Return the cache and listeners of the watch that feeds one of this resource's controllers."""
+        return next(one for one in self._listeners.values() if one.store is controller.store)
 
     def owners(self) -> set[str | None]:
         """
-        Return the primary kinds whose controllers watch this resource through `owns=`, plus `None` if a mapper function
-        does.
+        Return the primary kinds whose controllers watch this resource through `owns=`, plus `None` if a mapper or a
+        references function does.
         """
-        return {one.owner for one in self._dependents}
+        return {one.owner for listeners in self._listeners.values() for one in listeners.dependents}
 
     def scopes(self, namespaces: Iterable[str | None]) -> Iterator[WatchScope]:
         """Yield the parameters of each watch that this resource needs: one per selector in each of these namespaces."""
         wanted = set(namespaces) if self.resource.namespaced else {None}
-        for labels, fields in self.stores:
+        for labels, fields, metadata_only in self.stores:
             for namespace in sorted(wanted, key=str):  # set order varies between processes
-                yield WatchScope(self.resource, namespace, labels, fields)
+                yield WatchScope(self.resource, namespace, labels, fields, metadata_only=metadata_only)
 
     def apply(self, scope: WatchScope, batch: Batch) -> None:
         """Apply a batch of watch events to the cache, and pass the resulting changes to the controllers."""
-        selector = (scope.label_selector, scope.field_selector)
+        selector = WatchOptions.of(scope)
         # Most batches are bookmarks or our own writes, and change nothing.
         if changes := self.stores[selector].apply(scope.namespace, batch):
             self._offer(selector, changes)
-        if selector == EVERYTHING:
-            self.progress.advance(scope.namespace, batch)
-            if isinstance(batch, Mark):
-                self._track_list(scope.namespace, batch)
+        self._listeners[selector].advance(scope.namespace, batch)
         if batch is Mark.END_LIST:
             for controller in self._readers.get(selector, ()):
                 controller.retry_dropped_changes()
-
-    def _track_list(self, namespace: str | None, mark: Mark) -> None:
-        if mark is Mark.BEGIN_LIST:
-            self._listed.setdefault(namespace, -math.inf)
-            return
-        self._listed[namespace] = self._runtime.clock.now()
-        for one in self._dependents:
-            one.end_list(namespace)
 
     def listed(self, scope: WatchScope) -> None:
         """
@@ -217,19 +166,22 @@ class ServedResource:
 
     def drop(self, scope: WatchScope) -> None:
         """Remove the cached objects of a watch that has stopped for good, and treat them as deleted."""
-        selector = (scope.label_selector, scope.field_selector)
+        selector = WatchOptions.of(scope)
         self._offer(selector, self.stores[selector].drop(scope.namespace))
-        if selector == EVERYTHING:
-            self._listed.pop(scope.namespace, None)
+        self._listeners[selector].drop(scope.namespace)
         # Objects can leave unobserved until the scope is watched again, so it needs a new sweep.
         self._swept.discard(scope.namespace)
 
-    def _offer(self, selector: Selector, changes: list[Change]) -> None:
+    def _offer(self, selector: WatchOptions, changes: list[Change]) -> None:
         readers = self._readers.get(selector, ())
-        dependents = self._dependents if selector == EVERYTHING else ()
+        dependents, indexes = self._listeners[selector].dependents, self._listeners[selector].indexes
+        # An object that leaves the selector of a secondary watch is still a primary object.
+        has_primaries = bool(readers) or selector == EVERYTHING
         for change in changes:
-            if self.finalizers.declared:
+            if self.finalizers.declared and has_primaries:
                 self._track_terminating(change)
+            for update in indexes:
+                update(change.uid)
             for controller in readers:
                 controller.offer(change)
             for one in dependents:
@@ -238,7 +190,8 @@ class ServedResource:
                 self._check_selector_exit(change, readers)
             if change.type is ChangeType.DELETED:
                 # Last, because the receivers above still need this state.
-                self._shared.kept.pop(change.uid, None)
+                if has_primaries:
+                    self._shared.kept.pop(change.uid, None)
                 self.kind.forget(change.uid, reference(change.body))
             elif readers and is_deleting(change.body) and readers[0].is_selected(change.body):
                 self.kind.unknown_finalizers.check(change.body, self.resource)
@@ -273,10 +226,14 @@ class ServedResource:
         return any(controller.has_pending_delete(uid) for controller in self.controllers)
 
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
-        """
-        Return the newest body with this name from each of the resource's caches. The bodies differ while a watch lags.
-        """
-        return [raw for store in self.stores.values() if (raw := store.find(name, namespace)) is not None]
+        """Return the newest body with this name from each cache of whole objects. They differ while a watch lags."""
+        stores = self.stores.values()
+        return [raw for one in stores if not one.metadata_only and (raw := one.find(name, namespace)) is not None]
+
+    def partial_bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
+        """Return the newest body with this name from each metadata-only cache."""
+        stores = self.stores.values()
+        return [raw for one in stores if one.metadata_only and (raw := one.find(name, namespace)) is not None]
 
     def count(self) -> int:
         """Return the number of distinct objects in all caches of this resource."""
@@ -285,7 +242,7 @@ class ServedResource:
 
     def find(self, name: str, namespace: str | None) -> Raw | None:
         """Return the newest cached body with this name."""
-        return next(iter(self.bodies(name, namespace)), None)
+        return next(iter(self.bodies(name, namespace) or self.partial_bodies(name, namespace)), None)
 
     def begin_write(self, name: str, namespace: str | None) -> None:
         stores = dict(self.stores)  # a store added during the write must not get `end_write`
@@ -299,6 +256,9 @@ class ServedResource:
         begun = self._writing[namespace, name]
         for selector, store in begun.pop().items():
             self._offer(selector, store.end_write(name, namespace, response, origin=origin, created=created))
+            # The next reconcile sees the response, possibly before its watch event arrives.
+            for update in self._listeners[selector].indexes if response is not None else ():
+                update(identity(response or {}))
         if not begun:
             self._writing.pop((namespace, name), None)
 
@@ -308,10 +268,8 @@ class ServedResource:
 
         `since` is the time when the handler's API call started.
         """
-        for raw in found if self._dependents else ():
-            ends = [self._listed[scope] for scope in {None, metadata(raw).get("namespace")} if scope in self._listed]
-            for one in self._dependents if ends else ():
-                one.track(raw, is_late=max(ends) > since)
+        for listeners in self._listeners.values():
+            listeners.track(found, since)
 
     def trigger(self, name: str, namespace: str | None, after: float, controller: str | None, trigger: Trigger) -> bool:
         """Queue a reconcile of the named object in one controller, or in all, and return whether any queued it."""
@@ -371,7 +329,7 @@ class ServedResource:
         for controller in self.controllers:
             controller.drop_reassigned(uids)
 
-    def evict_reassigned(self, selector: Selector, uids: Collection[str]) -> None:
+    def evict_reassigned(self, selector: WatchOptions, uids: Collection[str]) -> None:
         """
         Evict objects from the cache because their shard moved to another replica, without reporting them as deleted.
         """
@@ -380,8 +338,7 @@ class ServedResource:
             uid = identity(raw)
             self.terminating.pop(uid, None)
             self._shared.kept.pop(uid, None)
-            for one in self._dependents if selector == EVERYTHING else ():
-                one.forget(uid)
+            self._listeners[selector].forget(uid)
             self.kind.forget(uid, reference(raw))
 
     def take(self, is_new: Callable[[Raw], bool]) -> None:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import builtins
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterable
 from typing import Any, Literal, TypeVar, cast, overload
 
 from opkit._core.api.body import Body
+from opkit._core.api.children import CreateOnly
 from opkit._core.api.protocol import PatchType, Propagation
 from opkit._core.crd.objects import Object
+from opkit._runtime.handlers.children import as_list
 from opkit._runtime.handlers.cluster import LOG_LIMIT, AnyBody, AnyResource, Cluster, Manifest, ResourceName, Typed
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
 
@@ -179,6 +181,19 @@ class BlockingCluster:
         resource: AnyResource | None = None,
     ) -> Body:
         return self._wait(self._access.create(body, owner, subresource=subresource, resource=resource))
+
+    @overload
+    def sync(self, children: Iterable[Manifest | CreateOnly], *, group: str | None = None) -> builtins.list[Body]: ...
+
+    @overload
+    def sync(
+        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None
+    ) -> builtins.list[Any]: ...
+
+    def sync(self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None) -> builtins.list[Any]:
+        # A generator must run in this thread, because it may call `cluster` too.
+        stored: builtins.list[Any] = self._wait(self._access.sync(as_list(children), group=group))
+        return stored
 
     def apply(
         self,

@@ -12,19 +12,22 @@ import contextlib
 import dataclasses
 import functools
 import re
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Literal, TypeVar, get_args, overload
 
 from opkit._client.transport.retries import own_conflict
 from opkit._core.api.body import Body, Raw, finalizers, identity, metadata
+from opkit._core.api.children import CreateOnly
 from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.protocol import LogOptions, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
+from opkit._core.api.watch import Watch
 from opkit._core.crd.library_objects import LibraryObject
 from opkit._core.crd.objects import Object, ResponseSource, as_json, body_of, resource_args_of
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.handlers import subresources
+from opkit._runtime.handlers.children import ChildSync, Parent, as_list
 from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_eviction, manifest_of
 from opkit._runtime.handlers.run import Calls
 from opkit._runtime.writer import finalizer_list
@@ -36,7 +39,7 @@ from opkit.errors import ApiError, Conflict, NotFound
 T = TypeVar("T")
 
 
-ResourceName = str | Sequence[str] | Resource
+ResourceName = str | Sequence[str] | Resource | Watch
 """A resource name as in the decorators: `"deployments"` or `("apps", "v1", "deployments")`."""
 AnyResource = ResourceName | type[Object]
 """A resource, given by name or as a subclass of `opkit.Object`."""
@@ -102,6 +105,7 @@ class Cluster:
         origin: Origin | None = None,
         handled: HandledObject | None = None,
         calls: Calls | None = None,
+        parent: Callable[[], Parent] | None = None,
     ) -> None:
         self._server = server
         self._writer = writer
@@ -110,6 +114,8 @@ class Cluster:
         self._origin = origin
         self._handled = handled
         self._calls = calls if calls is not None else Calls()  # an empty `Calls` is falsy
+        self._parent = parent
+        self._children: ChildSync | None = None
         self._seen: dict[tuple[str, str | None, str], int] = {}
         """The resource versions of the watched objects that this handler call has read, by kind, namespace and name."""
 
@@ -333,12 +339,14 @@ class Cluster:
             return await self._post(prepared, subresource, resource)
         if resource is not None:
             raise ValueError("cluster.create(): resource= is only for subresources; remove it, or add subresource=")
-        target = await self._complete(prepared, owner)
+        return await self._send_create(await self._complete(prepared, owner), prepared, has_owner=owner is not None)
+
+    async def _send_create(self, target: Resource, prepared: Raw, *, has_owner: bool = False) -> Body:
         namespace = metadata(prepared).get("namespace")
         with _convert_unknown_path_error():
             return Body.of(
                 await self._writer.create(
-                    target, prepared, namespace, origin=self._origin, manager=self._manager, has_owner=owner is not None
+                    target, prepared, namespace, origin=self._origin, manager=self._manager, has_owner=has_owner
                 )
             )
 
@@ -377,6 +385,36 @@ class Cluster:
             self._seen[key] = max(version, self._seen.get(key, 0))
         return Body.of(response)
 
+    @overload
+    def sync(
+        self, children: Iterable[Manifest | CreateOnly], *, group: str | None = None
+    ) -> Coroutine[Any, Any, builtins.list[Body]]: ...
+
+    @overload
+    def sync(
+        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None
+    ) -> Coroutine[Any, Any, builtins.list[Any]]: ...
+
+    def sync(
+        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None
+    ) -> Coroutine[Any, Any, builtins.list[Any]]:
+        """
+        Make the handled object's children match a list of bodies, and return the stored bodies in the same order.
+
+        Each body is applied in turn, with the handled object as its owner and with `force`. `None` is skipped and gives
+        `None`; wrap a body in `opkit.create_only` to write it only once. Then the children that an earlier `sync` of
+        this object and `group` wrote, and that are no longer listed, are **deleted**. The label `opkit/group` records
+        the group, which defaults to the controller's name.
+
+        Raises `ValueError` before any write if a kind is not in `owns=`, a child is listed twice or can't be owned, or
+        the group was already synced in this run.
+        """
+        if self._parent is None:
+            raise TypeError("cluster.sync() needs a handled object; call it in a reconcile handler or a finalizer")
+        if self._children is None:
+            self._children = ChildSync(self._parent(), self, self._writer)
+        return self._calls.note("sync", self._children.sync(as_list(children), group))
+
     def apply(
         self,
         body: Manifest,
@@ -397,6 +435,11 @@ class Cluster:
     async def _apply(self, body: Manifest, owner: AnyBody | None, force: bool, manager: str | None) -> Body:
         prepared = manifest_of(body, "apply")
         target = await self._complete(prepared, owner)
+        return await self._send_apply(target, prepared, is_owned=owner is not None, force=force, manager=manager)
+
+    async def _send_apply(
+        self, target: Resource, prepared: Raw, *, is_owned: bool, force: bool, manager: str | None = None
+    ) -> Body:
         meta = metadata(prepared)
         if (handled := self._handled_body_if_named(target, meta["name"], meta.get("namespace"))) is not None:
             # With the UID, the server rejects the apply if the object was recreated.
@@ -405,7 +448,7 @@ class Cluster:
         own = Body.of if self._writer.watches(target) else Body.taking
         if target.kind_key == ("", "secrets"):
             encode_string_data(prepared)
-        claim = self._claim(controller_of(prepared) if owner is not None else None, manager)
+        claim = self._claim(controller_of(prepared) if is_owned else None, manager)
         with _convert_unknown_path_error(), _unmask_own_conflict(prepared):
             return own(
                 await self._writer.apply(
@@ -663,8 +706,10 @@ class Cluster:
         return target
 
 
-def _selector(resource: str | Sequence[str] | type[Object]) -> ResourceSelector:
+def _selector(resource: str | Sequence[str] | type[Object] | Watch) -> ResourceSelector:
     """Parse a resource name or a typed class. Raises `TypeError`."""
+    if isinstance(resource, Watch):
+        return _selector(resource.resource[0] if len(resource.resource) == 1 else resource.resource)
     if isinstance(resource, type):
         resource = resource_args_of(resource)
     words = (resource,) if isinstance(resource, str) else tuple(resource)

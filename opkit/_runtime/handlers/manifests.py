@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata
+from opkit._core.api.children import GROUP_LABEL, CreateOnly, group_of
 from opkit._core.api.resource import path_segment
 from opkit._core.crd.library_objects import is_library_object
 from opkit._core.crd.objects import Object, as_json, body_of
@@ -22,6 +23,8 @@ def manifest_of(body: Any, verb: str) -> Raw:
     """
     if isinstance(body, Object):
         raise TypeError(f"a {type(body).__name__} can't be sent as a whole: use the handler's patch, or send a dict")
+    if isinstance(body, CreateOnly):
+        raise TypeError(f"cluster.{verb}(): opkit.create_only(...) is only for cluster.sync(); pass the body itself")
     manifest = body_of(body) if is_library_object(body) else as_json(body)
     if not isinstance(manifest, dict):
         raise TypeError(f"cluster.{verb}() takes one manifest as a dict, not a {type(body).__name__}")
@@ -44,6 +47,8 @@ def manifest_of(body: Any, verb: str) -> Raw:
             hint = ", or use cluster.create() for generateName" if verb != "create" and "generateName" in meta else ""
             raise ValueError(f"cluster.{verb}(): the {manifest['kind']} has no name; set metadata.name{hint}")
         path_segment(meta["name"], "name")
+    if verb in ("create", "apply") and group_of(manifest) is not None:
+        del meta["labels"][GROUP_LABEL]  # copied from a synced object; it would get this one pruned
     return manifest
 
 

@@ -26,7 +26,7 @@ from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._registry.declarations.arguments import ARGUMENTS
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.plan.parts import Handler
-from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Stopping
+from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Secondary, Stopping
 from opkit.errors import ForgottenAwait, InvalidObject
 
 T = TypeVar("T")
@@ -239,7 +239,7 @@ class Run(ObjectSource):
     requeue: Requeue
     event: Event
     conditions: Conditions
-    secondary: Callable[[str], list[Body]]
+    secondary: Secondary
     typed: dict[str, Any]
     """The validated models for the handler's parameters that are annotated with a model class, by parameter name."""
     errors: tuple[tuple[str, str], ...]
@@ -299,7 +299,7 @@ class Tools(Protocol):
 
     def memo(self, run: Run) -> Memo: ...
 
-    def secondary(self, run: Run) -> Callable[[str], list[Body]]: ...
+    def secondary(self, run: Run) -> Secondary: ...
 
     def now(self) -> datetime.datetime: ...
 

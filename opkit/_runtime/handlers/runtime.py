@@ -64,8 +64,6 @@ class Runtime:
 
         This is thread-safe.
         """
-        if not self.writer.listeners:
-            return  # no handler can call `secondary()`
         run = current_run.get()
         origin = (run.controller, identity(run.raw)) if run is not None else None
         self._client_writes.append((write, origin))

@@ -1,5 +1,5 @@
 """
-Implement the `secondary` argument of handlers, a function that returns the owned or mapped objects of their object.
+Implement the `secondary` argument of handlers, a function that returns the secondary objects of their object.
 
 It never returns an incomplete list, and raises `NotSynced` instead.
 """
@@ -7,31 +7,48 @@ It never returns an incomplete list, and raises `NotSynced` instead.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Callable, Collection, Iterable
-from typing import Any, Protocol
+import logging
+from collections.abc import AsyncIterator, Collection, Iterable
+from typing import Any, Protocol, cast
 
-from opkit._core.api.body import Body, Raw, identity, reference
+from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.crd.objects import Object, ResponseSource, resource_args_of
+from opkit._core.api.watch import Watch, WatchOptions
+from opkit._core.crd.objects import ResponseSource, resource_args_of
 from opkit._core.reconcile.triggers import Trigger
-from opkit._registry.plan.parts import Handler
+from opkit._registry.plan import options
+from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
+from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin, Store
 from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.handlers.values import Secondary
 from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError, NotSynced
 
 # Seconds until a failed refresh is repeated, for handlers that catch NotSynced and so are not retried.
 _REFRESH_RETRY = 10.0
 
+# The default of `name`. It is not `None`, which an unset field of a spec would turn into a request for a list.
+_ALL: Any = object()
+
+logger = logging.getLogger("opkit.secondary")
+
 
 class ObjectReader(Protocol):
     """Read the objects of one secondary resource for a handler's `secondary()`. `SecondaryReader` implements this."""
+
+    options: WatchOptions
+    is_owned: bool
 
     @property
     def resource(self) -> Resource: ...
 
     def read(self, primary: Raw) -> list[Raw]: ...
+
+    async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]: ...
+
+    def is_related(self, raw: Raw) -> bool: ...
 
     def needs_refresh(self, primary: Raw) -> bool: ...
 
@@ -50,6 +67,7 @@ class SecondariesOwner(Protocol):
     """Define the controller attributes and methods that `secondary()` uses to requeue primary objects."""
 
     name: str
+    plan: ControllerPlan
     store: Store
 
     def schedule(self, uid: str, after: float, trigger: Trigger, *, afresh: bool = False) -> bool: ...
@@ -75,12 +93,13 @@ class Secondaries:
         self._group = group
         group.append(self)
         self._runtime = runtime
+        readers = {"secondary", "cluster"} if controller.plan.owned else {"secondary"}
         self.is_used = any(
-            one is not None and ("secondary" in one.arguments or one.takes_all) for one in (*handlers, *finalizers)
+            one is not None and (one.takes_all or bool(readers & one.arguments)) for one in (*handlers, *finalizers)
         )
-        """
-        Whether any handler takes the `secondary` argument. If none does, writes to secondary objects need no tracking.
-        """
+        """Whether any handler can call `secondary()` or `cluster.sync()`, which need to see their own writes."""
+        self._hidden: set[tuple[str, str]] = set()
+        """The resources for which a write outside the watch's selectors has been logged."""
         self._callers: set[Handler] = set()
         self._readers: list[ObjectReader] = []
         self._unserved: dict[ResourceSelector, str | None] = {}
@@ -154,15 +173,56 @@ class Secondaries:
             if uid not in self._controller.store:
                 self.forget(uid)
 
-    def bind(self, handler: Handler, primary: Raw) -> Callable[[str], list[Body]]:
-        """Return the `secondary` argument of one handler call: a function that lists the object's related objects."""
+    def bind(self, handler: Handler, primary: Raw) -> Secondary:
+        """Return the `secondary` argument of one handler call: a function that reads the object's related objects."""
 
-        def secondary(resource: str | type[Object]) -> list[Any]:
+        def secondary(resource: Any, name: str | None = _ALL, namespace: str | None = None) -> Any:
+            if name is not _ALL and name is not None and not isinstance(name, str):
+                raise TypeError(f"secondary() takes the name of one object as a string, not a {type(name).__name__}")
             self._callers.add(handler)
-            found = self._runtime.in_loop(self._read, resource, primary, self._visible_to(handler))
-            return [resource(ResponseSource(body)) for body in found] if isinstance(resource, type) else found
+            words = resource.resource if isinstance(resource, Watch) else (resource,)
+            cls = words[0] if words and isinstance(words[0], type) else None
 
-        return secondary
+            def read() -> list[Body]:
+                found = self._read(resource, primary, self._visible_to(handler))
+                return [Body.of(raw) for raw in _narrowed(found, primary, name, namespace)]
+
+            found = [cls(ResponseSource(body)) if cls else body for body in self._runtime.in_loop(read)]
+            return found if name is _ALL else next(iter(found), None)
+
+        return cast(Secondary, secondary)
+
+    def owned(self, handler: Handler) -> list[Watched]:
+        """Return the watches of the resources whose objects a handler may write with `cluster.sync`."""
+        return [one for member in self._visible_to(handler) for one in member._controller.plan.owned]
+
+    async def children(self, handler: Handler, primary: Raw, labels: str) -> list[tuple[Resource, Raw]]:
+        """
+        Return at least the metadata of a primary object's children that match a label selector, and possibly others.
+
+        A resource that is not synced or can't be listed is left out, and the object is reconciled again later.
+        """
+        self._runtime.flush_client_writes()
+        uid, members = identity(primary), self._visible_to(handler)
+        found: dict[str, tuple[Resource, Raw]] = {}
+        for reader in [reader for member in members for reader in member._readers if reader.is_owned]:
+            is_refreshed = uid in self._unrefreshed and reader not in self._unrefreshed[uid]
+            try:
+                for raw in await reader.children(primary, labels, is_refreshed=is_refreshed):
+                    found[identity(raw)] = (reader.resource, raw)
+            except (NotSynced, ApiError) as error:
+                logger.info("Not pruning the %s of %s yet: %s", reader.resource.kind_name, reference(primary), error)
+                self._retry(uid, is_timed=self._runtime.queue_client is not None)
+        if any(member._unserved.get(one) for member in members for one in member._controller.plan.owns):
+            self._retry(uid, is_timed=False)
+        return list(found.values())
+
+    def _retry(self, uid: str, *, is_timed: bool) -> None:
+        """Reconcile an object again when a cache has synced, and with `is_timed` also after a delay."""
+        if is_timed:
+            self._controller.schedule(uid, _REFRESH_RETRY, Trigger.SECONDARY)
+        if self._runtime.queue_client is None:
+            self._waiting[uid] = None
 
     def _visible_to(self, handler: Handler | None) -> list[Secondaries]:
         """
@@ -170,12 +230,14 @@ class Secondaries:
         """
         return self._group if handler in self._finalizers else [self]
 
-    def _read(self, resource: str | type[Object], primary: Raw, members: list[Secondaries]) -> list[Body]:
+    def _read(self, resource: Any, primary: Raw, members: list[Secondaries]) -> list[Raw]:
         self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
         available = [reader for member in members for reader in member._readers]
         reasons = {one: reason for member in members for one, reason in member._unserved.items()}
-        selector = ResourceSelector.parse(*(resource_args_of(resource) if isinstance(resource, type) else (resource,)))
+        selector = _selector_of(resource)
         readers = [one for one in available if selector.select([one.resource])]
+        if isinstance(resource, Watch):
+            readers = [one for one in readers if one.options == options.watch(resource)]
         unserved = [one for one in reasons if one.may_equal(selector)]
         if not readers and not unserved:
             name = self._controller.name
@@ -192,14 +254,14 @@ class Secondaries:
             for reader in readers:
                 if reader in problems:
                     raise NotSynced(f"{reader.resource.kind_name} {problems[reader]}")
-            found = {identity(raw): raw for reader in readers for raw in reader.read(primary)}
+            # If several watches have an object, prefer a whole body, and then the newest.
+            ranked = [(one, raw) for one in readers for raw in one.read(primary)]
         except NotSynced:
-            if any(reader in problems or reader.needs_refresh(primary) for reader in readers):
-                self._controller.schedule(uid, _REFRESH_RETRY, Trigger.SECONDARY)
-            if self._runtime.queue_client is None:
-                self._waiting[uid] = None
+            self._retry(uid, is_timed=any(one in problems or one.needs_refresh(primary) for one in readers))
             raise
-        return [Body.of(raw) for raw in sorted(found.values(), key=reference)]
+        if len(readers) > 1:
+            ranked.sort(key=lambda one: (not one[0].options.metadata_only, version_number(one[1]) or 0))
+        return list({(one.resource.kind_key, reference(raw)): raw for one, raw in ranked}.values())
 
     def _on_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
         for selector in self._unserved:
@@ -207,6 +269,44 @@ class Secondaries:
                 self._unserved[selector] = self._unserved[selector] or ("the resource's CRD has just been installed")
         uid = origin[1] if origin is not None else None
         primary = uid if any(uid in member._controller.store for member in self._group) else None
-        for reader in self._readers:
-            if reader.resource.kind_key == write.resource.kind_key:
-                reader.on_write(write, response, primary)
+        readers = [reader for reader in self._readers if reader.resource.kind_key == write.resource.kind_key]
+        for reader in readers:
+            reader.on_write(write, response, primary)
+        if response is not None and write.verb in ("create", "apply") and not write.subresource:
+            self._warn_if_hidden(readers, response)
+
+    def _warn_if_hidden(self, readers: list[ObjectReader], raw: Raw) -> None:
+        """Warn once per resource about a written child that the selectors of all its watches exclude."""
+        owned = [one for one in readers if one.is_owned]
+        if not owned or any(one.options.selects(raw) for one in owned) or not owned[0].is_related(raw):
+            return
+        if owned[0].resource.kind_key not in self._hidden:
+            self._hidden.add(owned[0].resource.kind_key)
+            logger.warning(
+                "%s %s does not match the selector in owns= (%s), so its changes trigger no reconcile, secondary() "
+                "omits it, and cluster.sync() never prunes it. Change the object or the selector.",
+                raw.get("kind"),
+                reference(raw),
+                owned[0].options,
+            )
+
+
+def _selector_of(resource: Any) -> ResourceSelector:
+    """Parse the first argument of `secondary()`."""
+    words = (
+        resource.resource if isinstance(resource, Watch) else resource if isinstance(resource, tuple) else (resource,)
+    )
+    return ResourceSelector.parse(*(resource_args_of(words[0]) if words and isinstance(words[0], type) else words))
+
+
+def _narrowed(found: list[Raw], primary: Raw, name: str | None, namespace: str | None) -> list[Raw]:
+    """Return the secondary objects that the arguments `name` and `namespace` of `secondary()` select, sorted."""
+    if namespace is not None:
+        found = [raw for raw in found if metadata(raw).get("namespace") in (namespace, None)]
+    if name is _ALL:
+        return sorted(found, key=reference)
+    found = [raw for raw in found if metadata(raw).get("name") == name]
+    found = [raw for raw in found if metadata(raw).get("namespace") == metadata(primary).get("namespace")] or found
+    if len(found) > 1:
+        raise LookupError(f"secondary() found {' and '.join(sorted(map(reference, found)))}; pass namespace=")
+    return found

@@ -4,23 +4,29 @@ from __future__ import annotations
 
 import asyncio
 import datetime
-from collections.abc import Callable, Mapping
+import functools
+from collections.abc import Mapping
 from typing import Any, Protocol
 
-from opkit._core.api.body import Body, Raw, identity
+from opkit._core.api.body import Raw, identity
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import TrackedResource
 from opkit._core.crd.objects import Object, body_of
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
+from opkit._registry.plan.parts import ControllerPlan
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
+from opkit._runtime.handlers.children import Parent
 from opkit._runtime.handlers.cluster import Cluster, HandledObject
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
-from opkit._runtime.handlers.values import Event, Memo, Requeue
+from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary
 from opkit._runtime.recorder.recorder import event as make_event
 from opkit._runtime.recorder.recorder import event_action_of
+
+# Seconds for the watch to deliver a change that `cluster.sync` has found on the API server.
+_WATCH_LAG = 1.0
 
 
 class ToolsOwner(Protocol):
@@ -28,6 +34,7 @@ class ToolsOwner(Protocol):
 
     name: str
     full_name: str
+    plan: ControllerPlan
     manager: str
     finalizer_manager: str
     secondaries: Secondaries
@@ -84,14 +91,27 @@ class HandlerTools:
                 self._resource.now, run.raw, self._controller.is_wanted, self._controller.finalizer_manager
             ),
             calls=run.calls,
+            parent=functools.partial(self._parent, run),
         )
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
-    def secondary(self, run: Run) -> Callable[[str], list[Body]]:
-        """
-        Return a handler's `secondary` argument: a function that lists the owned or mapped objects of the handled
-        object.
-        """
+    def _parent(self, run: Run) -> Parent:
+        controller, uid = self._controller, identity(run.raw)
+        return Parent(
+            resource=self._resource.now,
+            raw=run.raw,
+            operator=self._runtime.settings.name,
+            controller=controller.name,
+            manager=controller.manager,
+            origin=(controller.full_name, uid),
+            is_reconciling=run.handler is controller.plan.reconcile,
+            owned=controller.secondaries.owned(run.handler),
+            find=functools.partial(controller.secondaries.children, run.handler, run.raw),
+            requeue=functools.partial(controller.schedule, uid, _WATCH_LAG, Trigger.REQUEUE),
+        )
+
+    def secondary(self, run: Run) -> Secondary:
+        """Return a handler's `secondary` argument: a function that reads the handled object's secondary objects."""
         return self._controller.secondaries.bind(run.handler, run.raw)
 
     def requeue(self, run: Run) -> Requeue:

@@ -5,11 +5,14 @@ from __future__ import annotations
 import threading
 import types
 from collections.abc import Mapping
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar, overload
 
-from opkit._core.api.body import clone, map_at
+from opkit._core.api.body import Body, clone, map_at
 from opkit._core.api.placeholder import dump_as_dict
+from opkit._core.api.watch import Watch
 from opkit._core.crd.objects import Object, is_model
+
+Typed = TypeVar("Typed", bound=Object)
 
 
 class Memo(dict[str, Any]):
@@ -246,6 +249,37 @@ class Requeue(Protocol):
     """
 
     def __call__(self, after: float = 0, name: str | None = None, namespace: str | None = None) -> bool: ...
+
+
+class Secondary(Protocol):
+    """
+    Read the handled object's secondary objects from the cache: those that it owns, refers to or is mapped to.
+
+    Without `name`, return a list of copies. With `name`, return one copy or `None`; `namespace` is needed only if that
+    name occurs in several namespaces other than the handled object's. Given an `opkit.Object` subclass, return
+    instances of it. The result includes the operator's own writes. Raises `NotSynced` until the resource is listed.
+
+    ```python
+    @opkit.reconcile("example.com", "v1", "widgets", owns=["jobs"])
+    def reconcile(name, secondary: opkit.Secondary, patch):
+        patch.status["jobs"] = len(secondary("jobs"))
+        patch.status["migrated"] = opkit.is_ready(secondary("jobs", f"{name}-migration"))
+    ```
+    """
+
+    @overload
+    def __call__(self, resource: type[Typed]) -> list[Typed]: ...
+
+    @overload
+    def __call__(self, resource: str | tuple[str, ...] | Watch) -> list[Body]: ...
+
+    @overload
+    def __call__(self, resource: type[Typed], name: str | None, namespace: str | None = None) -> Typed | None: ...
+
+    @overload
+    def __call__(
+        self, resource: str | tuple[str, ...] | Watch, name: str | None, namespace: str | None = None
+    ) -> Body | None: ...
 
 
 class Event(Protocol):

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from opkit._core.api.protocol import WatchScope
+from opkit._core.api.watch import WatchOptions
 from opkit._leaderelection.shard_ownership import ShardMapOwnership
 from opkit._runtime.cache.reflector import Reflector
 from opkit._runtime.cache.shard_filter import ShardFilter
@@ -42,7 +43,7 @@ class CachedShards:
                 shards.slots, self._slots.slot, by_uid=shards.by == "uid"
             )
             self._configure_filter(served, shard_filter)
-        selector = (scope.label_selector, scope.field_selector)
+        selector = WatchOptions.of(scope)
         return ShardedReflector(
             scope,
             shard_filter=self._shard_filters[served],

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from opkit._core.api.protocol import Topology, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import Role
 from opkit._core.timing.backoff import Backoff
 from opkit._registry.plan.parts import Poll
@@ -74,7 +75,7 @@ class Watches:
         self._served: dict[ResourceKey, ServedResource] = {}
         self._found: dict[Resource, WatchedResource | None] = {}
         self._running: dict[_WatchKey, _Running] = {}
-        self._links: set[tuple[ResourceKey, str, ResourceKey, object]] = set()
+        self._links: set[tuple[ResourceKey, str, ResourceKey, WatchOptions, object]] = set()
         self._gates = CacheSync(runtime)
         self._polls: dict[tuple[ResourceKey, Poll], tuple[Poller, asyncio.Task[None]]] = {}
         self._cleaning_up: set[asyncio.Task[None]] = set()
@@ -239,7 +240,7 @@ class Watches:
             for link in links_of(primary, served_for):
                 source = resource_keys[id(link.secondary)]
                 # Links are permanent, so a resource that is removed and reinstalled keeps them.
-                key = (resource_key, link.controller.name, source, link.mapper)
+                key = (resource_key, link.controller.name, source, link.options, link.relation)
                 if key not in self._links:
                     self._links.add(key)
                     link.connect(self._runtime)
@@ -282,7 +283,7 @@ class Watches:
             stats=runtime.counters.resource(scope.resource.kind_name),
             on_progress=lambda: self._progress(watch_key, served, stream),
             # A list from the server's cache could lack children that the previous process has just created.
-            is_continuation=served.count() > 0 or bool(served.progress.listeners),
+            is_continuation=served.count() > 0 or bool(served.watch(WatchOptions.of(scope)).progress.listeners),
         )
         task = runtime.loop.create_task(stream.run(), name=f"watch of {scope}")
         self._running[watch_key] = _Running(stream, task)
@@ -296,8 +297,7 @@ class Watches:
         resource_key, scope = watch_key
         if stream.statistics().listed:
             served.listed(scope)
-        if scope.label_selector is None and scope.field_selector is None:
-            served.progress.set_synced(scope.namespace, stream.is_synced)
+        served.watch(WatchOptions.of(scope)).progress.set_synced(scope.namespace, stream.is_synced)
         self._gates.settle(resource_key, scope)
         self._announce()
         if self._cached_shards is not None:
@@ -354,10 +354,10 @@ class Watches:
         return [*tasks, *self._cleaning_up]
 
 
-_VersionlessKey = tuple[ResourceKey, str | None, str | None, str | None]
+_VersionlessKey = tuple[ResourceKey, str | None, WatchOptions]
 
 
 def _versionless_key(watch_key: _WatchKey) -> _VersionlessKey:
     """Return the resource, namespace and selectors of a watch, as a key that is the same for every API version."""
     resource_key, scope = watch_key
-    return (resource_key, scope.namespace, scope.label_selector, scope.field_selector)
+    return (resource_key, scope.namespace, WatchOptions.of(scope))

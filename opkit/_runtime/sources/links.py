@@ -1,22 +1,26 @@
-"""Link controllers to their secondary resources, by owner reference or by a user's mapper function."""
+"""Link controllers to their secondary resources: by owner reference, by a mapper, or by a references function."""
 
 from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Iterator
+from typing import Any
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import ReconcileStrategy
-from opkit._registry.plan.parts import Filters, Secondary
+from opkit._registry.plan.parts import Filters, Handler, Reference, Secondary
 from opkit._runtime.cache.predicates import PredicateChain
+from opkit._runtime.cache.store import Store
 from opkit._runtime.controller.controller import Controller
 from opkit._runtime.controller.retry_policy import logger
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.run import ObjectSource
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.sources.reader import SecondaryReader
-from opkit._runtime.sources.secondary import Dependents, Key, Relate, named, owners
+from opkit._runtime.sources.references import Referenced, ReferenceIndex
+from opkit._runtime.sources.secondary import Dependents, Name, named, owners
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -26,58 +30,68 @@ class Link:
     controller: Controller
     primary: ServedResource
     secondary: ServedResource
-    mapper: Secondary | None = None
-    """The user's function that maps a secondary object to its primary objects, or `None` to follow owner references."""
+    options: WatchOptions
+    relation: Secondary | Reference | None = None
+    """The user's function that relates secondary and primary objects, or `None` to follow owner references."""
 
     def connect(self, runtime: Runtime) -> None:
         """Make changes of the secondary resource trigger reconciles of the controller."""
-        filters = self.mapper.filters if self.mapper is not None else Filters()
-        dependents = Dependents(
-            resource=self.secondary.served_as,
-            # Watch without a selector, because only an object's content identifies its primary objects.
-            store=self.secondary.watch_everything(),
-            controller=self.controller,
-            relate=self._relation(runtime),
-            owner=self.primary.resource.kind_name if self.mapper is None else None,
-            predicates=PredicateChain(
+        watch, secondaries = self.secondary.watch(self.options), self.controller.secondaries
+        dependents = self._dependents(watch.store, runtime)
+        reader = SecondaryReader(dependents, watch, runtime, secondaries.wake)
+        secondaries.attach(reader)
+        if secondaries.is_used:
+            watch.progress.listeners.append(reader)
+        watch.add_dependents(dependents)
+
+    def _dependents(self, store: Store, runtime: Runtime) -> Dependents:
+        relation, primary, secondary = self.relation, self.primary, self.secondary
+        common: dict[str, Any] = {
+            "resource": secondary.served_as,
+            "store": store,
+            "controller": self.controller,
+            "predicates": PredicateChain(
                 controller=self.controller.full_name,
-                filters=filters,
+                filters=relation.filters if isinstance(relation, Secondary) else Filters(),
                 # A child's status matters most, and does not change its generation.
                 strategy=ReconcileStrategy.BY_RESOURCE_VERSION,
                 default_filters=False,
                 now=runtime.clock.now,
                 errors=self.controller.stats.filter_errors,
             ),
-        )
-        secondaries, progress = self.controller.secondaries, self.secondary.progress
-        reader = SecondaryReader(dependents, self.secondary.watch_everything(), progress, runtime, secondaries.wake)
-        secondaries.attach(reader)
-        if secondaries.is_used:
-            progress.listeners.append(reader)
-        self.secondary.add_dependents(dependents)
-
-    def _relation(self, runtime: Runtime) -> Relate:
-        if self.mapper is None:
-            return lambda raw: owners(self.primary.resource)(raw)
-        handler = self.mapper.mapper
-
-        def relate(raw: Raw) -> Iterator[Key]:
-            source = ObjectSource(
-                raw, self.secondary.resource, logger=logger, memo=runtime.memo, settings=runtime.settings
+        }
+        if relation is None:
+            return Dependents(
+                relate=lambda raw: owners(primary.resource)(raw), owner=primary.resource.kind_name, **common
             )
-            names = runtime.invoker.call_now(handler, source)
-            yield from named(names, metadata(raw).get("namespace"), namespaced=self.primary.resource.namespaced)
+        if isinstance(relation, Secondary):
+            return Dependents(relate=_names_from(relation.mapper, secondary, primary, runtime), **common)
+        names_in = _names_from(relation.function, primary, secondary, runtime)
+        index = ReferenceIndex(relation.function.name, names_in, self.controller.store)
+        primary.watch_of(self.controller).add_index(index.update)
+        return Referenced(index, **common)
 
-        return relate
+
+def _names_from(
+    handler: Handler, given: ServedResource, returned: ServedResource, runtime: Runtime
+) -> Callable[[Raw], Iterator[Name]]:
+    """Wrap a user's function that takes an object of the resource `given`, and names objects of `returned`."""
+
+    def names(raw: Raw) -> Iterator[Name]:
+        source = ObjectSource(raw, given.resource, logger=logger, memo=runtime.memo, settings=runtime.settings)
+        result = runtime.invoker.call_now(handler, source)
+        yield from named(result, metadata(raw).get("namespace"), namespaced=returned.resource.namespaced)
+
+    return names
 
 
 def links_of(primary: ServedResource, served: Callable[[ResourceSelector], ServedResource | None]) -> Iterator[Link]:
     """Yield a link from each controller of a primary resource to each secondary resource that `served` can resolve."""
-    mappers = [one for plan in primary.plans for one in plan.secondaries]
+    relations = [one for plan in primary.plans for one in plan.relations]
     for controller in primary.controllers:
-        for owned in controller.plan.owns:
-            if (secondary := served(owned)) is not None:
-                yield Link(controller, primary, secondary)
-        for mapper in mappers:
-            if (secondary := served(mapper.resource)) is not None:
-                yield Link(controller, primary, secondary, mapper)
+        for owned in controller.plan.owned:
+            if (secondary := served(owned.resource)) is not None:
+                yield Link(controller, primary, secondary, owned.watch)
+        for relation in relations:
+            if (secondary := served(relation.resource)) is not None:
+                yield Link(controller, primary, secondary, relation.watch, relation)

@@ -74,7 +74,7 @@ class Overlay:
         """
         Return one primary object's secondary objects: those in `cached`, updated with newer API responses.
 
-        `keys` are the primary object's UID and name.
+        `keys` are those under which the primary object's secondary objects are stored.
         """
         found = {
             name_of(raw): raw

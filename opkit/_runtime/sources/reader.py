@@ -12,17 +12,20 @@ import asyncio
 import contextlib
 import logging
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.names import dns_label_problems
 from opkit._core.api.protocol import Mark, WatchScope
 from opkit._core.api.resource import Resource
+from opkit._core.api.watch import WatchOptions, cached_metadata
 from opkit._runtime.cache.progress import Scope, WatchProgress
 from opkit._runtime.cache.store import Store
+from opkit._runtime.controller.watch_listeners import WatchListeners
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.sources.overlay import Overlay, is_removed
-from opkit._runtime.sources.secondary import Dependents, keys_of
+from opkit._runtime.sources.secondary import Dependents, name_of
 from opkit.errors import ApiError, NotSynced
 
 logger = logging.getLogger("opkit.secondary")
@@ -35,14 +38,16 @@ class SecondaryReader:
     """Read the objects of one secondary resource for the `secondary()` function of one controller's handlers."""
 
     def __init__(
-        self, dependents: Dependents, store: Store, progress: WatchProgress, runtime: Runtime, wake: Callable[[], None]
+        self, dependents: Dependents, watch: WatchListeners, runtime: Runtime, wake: Callable[[], None]
     ) -> None:
+        self.options = watch.options
+        self.is_owned = dependents.owner is not None
         self._dependents = dependents
-        self._progress = progress
+        self._progress = watch.progress
         self._runtime = runtime
         self._wake = wake
         self._is_shared = runtime.queue_client is not None
-        self._overlay = Overlay(store, progress)
+        self._overlay = Overlay(watch.store, watch.progress)
         self._snapshots: dict[str, Overlay] = {}
         """
         With a shared queue: the secondary objects listed from the API server for each active reconcile, by primary UID.
@@ -64,6 +69,7 @@ class SecondaryReader:
         """
         self._unwatched: set[Scope] = set()
         """The unwatched namespaces in which this process has written secondary objects."""
+        self._has_warned_of_reference = False
         self._refreshing = asyncio.Lock()
 
     @property
@@ -79,7 +85,11 @@ class SecondaryReader:
                 f"a write to {kind} failed with an unknown outcome; they are listed again before the next reconcile"
             )
         if (snapshot := self._snapshots.get(uid)) is not None:
-            return snapshot.merge((), keys_of(primary))
+            return snapshot.merge((), self._dependents.keys_of(primary))
+        return self._read_cache(primary)
+
+    def _read_cache(self, primary: Raw) -> list[Raw]:
+        kind = self.resource.kind_name
         for namespace in self._namespaces(primary):
             scope = self._progress.scope_of(namespace)
             if scope in self._progress.scopes and scope not in self._progress.synced:
@@ -88,7 +98,31 @@ class SecondaryReader:
                     f"{kind}{where} have not been listed, or the last list failed; if this persists, check the log for "
                     "the watch error and that the operator has the RBAC permissions list and watch"
                 )
-        return self._overlay.merge(self._dependents.of(primary), keys_of(primary))
+        keys = self._dependents.keys_of(primary)
+        return self._overlay.merge(self._dependents.cached(keys), keys)
+
+    async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]:
+        """
+        Return at least the metadata of a primary object's children that match a label selector, and possibly others.
+
+        A child that the cache lacks triggers another reconcile when it arrives. Raises `NotSynced` or `ApiError`.
+        """
+        if not self._is_shared:
+            return self._read_cache(primary)
+        if is_refreshed and identity(primary) not in self._unknown:
+            return self.read(primary)
+        found: list[Raw] = []
+        options = WatchOptions(_both(self.options.label_selector, labels), self.options.field_selector, True)
+        for namespace in self._namespaces(primary):
+            await self._stream((namespace, None), options, lambda raw: found.extend(self._belonging(raw, primary)))
+        return found
+
+    def _belonging(self, raw: Raw, primary: Raw) -> Iterable[Raw]:
+        return () if set(self._dependents.keys_of(primary)).isdisjoint(self._dependents.lookup_keys(raw)) else (raw,)
+
+    def is_related(self, raw: Raw) -> bool:
+        """Return whether an object of the secondary resource has a primary object."""
+        return bool(self._dependents.related(raw))
 
     def needs_refresh(self, primary: Raw) -> bool:
         """
@@ -103,8 +137,13 @@ class SecondaryReader:
         if self._is_shared:
             snapshot = self._snapshots[uid] = Overlay(Store(), WatchProgress())
             self._listed_for[uid] = namespaces
-            for namespace in namespaces:
-                await self._list((namespace, None), snapshot, primary)
+            names = self._dependents.names(primary)
+            if names is None:
+                for namespace in namespaces:
+                    await self._list((namespace, None), snapshot, primary)
+            for name in names or ():
+                if name[0] in namespaces:
+                    await self._list(name, snapshot)
             return
         async with self._refreshing:
             for query in sorted(self._stale, key=str):
@@ -140,12 +179,31 @@ class SecondaryReader:
     def _namespaces(self, primary: Raw) -> list[str | None]:
         """Return the namespaces that can contain the secondary objects of a primary object."""
         namespace, scopes = metadata(primary).get("namespace"), self._progress.scopes
-        if scopes and namespace and self._dependents.owner is not None and self.resource.namespaced:
+        if scopes and namespace and self.is_owned and self.resource.namespaced:
             return [namespace]
         if self._is_shared and scopes and None not in scopes:
             # Shared-queue workers also reconcile objects from outside their configured namespaces.
             scopes |= self._unwatched | ({namespace} if namespace else set())
-        return sorted(scopes, key=str)
+        if (names := self._dependents.names(primary)) is None or not scopes:
+            return sorted(scopes, key=str)
+        # The names come from a spec, so they may be invalid.
+        wanted = {one for one, _ in names if not (self.resource.namespaced and dns_label_problems(one or ""))}
+        if None not in scopes and not wanted <= scopes:
+            self._warn_of_reference(primary, min(map(str, wanted - scopes)))
+            wanted &= scopes
+        return sorted(wanted, key=str)
+
+    def _warn_of_reference(self, primary: Raw, namespace: str) -> None:
+        if not self._has_warned_of_reference:
+            self._has_warned_of_reference = True
+            logger.warning(
+                "%s %s refers to a %s in the namespace %s, which is not watched, so secondary() omits it and its "
+                "changes trigger no reconcile. Add the namespace with -n.",
+                primary.get("kind"),
+                reference(primary),
+                self.resource.kind,
+                namespace,
+            )
 
     async def _list(self, query: _Query, overlay: Overlay, primary: Raw | None = None) -> None:
         """
@@ -153,10 +211,25 @@ class SecondaryReader:
 
         With `primary`, keep only the objects that belong to it.
         """
+        missing = overlay.uids(*query)
+
+        def take(raw: Raw) -> None:
+            missing.discard(identity(raw))
+            if primary is None or self._belonging(raw, primary):
+                self._put(overlay, raw)
+
+        await self._stream(query, self.options, take)
+        for uid in missing:
+            overlay.delete(uid)
+
+    async def _stream(self, query: _Query, options: WatchOptions, take: Callable[[Raw], None]) -> None:
+        """List secondary objects from the API server, and pass each to `take`."""
         namespace, name = query
-        selector = "metadata.name=" + re.sub(r"[\\,=]", r"\\\g<0>", name) if name else None
-        scope = WatchScope(self.resource, namespace, field_selector=selector)
-        missing = overlay.uids(namespace, name)
+        by_name = "metadata.name=" + re.sub(r"[\\,=]", r"\\\g<0>", name) if name else None
+        fields = _both(options.field_selector, by_name)
+        scope = WatchScope(
+            self.resource, namespace, options.label_selector, fields, metadata_only=options.metadata_only
+        )
 
         async def stream() -> None:
             # Unlike `list`, this never has all objects in memory at once.
@@ -165,14 +238,10 @@ class SecondaryReader:
                     if batch is Mark.END_LIST:
                         return
                     for _, raw in () if isinstance(batch, Mark) else batch:
-                        missing.discard(identity(raw))
-                        if primary is None or not set(keys_of(primary)).isdisjoint(self._dependents.related(raw)):
-                            self._put(overlay, raw)
+                        take(raw)
             raise ApiError(f"the list of {scope} ended early", status=502)
 
         await self._runtime.writer.bounded(stream)
-        for uid in missing:
-            overlay.delete(uid)
 
     def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None:
         """
@@ -190,7 +259,7 @@ class SecondaryReader:
             return
         for overlay in self._snapshots.values() if self._is_shared else (self._overlay,):
             if not is_removed(write.verb, response):
-                self._put(overlay, response)
+                self._put(overlay, response, is_selected=self.options.selects(response))
                 continue
             uid = metadata(response).get("uid") or (response.get("details") or {}).get("uid")
             for one in [uid] if uid else overlay.uids(write.namespace, write.name):
@@ -219,11 +288,17 @@ class SecondaryReader:
             )
         return True
 
-    def _put(self, overlay: Overlay, raw: Raw) -> None:
-        if metadata(raw).get("name") and overlay.is_ahead(raw):
-            if not self._runtime.settings.watch.keep_managed_fields:
-                raw["metadata"].pop("managedFields", None)
-            overlay.put(raw, self._dependents.related(raw))
+    def _put(self, overlay: Overlay, raw: Raw, *, is_selected: bool = True) -> None:
+        if not metadata(raw).get("name") or not overlay.is_ahead(raw):
+            return
+        # A copy, because the writer still needs the response's managedFields.
+        kept = cached_metadata(raw) if self.options.metadata_only else {**raw, "metadata": dict(raw["metadata"])}
+        if not self._runtime.settings.watch.keep_managed_fields:
+            kept["metadata"].pop("managedFields", None)
+        if is_selected:
+            overlay.put(kept, self._dependents.lookup_keys(kept))
+        elif overlay.uids(*name_of(raw)):
+            overlay.put(kept, ())  # hides the cached object, which has left the selector
 
     def on_synced(self) -> None:
         """
@@ -244,3 +319,8 @@ class SecondaryReader:
         if scope not in self._progress.scopes:
             for queries in (self._stale, *self._unknown.values()):
                 queries -= {query for query in queries if scope in (None, query[0])}
+
+
+def _both(one: str | None, other: str | None) -> str | None:
+    """Return a selector that requires both of two optional selectors."""
+    return ",".join(filter(None, (one, other))) or None

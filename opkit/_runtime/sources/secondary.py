@@ -9,7 +9,7 @@ rule 2.18 in docs/reference/guarantees.md).
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw, identity, metadata, reference
@@ -57,16 +57,9 @@ def name_of(raw: Raw) -> Name:
     return meta.get("namespace"), str(meta.get("name"))
 
 
-def keys_of(primary: Raw) -> tuple[Key, ...]:
-    """
-    Return the two keys by which secondary objects can refer to a primary object: its UID, and its namespace and name.
-    """
-    return str(metadata(primary).get("uid")), name_of(primary)
-
-
 def named(result: Any, namespace: str | None, *, namespaced: bool) -> Iterator[Name]:
     """
-    Yield the primary objects in a mapper's result: a name, a (namespace, name) pair, or an iterable of those.
+    Yield the names in the result of a mapper or references function: a name, a (namespace, name) pair, or several.
 
     Raises `TypeError` for anything else.
     """
@@ -74,17 +67,17 @@ def named(result: Any, namespace: str | None, *, namespaced: bool) -> Iterator[N
         return
     if isinstance(result, str):
         if result and namespaced and namespace is None:
-            raise TypeError(f"a mapper of a cluster-scoped resource must return (namespace, name), not {result!r}")
+            raise TypeError(f"for a cluster-scoped object, the function must return (namespace, name), not {result!r}")
         yield (namespace if namespaced else None, result)
     elif isinstance(result, tuple) and len(result) == 2 and isinstance(result[1], str):
         if result[0] is not None and not isinstance(result[0], str):
             raise TypeError(f"expected a pair of namespace and name, not {safe_repr(result)}")
-        yield (result[0] if namespaced else None, result[1])
+        yield ((result[0] or namespace) if namespaced else None, result[1])
     elif isinstance(result, Iterable) and not isinstance(result, (bytes, dict)):
         for item in result:
             yield from named(item, namespace, namespaced=namespaced)
     else:
-        raise TypeError(f"a mapper must return names, or pairs of namespace and name, not {safe_repr(result)}")
+        raise TypeError(f"the function must return names, or pairs of namespace and name, not {safe_repr(result)}")
 
 
 class Dependents:
@@ -168,7 +161,7 @@ class Dependents:
         """
         namespace, name = name_of(raw)
         # The deletion of a cached object reaches only the primaries in the index, which lags behind a change of owner.
-        indexed = self._keys.get(self._store.names().get((namespace, name), ""), ())
+        indexed = set(self._indexed((namespace, name)))
         keys = tuple(key for key in self.related(raw) if key not in indexed)
         if is_late:
             self._trigger(keys, (namespace, name))
@@ -176,6 +169,10 @@ class Dependents:
             self._tracked[namespace, name] = keys
             if len(self._tracked) > _MAX_TRACKED:
                 del self._tracked[next(iter(self._tracked))]
+
+    def _indexed(self, name: Name) -> Collection[Key]:
+        """Return the primary objects that the deletion of the cached object with this name would trigger."""
+        return self._keys.get(self._store.names().get(name, ""), ())
 
     def end_list(self, namespace: str | None) -> None:
         """
@@ -204,7 +201,7 @@ class Dependents:
         raw = self._controller.store.find(name, namespace)
         return raw is not None and identity(raw) == origin[1]
 
-    def _index(self, change: Change) -> set[Key]:
+    def _index(self, change: Change) -> Collection[Key]:
         """
         Update the index for a change of a secondary object, and return its primary objects from before and after the
         change.
@@ -237,9 +234,21 @@ class Dependents:
             logger.exception("The mapper of %s failed on %s.", self.resource, reference(raw))
             return before
 
-    def of(self, primary: Raw) -> list[Raw]:
-        """Return the cached secondary objects that belong to a primary object."""
-        uids = {uid for key in keys_of(primary) for uid in self._uids.get(key, ())}
+    def names(self, primary: Raw) -> tuple[Name, ...] | None:
+        """Return the names of a primary object's secondary objects, or `None` if only the objects can tell."""
+        return None
+
+    def lookup_keys(self, raw: Raw) -> tuple[Key, ...]:
+        """Return the keys under which a secondary object is found."""
+        return self.related(raw)
+
+    def keys_of(self, primary: Raw) -> tuple[Key, ...]:
+        """Return the keys under which the secondary objects of a primary object are found."""
+        return str(metadata(primary).get("uid")), name_of(primary)
+
+    def cached(self, keys: Iterable[Key]) -> list[Raw]:
+        """Return the cached secondary objects with any of these keys."""
+        uids = {uid for key in keys for uid in self._uids.get(key, ())}
         return [raw for uid in uids if (raw := self._store.get(uid)) is not None]
 
     def __len__(self) -> int:

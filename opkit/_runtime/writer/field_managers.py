@@ -37,6 +37,17 @@ def managers_of_finalizer(raw: Raw, name: str) -> set[str]:
     return _managers_of(raw, "f:finalizers", f"v:{json.dumps(name)}")
 
 
+def managers_of_label(raw: Raw, key: str) -> set[str]:
+    """Return the field managers that own a label on an object."""
+    return _managers_of(raw, "f:labels", f"f:{key}")
+
+
+def is_last_writer(raw: Raw, manager: str | None) -> bool:
+    """Return whether a field manager certainly changed an object last. Writes within one second can't be ordered."""
+    newest = max((entry.get("time") or "" for entry in _entries(raw)), default="")
+    return {entry.get("manager") for entry in _entries(raw) if (entry.get("time") or "") == newest} == {manager}
+
+
 def former_managers(live: Raw, desired: Raw, owner: str, operator: str, current: Collection[str]) -> dict[str, bool]:
     """
     Return the field managers of a child object that may be earlier names of this operator's, each with whether that is

@@ -25,6 +25,7 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, Origin
 from opkit._runtime.observers.observer import Observer, Write
+from opkit._runtime.writer.field_managers import is_last_writer
 from opkit._runtime.writer.ownership import ApplyOwnership, ChildWriter
 from opkit.errors import ApiError, NotFound, not_leading
 
@@ -100,7 +101,10 @@ class WatchedResource(Protocol):
         """Return the observer of writes to this resource."""
 
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
-        """Return the newest body with this name from each of the resource's caches."""
+        """Return the newest body with this name from each of the resource's caches of whole objects."""
+
+    def partial_bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
+        """Return the newest body with this name from each of the resource's metadata-only caches."""
 
     def begin_write(self, name: str, namespace: str | None) -> None: ...
 
@@ -217,6 +221,11 @@ class Writer:
         bodies = watched.bodies(meta["name"], meta.get("namespace")) if watched is not None else ()
         return next((body for body in bodies if identity(body) == uid), raw)
 
+    def cached(self, resource: Resource, name: str, namespace: str | None) -> Sequence[Raw]:
+        """Return the cached bodies with this name, which may have only their metadata."""
+        watched = self._watched(resource)
+        return (watched.bodies(name, namespace) or watched.partial_bodies(name, namespace)) if watched else ()
+
     async def patch(
         self,
         resource: Resource,
@@ -262,9 +271,9 @@ class Writer:
             self._settled(watched, write, response)
             return response
         if only is None:
-            return await self._send(write, functools.partial(send, patch), watched, origin)
+            return await self._send(write, functools.partial(send, patch), watched, origin, manager)
         aimed = _PinnedPatch(self, write, only, send)
-        return await self._send(write, aimed.send, watched, origin, aimed=aimed)
+        return await self._send(write, aimed.send, watched, origin, manager, aimed=aimed)
 
     async def _cached_target(
         self, resource: Resource, only: Raw, watched: WatchedResource, bodies: Sequence[Raw]
@@ -330,7 +339,7 @@ class Writer:
         write = Write("create", resource, metadata(body).get("name"), namespace, None, body)
         create = self._ownership.create if has_owner else self._cluster.create
         request = functools.partial(create, resource, body, namespace, manager=manager)
-        return await self._send(write, request, self._watched(resource), origin, created=True)
+        return await self._send(write, request, self._watched(resource), origin, manager, created=True)
 
     async def apply(
         self,
@@ -351,7 +360,7 @@ class Writer:
         another object controls the existing one.
         """
         watched = self._watched(resource)
-        cached = watched.bodies(name, namespace) if watched is not None else ()
+        cached = self.cached(resource, name, namespace)
         # The response does not say whether the object is new. Assume so if it is not cached.
         created = watched is not None and not cached
         write = Write("apply", resource, name, namespace, None, body)
@@ -367,7 +376,7 @@ class Writer:
                 force=force,
                 fence=functools.partial(self._lead.check, self._epoch),
             )
-        return await self._send(write, request, watched, origin, created=created)
+        return await self._send(write, request, watched, origin, manager, created=created)
 
     async def replace(
         self,
@@ -382,7 +391,7 @@ class Writer:
         """Replace an object. Raises `Conflict` if it has changed since the body was read."""
         write = Write("replace", resource, name, namespace, None, body)
         request = functools.partial(self._cluster.replace, resource, name, namespace, body, manager=manager)
-        return await self._send(write, request, self._watched(resource), origin)
+        return await self._send(write, request, self._watched(resource), origin, manager)
 
     async def delete(
         self,
@@ -442,6 +451,7 @@ class Writer:
         request: Callable[[], Awaitable[Raw]],
         watched: WatchedResource | None,
         origin: Origin | None,
+        manager: str | None,
         created: bool = False,
         aimed: _PinnedPatch | None = None,
     ) -> Raw:
@@ -463,6 +473,9 @@ class Writer:
             known = watched.bodies(write.name, write.namespace)
             if not created and not is_ours(sent, write.subresource, known, settled):
                 origin = None
+            elif not created and not known and watched.partial_bodies(write.name, write.namespace):
+                # Without the old content, only managedFields can show that the version is not another client's.
+                origin = origin if is_last_writer(settled, manager) else None
         except ApiError as error:
             if error.status == 409 and isinstance(write.body, dict) and metadata(write.body).get("name"):
                 watched.track([write.body], begun)  # the object exists

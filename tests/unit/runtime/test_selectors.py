@@ -168,7 +168,9 @@ def test_selector_is_server_side_unless_sharing_or_finalizers_prevent_it(
     op = event_injector(registry, settings_for(strategy, finalizers__on_leave=policy))
     op.settle()
     (served,) = op._process.operator._watches
-    assert set(served.stores) == ({(f"a{n}", None) for n in range(controllers)} if narrowed else {(None, None)})
+    assert {one[:2] for one in served.stores} == (
+        {(f"a{n}", None) for n in range(controllers)} if narrowed else {(None, None)}
+    )
 
 
 @pytest.mark.rule("3.1")

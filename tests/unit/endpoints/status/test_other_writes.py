@@ -64,6 +64,7 @@ def test_writes_to_other_objects_are_named_without_their_bodies(start):
     assert "s3cret" not in str(explained(look))
 
 
+@pytest.mark.rule("15.5")
 def test_many_children_leave_the_rest_of_the_history_and_deletions_visible(start):
     async def reconcile(spec, body, cluster, secondary):
         wanted = [f"c{number}" for number in range(spec.get("size", 200))]

@@ -7,6 +7,7 @@ import pytest
 from opkit import Settings, Trigger
 from opkit._core.api.protocol import Mark, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.config.settings import OnLeave, WatchStrategy
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import ControllerPlan, Finalizer, Handler, ResourcePlan
@@ -14,13 +15,13 @@ from opkit._runtime.cache.store import ChangeType
 from opkit._runtime.controller import served_resource as served_resource_module
 from opkit._runtime.controller.foreign_finalizers import UnknownFinalizers
 from opkit._runtime.controller.grouping import WatchedVersions
-from opkit._runtime.controller.served_resource import EVERYTHING, ServedResource
+from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.observers.observer import Observer
 
 WEBAPPS = Resource("example.com", "v1", "webapps")
 NEWER = Resource("example.com", "v2", "webapps")
 OURS = "example.com/cleanup"
-ON = ("on=yes", None)
+ON = WatchOptions("on=yes")
 
 
 def webapp(uid="u1", name="a", version="1", namespace="ns", finalizers=(), **labels):
@@ -168,7 +169,7 @@ def serve(
     runtime = types.SimpleNamespace(settings=settings, lead=lead, writer=None, clock=clock)
     controllers = [
         ControllerPlan(f"c{number}", SELECTOR, HANDLER, label_selector=labels, field_selector=fields)
-        for number, (labels, fields) in enumerate(selectors)
+        for number, (labels, fields, *_) in enumerate(selectors)
     ]
     plan = ResourcePlan(SELECTOR, tuple(controllers), tuple(Finalizer(name, HANDLER) for name in finalizers))
     resource = Resource("example.com", "v1", "webapps", namespaced=namespaced)
@@ -178,7 +179,7 @@ def serve(
 
 
 def scope(selector=EVERYTHING, namespace="ns"):
-    return WatchScope(WEBAPPS, namespace, *selector)
+    return WatchScope(WEBAPPS, namespace, *selector[:2])
 
 
 def bring(served, *events, selector=EVERYTHING):
@@ -186,7 +187,7 @@ def bring(served, *events, selector=EVERYTHING):
 
 
 def watches(served):
-    return [(one.label_selector, one.field_selector) for one in served.scopes(["ns"])]
+    return [WatchOptions.of(one) for one in served.scopes(["ns"])]
 
 
 # Watch selection.
@@ -204,9 +205,9 @@ def watches(served):
         ([ON], {"finalizers": [OURS]}, [ON]),
         ([ON], {"on_leave": OnLeave.KEEP}, [ON]),
         ([ON], {"finalizers": [OURS], "on_leave": OnLeave.KEEP}, [EVERYTHING]),
-        ([(None, "x=1")], {"finalizers": [OURS], "on_leave": OnLeave.KEEP}, [(None, "x=1")]),
-        ([("on=yes", "x=1")], {}, [(None, "x=1")]),
-        ([ON, (None, "x=1")], {}, [EVERYTHING, (None, "x=1")]),
+        ([(None, "x=1")], {"finalizers": [OURS], "on_leave": OnLeave.KEEP}, [WatchOptions(None, "x=1")]),
+        ([("on=yes", "x=1")], {}, [WatchOptions(None, "x=1")]),
+        ([ON, (None, "x=1")], {}, [EVERYTHING, WatchOptions(None, "x=1")]),
     ],
 )
 def test_controllers_share_watches_where_possible(selectors, options, expected):
@@ -250,10 +251,10 @@ def test_each_namespace_gets_one_watch_in_sorted_order():
 
 
 @pytest.mark.rule("13.5")
-def test_watch_everything_adds_one_unfiltered_watch():
+def test_equal_options_share_one_watch():
     served = serve(ON)
-    store = served.watch_everything()
-    assert served.watch_everything() is store is served.stores[EVERYTHING]
+    store = served.watch(EVERYTHING).store
+    assert served.watch(EVERYTHING).store is store is served.stores[EVERYTHING]
     assert watches(served) == [ON, EVERYTHING]
 
 
@@ -263,7 +264,7 @@ def test_watch_everything_adds_one_unfiltered_watch():
 def test_changes_go_to_the_consumers_of_their_watch():
     served = serve(ON, EVERYTHING, strategy=WatchStrategy.PER_CONTROLLER)
     dependents = Dependents()
-    served.add_dependents(dependents)
+    served.watch(EVERYTHING).add_dependents(dependents)
     narrow, everything = served.controllers
     bring(served, ("ADDED", webapp(on="yes")), selector=ON)
     assert narrow.received == [("ADDED", "u1")] and not everything.received and dependents.received == ["adopt"]
@@ -353,7 +354,7 @@ def test_delete_event_on_a_filtered_watch_may_be_a_selector_exit():
 
 def test_watch_without_controllers_reports_no_selector_exit():
     served = serve(ON, finalizers=[OURS])
-    served.watch_everything()
+    served.watch(EVERYTHING)
     bring(served, ("ADDED", webapp()), ("MODIFIED", webapp(version="2", also="yes")))
     assert not served._leaving.noted
 
@@ -392,7 +393,7 @@ def test_write_finishes_only_in_the_stores_that_saw_it_begin():
     served = serve(ON)
     bring(served, ("ADDED", webapp(on="yes")), selector=ON)
     served.begin_write("a", "ns")
-    served.watch_everything()
+    served.watch(EVERYTHING)
     served.begin_write("a", "ns")
     for version in ("2", "3"):
         served.end_write("a", "ns", webapp(version=version, on="yes"), origin=None, created=False)
@@ -410,10 +411,10 @@ def test_events_buffered_during_a_write_are_delivered_afterwards():
 
 
 @pytest.mark.parametrize("watched", ["ns", None])
-def test_read_objects_are_tracked_only_where_an_unfiltered_list_covers_them(watched):
+def test_read_objects_are_tracked_only_where_the_secondary_watch_has_listed(watched):
     served, dependents = serve(EVERYTHING, ON, strategy=WatchStrategy.PER_CONTROLLER), Dependents()
     served.track([webapp()], 0.0)
-    served.add_dependents(dependents)
+    served.watch(EVERYTHING).add_dependents(dependents)
     together = WatchedVersions([served])
     together.track([webapp()], 0.0)
     served.apply(scope(ON, watched), Mark.BEGIN_LIST)

@@ -14,7 +14,7 @@ from opkit._core.api.protocol import Topology, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.counters import Counters
 from opkit._core.timing.clock import LoopClock
-from opkit._registry.plan.parts import ControllerPlan, Handler, Poll, ResourcePlan
+from opkit._registry.plan.parts import ControllerPlan, Handler, Poll, ResourcePlan, Watched
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.cache.progress import WatchProgress
 from opkit._runtime.controller.grouping import WatchedVersions
@@ -38,6 +38,9 @@ class ServedResource:
         self.controllers = [types.SimpleNamespace(name=one.name) for plan in self.plans for one in plan.controllers]
         self.reported, self.polls = [], []
         self.progress = WatchProgress()
+
+    def watch(self, options):
+        return self
 
     def follow(self, topology, is_served):
         pass
@@ -212,7 +215,7 @@ def handler(name="reconcile"):
 
 
 def plan(selector=ANY, owns=(), polls=(), controllers=("reconcile",)):
-    made = [ControllerPlan(name, selector, handler(name), owns=tuple(owns)) for name in controllers]
+    made = [ControllerPlan(name, selector, handler(name), owned=tuple(map(Watched, owns))) for name in controllers]
     return ResourcePlan(selector, tuple(made), polls=tuple(Poll(selector, 1, True, handler(name)) for name in polls))
 
 
@@ -222,7 +225,7 @@ class Link:
     connected = []
 
     def __init__(self, controller, secondary):
-        self.controller, self.secondary, self.mapper = controller, secondary, None
+        self.controller, self.secondary, self.relation, self.options = controller, secondary, None, None
 
     def connect(self, runtime):
         self.connected.append((self.controller.name, self.secondary.resource.plural))

@@ -46,7 +46,7 @@ def test_core_group_owner_has_no_group_in_its_api_version():
         (None, []),
         ("a", [("ns", "a")]),
         (("other", "a"), [("other", "a")]),
-        ((None, "a"), [(None, "a")]),
+        ((None, "a"), [("ns", "a")]),
         (["a", None, ("other", "b")], [("ns", "a"), ("other", "b")]),
         (("a", "b", "c"), [("ns", "a"), ("ns", "b"), ("ns", "c")]),
         (("a",), [("ns", "a")]),

@@ -84,6 +84,9 @@ class Harness(Observer):
     def bodies(self, name, namespace):
         return [body for body in self.shown if (body["metadata"]["name"], namespace) == (name, "ns")]
 
+    def partial_bodies(self, name, namespace):
+        return []
+
     def begin_write(self, name, namespace):
         self.begun.append(name)
 

@@ -1,0 +1,64 @@
+"""Mark the child objects that `cluster.sync` writes: with their group, and as create-only."""
+
+from __future__ import annotations
+
+import dataclasses
+import hashlib
+import re
+from typing import Any, overload
+
+from opkit._core.api.body import Raw, metadata
+from opkit._core.api.selector import is_label_value
+
+GROUP_LABEL = "opkit/group"
+"""The label that records which `cluster.sync` call manages a child."""
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class CreateOnly:
+    """Wrap the body of a child that `cluster.sync` creates if it is absent, and never updates."""
+
+    body: Any = dataclasses.field(repr=False)  # often a Secret
+
+
+@overload
+def create_only(body: None) -> None: ...
+
+
+@overload
+def create_only(body: object) -> CreateOnly: ...
+
+
+def create_only(body: object) -> CreateOnly | None:
+    """
+    Mark a child for `cluster.sync` to create if it is absent, and never to overwrite.
+
+    Use it for generated passwords and for immutable objects such as Jobs. `sync` returns the stored object, so read
+    generated values from that. Like any child, it is created again after a deletion, and pruned when you omit it.
+    `None` is returned unchanged.
+
+    ```python
+    import secrets
+
+
+    @opkit.reconcile("example.com", "v1", "widgets", owns=["secrets"])
+    async def reconcile(name: str, cluster: opkit.Cluster):
+        token = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}}
+        await cluster.sync([opkit.create_only({**token, "stringData": {"token": secrets.token_hex()}})])
+    ```
+    """
+    return body if body is None or isinstance(body, CreateOnly) else CreateOnly(body)
+
+
+def group_label_value(group: str) -> str:
+    """Return the label value for a group: its name, or a prefix and a hash if the name is not a valid label value."""
+    if is_label_value(group):
+        return group
+    prefix = re.sub(r"[^A-Za-z0-9]+", "-", group).strip("-")[:50].rstrip("-")
+    return f"{prefix or 'group'}-{hashlib.sha256(group.encode(errors='replace')).hexdigest()[:10]}"
+
+
+def group_of(raw: Raw) -> str | None:
+    """Return the value of an object's group label."""
+    labels = metadata(raw).get("labels")
+    return labels.get(GROUP_LABEL) if isinstance(labels, dict) else None

@@ -1,0 +1,100 @@
+"""Describe the watch of a secondary resource: which objects it selects, and which part of them it caches."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from opkit._core.api.body import Raw, metadata
+from opkit._core.api.selector import FieldSelector, LabelSelector
+
+if TYPE_CHECKING:
+    from opkit._core.api.protocol import WatchScope
+
+# `kubectl apply` stores a copy of the whole object here, including the data of a Secret.
+_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Watch:
+    """Store the arguments of `opkit.watch`. They are validated with the decorator that receives them."""
+
+    resource: tuple[Any, ...]
+    label_selector: Any
+    field_selector: Any
+    metadata_only: Any
+
+    def __repr__(self) -> str:
+        return f"opkit.watch({', '.join(getattr(one, '__name__', None) or repr(one) for one in self.resource)})"
+
+
+def watch(
+    *resource: str | tuple[str, ...] | type,
+    label_selector: str | Mapping[str, Any] | None = None,
+    field_selector: str | Mapping[str, str] | None = None,
+    metadata_only: bool = False,
+) -> Watch:
+    """
+    Limit the watch and the cache of a secondary resource.
+
+    Use the result in place of the resource's name in `owns=`, `@opkit.secondary` or `@opkit.references`. Objects that
+    the selectors exclude trigger no reconcile, and `secondary()` omits them.
+
+    - `label_selector`, `field_selector`: the objects to watch, in Kubernetes syntax. The API server applies both.
+    - `metadata_only`: cache only `apiVersion`, `kind` and `metadata`. Every change still triggers a reconcile; read the
+      rest of an object with `cluster.get`.
+
+    ```python
+    @opkit.reconcile("example.com", "v1", "webapps", owns=[opkit.watch("secrets", label_selector="app=webapp")])
+    def reconcile(secondary, logger):
+        logger.info("%d Secrets", len(secondary("secrets")))
+    ```
+    """
+    words = tuple(resource[0]) if len(resource) == 1 and isinstance(resource[0], (tuple, list)) else resource
+    return Watch(words, label_selector, field_selector, metadata_only)
+
+
+class WatchOptions(NamedTuple):
+    """Identify one watch of a resource by its selectors, in canonical form, and by whether it has only metadata."""
+
+    label_selector: str | None = None
+    field_selector: str | None = None
+    metadata_only: bool = False
+
+    @classmethod
+    def of(cls, scope: WatchScope) -> WatchOptions:
+        """Return the options of a list or watch request."""
+        return cls(scope.label_selector, scope.field_selector, scope.metadata_only)
+
+    def selects(self, raw: Raw) -> bool:
+        """Return whether a whole object matches both selectors."""
+        return self.selects_labels(raw) and (self.field_selector is None or _fields(self.field_selector).matches(raw))
+
+    def selects_labels(self, raw: Raw) -> bool:
+        """Return whether an object matches the label selector."""
+        return self.label_selector is None or _labels(self.label_selector).matches(metadata(raw).get("labels"))
+
+    def __str__(self) -> str:
+        parts = (
+            self.label_selector and f"labels {self.label_selector}",
+            self.field_selector and f"fields {self.field_selector}",
+            "metadata only" if self.metadata_only else None,
+        )
+        return "; ".join(part for part in parts if part)
+
+
+EVERYTHING = WatchOptions()
+"""The options of a watch that delivers all objects in full."""
+
+_labels = functools.lru_cache(maxsize=256)(LabelSelector.parse)
+_fields = functools.lru_cache(maxsize=256)(FieldSelector.parse)
+
+
+def cached_metadata(raw: Raw) -> Raw:
+    """Return the part of an object that a metadata-only cache keeps. The object itself is not modified."""
+    meta = dict(metadata(raw))
+    if isinstance(annotations := meta.get("annotations"), dict) and _LAST_APPLIED in annotations:
+        meta["annotations"] = {key: value for key, value in annotations.items() if key != _LAST_APPLIED}
+    return {"apiVersion": raw.get("apiVersion"), "kind": raw.get("kind"), "metadata": meta}

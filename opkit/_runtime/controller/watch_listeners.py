@@ -1,0 +1,98 @@
+"""Pass the changes and the progress of one watch to the components that index its objects."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+from opkit._core.api.body import Raw, metadata
+from opkit._core.api.protocol import Batch, Mark
+from opkit._core.api.watch import WatchOptions
+from opkit._runtime.cache.progress import WatchProgress
+from opkit._runtime.cache.store import Change, Store
+
+
+class DependentsListener(Protocol):
+    """Receive the changes of a resource that is watched as a secondary resource."""
+
+    @property
+    def owner(self) -> str | None:
+        """Return the primary kind that owns the secondary objects, or `None` if a function links them instead."""
+
+    def adopt(self) -> None:
+        """Process the secondary objects that are already cached as if they had just been added."""
+
+    def offer(self, change: Change) -> None:
+        """Index a change of a secondary object, and queue reconciles of its primary objects."""
+
+    def forget(self, uid: str) -> None:
+        """Remove a secondary object from the index, because it was evicted from the cache although it still exists."""
+
+    def track(self, raw: Raw, is_late: bool) -> None:
+        """
+        Remember a secondary object that a handler has read or written, so that a later list can reveal its deletion.
+
+        `is_late` means that a list ended during the handler's API call.
+        """
+
+    def end_list(self, namespace: str | None) -> None:
+        """
+        Reconcile the primary objects of remembered secondary objects that a finished list of a namespace (or all)
+        lacks.
+        """
+
+
+class WatchListeners:
+    """Notify the listeners of one cache, which is filled by one watch in each namespace."""
+
+    def __init__(self, options: WatchOptions, store: Store, now: Callable[[], float]) -> None:
+        self.options = options
+        self.store = store
+        self.progress = WatchProgress()
+        self.dependents: list[DependentsListener] = []
+        """The listeners for which the cached objects are secondary objects."""
+        self.indexes: list[Callable[[str], None]] = []
+        """The functions to call with an object's UID after it was added to the cache, changed or removed."""
+        self._now = now
+        self._listed: dict[str | None, float] = {}
+        """By namespace (`None` for the whole cluster): when the last list ended."""
+
+    def add_dependents(self, dependents: DependentsListener) -> None:
+        """Register a listener that receives the cache's changes as those of a secondary resource."""
+        self.dependents.append(dependents)
+        dependents.adopt()
+
+    def add_index(self, update: Callable[[str], None]) -> None:
+        """Register a function that indexes an object by UID, and call it for the objects that are already cached."""
+        self.indexes.append(update)
+        for uid in self.store:
+            update(uid)
+
+    def advance(self, namespace: str | None, batch: Batch) -> None:
+        """Record that a batch of watch events has been applied to the cache."""
+        self.progress.advance(namespace, batch)
+        if batch is Mark.BEGIN_LIST:
+            self._listed.setdefault(namespace, -math.inf)
+        elif batch is Mark.END_LIST:
+            self._listed[namespace] = self._now()
+            for one in self.dependents:
+                one.end_list(namespace)
+
+    def drop(self, namespace: str | None) -> None:
+        """Forget the lists of a namespace whose watch has stopped for good."""
+        self._listed.pop(namespace, None)
+
+    def forget(self, uid: str) -> None:
+        """Remove an object that was evicted from the cache from all indexes."""
+        for one in self.dependents:
+            one.forget(uid)
+        for update in self.indexes:
+            update(uid)
+
+    def track(self, found: Sequence[Raw], since: float) -> None:
+        """Report the objects that a handler has read or written in an API call that started at the time `since`."""
+        for raw in filter(self.options.selects, found) if self.dependents else ():
+            ends = [self._listed[scope] for scope in {None, metadata(raw).get("namespace")} if scope in self._listed]
+            for one in self.dependents if ends else ():
+                one.track(raw, is_late=max(ends) > since)

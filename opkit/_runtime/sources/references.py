@@ -1,0 +1,96 @@
+"""
+Follow the references that `@opkit.references` functions declare, from primary objects to secondary objects by name.
+
+A reverse index makes the cost of a secondary object's event independent of the number of primary objects.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Iterable
+from typing import Any
+
+from opkit._core.api.body import Raw, identity, reference
+from opkit._runtime.cache.store import Change, Store
+from opkit._runtime.sources.secondary import Dependents, Key, Name, name_of
+from opkit.errors import InvalidObject
+
+logger = logging.getLogger("opkit.secondary")
+
+
+class ReferenceIndex:
+    """Index the cached primary objects by the names of the objects that they refer to."""
+
+    def __init__(self, function: str, names_in: Callable[[Raw], Iterable[Name]], primaries: Store) -> None:
+        """Create the index. `names_in` calls the user's function, which is named `function`, for a primary object."""
+        self._function = function
+        self._names_in = names_in
+        self._primaries = primaries
+        self._names: dict[str, tuple[Name, ...]] = {}
+        self._uids: dict[Name, dict[str, None]] = {}
+        self._last: tuple[Raw, tuple[Name, ...]] | None = None
+        """The last body passed to the function, and the result. One reconcile needs it several times."""
+
+    def update(self, uid: str) -> None:
+        """Index the newest cached body of a primary object, or remove the object if it is no longer cached."""
+        raw = self._primaries.get(uid)
+        before, after = self._names.get(uid, ()), self.names(raw) if raw is not None else ()
+        if before == after:
+            return
+        for name in before:
+            del self._uids[name][uid]
+            if not self._uids[name]:
+                del self._uids[name]
+        for name in after:
+            self._uids.setdefault(name, {})[uid] = None
+        if after:
+            self._names[uid] = after
+        else:
+            del self._names[uid]
+
+    def names(self, primary: Raw) -> tuple[Name, ...]:
+        """Return the names that a primary object refers to, or its last indexed names if the function fails."""
+        if self._last is None or self._last[0] is not primary:
+            self._last = (primary, self._call(primary))
+        return self._last[1]
+
+    def _call(self, primary: Raw) -> tuple[Name, ...]:
+        try:
+            return tuple(dict.fromkeys(self._names_in(primary)))
+        except InvalidObject:
+            pass  # the object's reconcile reports this
+        except Exception:
+            logger.exception("The references function %s failed on %s.", self._function, reference(primary))
+        return self._names.get(identity(primary), ())
+
+    def referrers(self, name: Name) -> tuple[str, ...]:
+        """Return the UIDs of the primary objects that refer to a name."""
+        return tuple(self._uids.get(name, ()))
+
+
+class Referenced(Dependents):
+    """Relate the objects of one secondary resource to the primary objects that refer to them by name."""
+
+    def __init__(self, index: ReferenceIndex, **options: Any) -> None:
+        super().__init__(relate=lambda raw: index.referrers(name_of(raw)), **options)
+        self._references = index
+
+    def names(self, primary: Raw) -> tuple[Name, ...]:
+        return self._references.names(primary)
+
+    def lookup_keys(self, raw: Raw) -> tuple[Key, ...]:
+        # Not the referrers, which can change while the secondary object stays the same.
+        return (name_of(raw),)
+
+    def keys_of(self, primary: Raw) -> tuple[Key, ...]:
+        return self.names(primary)
+
+    def cached(self, keys: Iterable[Key]) -> list[Raw]:
+        found = (self._store.find(key[1], key[0]) for key in keys)
+        return [raw for raw in found if raw is not None]
+
+    def _index(self, change: Change) -> Collection[Key]:
+        return self.related(change.body)
+
+    def _indexed(self, name: Name) -> Collection[Key]:
+        return self._references.referrers(name) if name in self._store.names() else ()

@@ -1,0 +1,552 @@
+"""Test `cluster.sync` and `opkit.create_only`."""
+
+import asyncio
+import contextlib
+import itertools
+import random
+
+import pytest
+
+import opkit
+from tests.unit.workqueue.backends.group import Group, settings
+
+APPS = ("example.com", "v1", "apps")
+LABEL = "opkit/group"
+
+
+def config(name, value="1", kind="ConfigMap", **meta):
+    field = "stringData" if kind == "Secret" else "data"
+    return {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, **meta}, field: {"value": value}}
+
+
+def names(op, resource="configmaps"):
+    return sorted(one.name for one in op.list(resource))
+
+
+def writes(op, resource="configmaps"):
+    return [(one.verb, one.name) for one in op.writes() if one.resource.plural == resource]
+
+
+def want(op, *children, app="a"):
+    """Create or change an App so that it lists these ConfigMaps, and run what is due."""
+    spec = {"children": list(children)}
+    op.modify(("apps", app), {"spec": spec}) if op.exists("apps", app) else op.add("apps", app, spec=spec)
+    op.drain()
+
+
+def owner_reference(body):
+    meta = {"name": body.name, "uid": body.uid, "controller": True}
+    return {"apiVersion": body["apiVersion"], "kind": body["kind"], **meta}
+
+
+def error_of(op):
+    return next(call.error for call in op.calls() if call.error)
+
+
+@pytest.fixture(params=["async", "thread", "metadata only"])
+def lister(request, registry):
+    """Declare a controller that syncs the ConfigMaps named in `spec.children`."""
+
+    async def in_loop(spec, cluster):
+        await cluster.sync([config(name) for name in spec["children"]])
+
+    def in_thread(spec, cluster):
+        cluster.sync(config(name) for name in spec["children"])
+
+    owned = opkit.watch("configmaps", metadata_only=request.param == "metadata only")
+    handler = in_thread if request.param == "thread" else in_loop
+    opkit.reconcile(*APPS, controller="main", owns=[owned], registry=registry)(handler)
+    return registry
+
+
+@pytest.fixture
+def run(registry, event_injector):
+    """Return a function that reconciles one App with a handler, and returns the injector."""
+
+    def start(handler, owns=("configmaps", "secrets"), **options):
+        opkit.reconcile(*APPS, owns=owns, registry=registry, **options)(handler)
+        op = event_injector(registry)
+        op.add("apps", "a", spec={})
+        return op
+
+    return start
+
+
+@pytest.mark.rule("13.13")
+def test_children_are_written_in_order_and_returned(run):
+    results = []
+
+    async def reconcile(cluster):
+        bodies = [
+            config("z"),
+            None,
+            opkit.create_only(config("s", kind="Secret")),
+            opkit.create_only(None),
+            config("b"),
+        ]
+        results.append(await cluster.sync(bodies))
+        assert bodies[0] == config("z")
+
+    op = run(reconcile)
+    op.settle()
+    (stored,) = results
+    assert [one and one.name for one in stored] == ["z", None, "s", None, "b"]
+    assert [one.name for one in op.writes()] == ["z", "s", "b"]
+    for one in filter(None, stored):
+        assert one.uid == op.get(one["kind"], one.name).uid
+        assert one.labels == {LABEL: "reconcile"}
+        assert one.metadata["ownerReferences"][0]["uid"] == op.get("apps", "a").uid
+    op.check_idempotent(("apps", "a"))
+
+
+@pytest.mark.rule("13.13")
+def test_manual_edits_are_reverted(event_injector, lister):
+    op = event_injector(lister)
+    want(op, "x", "y")
+    op.modify(("configmaps", "x"), {"data": {"value": "edited"}})
+    op.delete(("configmaps", "y"))
+    op.settle()
+    assert [one["data"] for one in op.list("configmaps")] == [{"value": "1"}] * 2
+
+
+@pytest.mark.rule("13.14")
+@pytest.mark.parametrize("when", ["live", "stopped", "lagging"])
+def test_omitted_children_are_pruned(event_injector, lister, when):
+    op = event_injector(lister)
+    op.drain()
+    if when == "lagging":
+        op.watch("configmaps").hold()
+    want(op, "x", "y")
+    want(op, "other", app="b")
+    op.modify(("apps", "a"), {"spec": {"children": ["y"]}})
+    if when == "stopped":
+        op.restart(kill=True)
+    op.settle()
+    assert names(op) == ["other", "y"]
+    want(op)
+    assert names(op) == ["other"]
+    assert [verb for verb, _ in writes(op)].count("delete") == 2
+
+
+@pytest.mark.rule("13.15")
+def test_nothing_else_is_pruned(run):
+    async def reconcile(body, cluster):
+        # Labels are often copied from the parent, which may itself be a synced child.
+        await cluster.apply(config("applied", labels={LABEL: "reconcile"}), owner=body)
+        with contextlib.suppress(opkit.AlreadyExists):
+            await cluster.create(config("created", labels={LABEL: "reconcile"}), owner=body)
+        await cluster.sync([config("grouped")], group="other")
+        await cluster.sync([config("kept")])
+
+    op = run(reconcile)
+    op.settle()
+    owner = owner_reference(op.get("apps", "a"))
+    for name, owners in [("unowned", []), ("copy", [owner]), ("shared", [owner | {"controller": False}])]:
+        op.add("configmaps", name, labels={LABEL: "reconcile"}, metadata={"ownerReferences": owners})
+    op.restart()
+    op.settle()
+    assert names(op) == ["applied", "copy", "created", "grouped", "kept", "shared", "unowned"]
+
+
+@pytest.mark.rule("13.15")
+def test_another_operators_children_are_not_pruned(registry):
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(cluster, settings):
+        await cluster.sync([config(settings.name)])
+
+    with Group(registry, settings(name="first"), role="all") as group:
+        want(group)
+        group.advance(5)
+        group._settings.name = "second"
+        group.restart()
+        group.advance(60)
+        assert names(group) == ["first", "second"]
+
+
+@pytest.mark.rule("13.15")
+@pytest.mark.parametrize(
+    "change",
+    [{"ownerReferences": None}, {"labels": {LABEL: None}}, {"labels": {LABEL: "other"}}, "recreated", "deleted"],
+    ids=str,
+)
+def test_a_stale_cache_deletes_nothing(event_injector, lister, change):
+    op = event_injector(lister)
+    want(op, "x")
+    op.watch("configmaps").hold()
+    if isinstance(change, dict):
+        op.modify(("configmaps", "x"), {"metadata": change})
+    else:
+        op.delete(("configmaps", "x"))
+    if change == "recreated":
+        op.add("configmaps", "x")
+    want(op)
+    assert ("delete", "x") not in writes(op)
+    assert {call.outcome for call in op.calls()} == {"success"}
+
+
+@pytest.mark.rule("13.15")
+def test_a_child_that_is_recreated_during_the_deletion_survives(event_injector, lister):
+    op = event_injector(lister)
+    want(op, "x")
+    op.fail("delete", "configmaps").delay(5)
+    want(op)
+    op.delete(("configmaps", "x"))
+    op.add("configmaps", "x")
+    op.settle()
+    assert names(op) == ["x"]
+    assert {call.outcome for call in op.calls()} == {"success"}
+
+
+@pytest.mark.rule("13.15")
+def test_an_outdated_spec_prunes_nothing(event_injector, lister):
+    op = event_injector(lister)
+    want(op, "x")
+    uid = op.get("configmaps", "x").uid
+    op.fail("apply", "configmaps").delay(5)
+    want(op, "slow")
+    op.modify(("apps", "a"), {"spec": {"children": ["x"]}})
+    op.settle()
+    assert names(op) == ["x"]
+    assert op.get("configmaps", "x").uid == uid
+
+
+def test_pruning_follows_a_handlers_own_spec_change(run):
+    async def reconcile(name, spec, cluster):
+        if spec.get("drop") and not spec.get("seen"):
+            await cluster.patch(APPS, name, None, {"spec": {"seen": True}})
+        await cluster.sync([] if spec.get("drop") else [config("x")])
+
+    op = run(reconcile)
+    op.settle()
+    op.modify(("apps", "a"), {"spec": {"drop": True}})
+    op.settle()
+    assert names(op) == []
+
+
+@pytest.mark.rule("13.16")
+@pytest.mark.parametrize("fault", ["rejected", "lost"])
+def test_a_failed_apply_prunes_nothing(event_injector, lister, fault):
+    op = event_injector(lister)
+    want(op, "old")
+    failure = op.fail("apply", "configmaps")
+    failure.once(500) if fault == "rejected" else failure.reply_lost()
+    op.watch("configmaps").hold()
+    want(op, "new", "later")
+    assert "old" in names(op) and "later" not in names(op)
+    op.settle()
+    assert names(op) == ["later", "new"]
+
+
+@pytest.mark.rule("13.16")
+def test_an_unsynced_cache_delays_pruning(event_injector, lister):
+    op = event_injector(lister)
+    want(op, "old")
+    op.fail("list", "configmaps").times(4, 403)
+    op.restart()
+    want(op, "new")
+    assert names(op) == ["new", "old"]
+    op.advance(120)
+    assert names(op) == ["new"]
+
+
+def test_a_failed_deletion_is_retried(event_injector, lister):
+    op = event_injector(lister)
+    want(op, "x")
+    op.fail("delete", "configmaps").times(2, 409)
+    want(op)
+    op.settle()
+    assert names(op) == []
+
+
+def test_a_terminating_child_is_deleted_once(event_injector, lister):
+    op = event_injector(lister)
+    want(op, "x")
+    op.modify(("configmaps", "x"), {"metadata": {"finalizers": ["example.com/wait"]}})
+    want(op)
+    op.restart()
+    op.settle()
+    assert writes(op).count(("delete", "x")) == 1
+
+
+NAMESPACE = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "n", "namespace": "default"}}
+SERVICE = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}}
+FOREIGN = [{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "1", "controller": True}]
+
+
+@pytest.mark.rule("13.17")
+@pytest.mark.parametrize("mark", [lambda body: body, opkit.create_only], ids=["applied", "create-only"])
+@pytest.mark.parametrize(
+    ("bad", "message"),
+    [
+        (SERVICE, "add 'services' to owns="),
+        (config("first", namespace="default"), "ConfigMap default/first is listed twice"),
+        (config("x", namespace="kube-public"), "can't own an object in 'kube-public'"),
+        (NAMESPACE, "can't own a cluster-scoped object"),
+        (config("x", ownerReferences=FOREIGN), "is controlled by Pod p"),
+        (config(""), "has no name"),
+        (config("x", labels=["a"]), "labels must be a dict"),
+        ([config("x")], "not a list"),
+        ({"apiVersion": "example.com/v1", "kind": "App", "metadata": {"name": "a"}}, "can't own itself"),
+    ],
+)
+def test_a_bad_child_fails_before_any_write(run, bad, message, mark):
+    async def reconcile(cluster):
+        await cluster.sync([config("first"), mark(bad)])
+
+    op = run(reconcile, owns=["configmaps", "namespaces", APPS])
+    op.drain()
+    assert message in str(error_of(op))
+    assert op.writes() == []
+
+
+@pytest.mark.rule("13.17")
+def test_a_child_of_another_object_fails_before_any_write(event_injector, lister):
+    op = event_injector(lister)
+    want(op, "taken", app="b")
+    want(op, "first", "taken")
+    assert isinstance(error_of(op), opkit.AlreadyOwned)
+    assert names(op) == ["taken"]
+
+
+@pytest.mark.rule("13.17")
+def test_a_child_must_match_the_selector(run):
+    async def reconcile(cluster):
+        await cluster.sync([config("first", labels={"app": "x"}), config("second")])
+
+    op = run(reconcile, owns=opkit.watch("configmaps", label_selector="app=x"))
+    op.drain()
+    assert "labels of ConfigMap default/second don't match the selector in owns= (app=x)" in str(error_of(op))
+    assert op.writes() == []
+
+
+@pytest.mark.rule("13.17")
+@pytest.mark.parametrize("concurrent", [False, True])
+@pytest.mark.parametrize(
+    ("second", "group", "message"),
+    [("y", None, "already called"), ("y", "reconcile", "already called"), ("x", "other", "listed twice")],
+)
+def test_a_repeated_group_or_child_is_rejected(run, second, group, message, concurrent):
+    async def reconcile(cluster):
+        if concurrent:
+            calls = cluster.sync([config("x")]), cluster.sync([config(second)], group=group)
+            raise (await asyncio.gather(*calls, return_exceptions=True))[1]
+        await cluster.sync([config("x")])
+        await cluster.sync([config(second)], group=group)
+
+    op = run(reconcile)
+    op.drain()
+    assert message in str(error_of(op))
+    assert writes(op) == [("apply", "x")]
+
+
+@pytest.mark.parametrize(
+    ("call", "message"),
+    [
+        (lambda cluster: cluster.sync(config("x")), "takes a list of bodies"),
+        (lambda cluster: cluster.sync([], group=""), "non-empty string"),
+        (lambda cluster: cluster.apply(opkit.create_only(config("x"))), "only for cluster.sync()"),
+    ],
+)
+def test_misuse_is_explained(run, call, message):
+    op = run(lambda cluster: call(cluster), controller="main")
+    op.drain()
+    assert message in str(error_of(op))
+
+
+def test_a_forgotten_await_is_reported(run):
+    async def reconcile(cluster):
+        cluster.sync([config("x")])
+
+    op = run(reconcile)
+    with pytest.raises(opkit.errors.ForgottenAwait, match=r"cluster\.sync\(\.\.\.\): called without"):
+        op.drain()
+
+
+@pytest.mark.parametrize("prefix", ["_private", "x" * 70, "größe/ü "])
+def test_any_group_name_works(run, prefix):
+    async def reconcile(spec, cluster):
+        await cluster.sync([config("x")], group=f"{prefix}1")
+        await cluster.sync([] if spec else [config("y")], group=f"{prefix}2")
+
+    op = run(reconcile)
+    op.settle()
+    op.modify(("apps", "a"), {"spec": {"drop": True}})
+    op.settle()
+    assert names(op) == ["x"]
+
+
+def test_controllers_have_separate_groups(registry, event_injector):
+    for name in ("first", "second"):
+
+        async def reconcile(cluster, child=name):
+            await cluster.sync([config(child)])
+
+        opkit.reconcile(*APPS, controller=name, owns=["configmaps"], registry=registry)(reconcile)
+    op = event_injector(registry)
+    want(op)
+    op.settle()
+    assert names(op) == ["first", "second"]
+
+
+@pytest.mark.rule("13.19")
+@pytest.mark.parametrize(
+    ("children", "group", "left"),
+    [(["job"], None, ["server"]), (["job"], "backup", ["job", "server"]), (["job"], "main", ["job"]), ([], None, [])],
+)
+def test_a_finalizer_prunes_the_reconciles_children_only_on_purpose(event_injector, lister, children, group, left):
+    @opkit.finalizer(*APPS, registry=lister)
+    async def cleanup(cluster):
+        await cluster.sync(map(config, children), group=group)
+        return opkit.success(requeue_after=60)
+
+    op = event_injector(lister)
+    want(op, "server")
+    op.delete(("apps", "a"))
+    op.drain()
+    assert names(op) == left
+    if left == ["server"]:
+        assert "would delete ConfigMap default/server; pass another group=" in str(error_of(op))
+
+
+def test_a_poll_cannot_sync(registry, event_injector, caplog):
+    opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)(lambda: None)
+    opkit.poll(of=APPS, interval=10, registry=registry)(lambda cluster: cluster.sync([]))
+    event_injector(registry).advance(1)
+    assert "cluster.sync() needs a handled object" in caplog.text
+
+
+@pytest.fixture
+def generator(registry):
+    """Declare a controller that offers a new create-only Secret in every run, and stores the result in its status."""
+    numbers = itertools.count()
+
+    @opkit.reconcile(*APPS, owns=["secrets"], registry=registry)
+    async def reconcile(spec, cluster, patch):
+        secret = opkit.create_only(config("password", str(next(numbers)), "Secret"))
+        (stored,) = await cluster.sync([None if spec.get("drop") else secret], group=spec.get("group"))
+        patch.status["data"] = stored and stored["data"]
+        await cluster.sync([], group="old")
+
+    return registry
+
+
+@pytest.mark.rule("13.18")
+@pytest.mark.parametrize("trouble", ["none", "lagging", "unlisted", "lost response"])
+def test_a_create_only_child_is_never_overwritten(event_injector, generator, trouble):
+    op = event_injector(generator)
+    op.drain()
+    if trouble == "lagging":
+        op.watch("secrets").hold()
+    elif trouble == "lost response":
+        op.fail("create", "secrets").reply_lost()
+    want(op)
+    if trouble == "unlisted":
+        op.fail("list", "secrets").times(3, 403)
+        op.restart()
+    want(op, "changed")
+    op.advance(60)
+    assert writes(op, "secrets") == [("create", "password")]
+    assert op.get("secrets", "password")["data"] == op.get("apps", "a").status["data"] == {"value": "MA=="}
+
+
+@pytest.mark.rule("13.18")
+def test_a_create_only_child_is_recreated_and_pruned(event_injector, generator):
+    op = event_injector(generator)
+    want(op)
+    op.delete(("secrets", "password"))
+    op.settle()
+    assert names(op, "secrets") == ["password"]
+    op.modify(("apps", "a"), {"spec": {"drop": True}})
+    op.settle()
+    assert names(op, "secrets") == []
+
+
+@pytest.mark.rule("13.18")
+@pytest.mark.parametrize("races", [False, True])
+def test_a_provided_object_is_used_but_not_adopted(event_injector, generator, races):
+    op = event_injector(generator)
+    if races:
+        op.fail("create", "secrets").delay(5)
+        want(op)
+    op.add("secrets", "password", data={"value": "eA=="})
+    before = op.get("secrets", "password")
+    want(op)
+    op.settle()
+    assert op.get("apps", "a").status["data"] == {"value": "eA=="}
+    op.modify(("apps", "a"), {"spec": {"drop": True}})
+    op.settle()
+    op.delete(("apps", "a"))
+    op.settle()
+    assert op.get("secrets", "password") == before
+
+
+@pytest.mark.rule("13.18")
+def test_a_create_only_child_of_another_object_is_not_returned(event_injector, generator):
+    op = event_injector(generator)
+    op.drain()
+    op.watch("secrets").hold()
+    want(op, app="b")
+    want(op)
+    assert isinstance(error_of(op), opkit.AlreadyOwned)
+
+
+@pytest.mark.rule("13.18")
+def test_a_create_only_child_follows_its_group_and_a_recreated_owner(event_injector, generator):
+    op = event_injector(generator, collect_garbage=False)
+    want(op)
+    op.delete(("apps", "a"))
+    op.add("apps", "a", spec={"group": "new"})
+    op.settle()
+    secret = op.get("secrets", "password")
+    assert (secret["data"], secret.labels) == ({"value": "MA=="}, {LABEL: "new"})
+    assert [one["uid"] for one in secret.metadata["ownerReferences"]] == [op.get("apps", "a").uid]
+
+
+def test_a_cluster_scoped_object_has_children_in_several_namespaces(registry, event_injector):
+    @opkit.reconcile("nodes", owns=["configmaps"], default_filters=False, registry=registry)
+    async def reconcile(labels, cluster):
+        await cluster.sync([config("x", namespace=namespace) for namespace in labels])
+
+    op = event_injector(registry)
+    node = op.add("nodes", "n", labels={"default": "", "kube-public": ""})
+    op.settle()
+    op.modify(node, {"metadata": {"labels": {"default": None}}})
+    op.settle()
+    assert op.exists("configmaps", "x", "kube-public") and not op.exists("configmaps", "x", "default")
+
+
+@pytest.mark.rule("13.14")
+@pytest.mark.parametrize("role", ["watch", "all"])
+def test_workers_prune_each_others_children(lister, role):
+    with Group(lister, role=role) as group:
+        group.watch("configmaps").hold()
+        group.start("first")
+        want(group, "x", "y")
+        want(group, "z", app="b")
+        group.advance(20)
+        group.processes["first"].stop()
+        group.start("second")
+        group.advance(5)
+        group.fail("list", "configmaps").once()
+        want(group, "y")
+        group.advance(30)
+        assert names(group) == ["y", "z"]
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_children_converge_through_faults_and_restarts(event_injector, lister, seed):
+    op, rng = event_injector(lister), random.Random(seed)
+    wanted = {}
+    for _ in range(25):
+        app = rng.choice("ab")
+        stable = {one.name: one.uid for one in op.list("configmaps") if one.name.endswith("stable")}
+        wanted[app] = [f"{app}-stable", *(f"{app}-{n}" for n in range(4) if rng.random() < 0.5)]
+        failure = op.fail(rng.choice(["apply", "delete", "get", "list"]), "configmaps")
+        watch = op.watch("configmaps")
+        rng.choice([failure.once, failure.reply_lost, watch.hold, watch.release, watch.expire, op.restart])()
+        want(op, *wanted[app], app=app)
+        op.advance(rng.choice([0, 1, 30]))
+        assert stable.items() <= {one.name: one.uid for one in op.list("configmaps")}.items()
+    op.watch("configmaps").release()
+    op.advance(3600)
+    assert names(op) == sorted(itertools.chain(*wanted.values()))
