@@ -41,15 +41,32 @@ def test_the_password_is_generated_once(op, mocker):
 
 
 def test_a_deleted_password_is_not_replaced(op, db):
+    op.watch("secrets").hold()  # not even while the cache still has it
     op.delete(("secrets", "orders-password"))
+    op.modify(db, {"spec": {"image": "postgres:18"}})
+    op.advance(60)
+    op.watch("secrets").release()
     op.settle()
     assert reason(op, db) == "PasswordMissing"
     assert not op.exists("secrets", "orders-password")
+    op.add("secrets", "orders-password", stringData={"password": "restored"})
+    op.settle()
+    assert reason(op, db) == "Starting"
+
+
+def test_a_failure_shows_in_the_status_until_it_ends(op):
+    op.fail("apply", "statefulsets").once(status=403)
+    db = op.add("databases", "orders", spec={})
+    op.drain()
+    assert reason(op, db) == "ReconcileFailed"
+    op.settle()
+    assert reason(op, db) == "Starting"
 
 
 def test_it_is_ready_when_its_pod_is(op, db):
     assert reason(op, db) == "Starting"
-    op.modify_status(("statefulsets", "orders"), {"replicas": 1, "readyReplicas": 1})
+    counts = {"replicas": 1, "readyReplicas": 1, "updatedReplicas": 1}
+    op.modify_status(("statefulsets", "orders"), {"observedGeneration": 1, **counts})
     op.settle()
     assert reason(op, db) == "Running"
     op.check_idempotent(db)

@@ -40,6 +40,8 @@ def only_contact_changed(new: Body, old: Body) -> bool:
     when=~is_paused,
     on_update=~only_contact_changed,
     retry=opkit.Retry(maximum=60),
+    # A failed run, as when the name server is down, shows in the status.
+    error_condition="Ready",
 )
 def reconcile(
     webapp: Body,
@@ -52,11 +54,8 @@ def reconcile(
     event: opkit.Event,
     logger: logging.LoggerAdapter[logging.Logger],
 ) -> opkit.Result:
-    # Server-side apply creates or updates each child. `force` reverts manual edits, and `owner` deletes the child with
-    # the WebApp.
-    cluster.apply(children.config_map(webapp), owner=webapp, force=True)
-    cluster.apply(children.service(webapp), owner=webapp, force=True)
-    deployment = cluster.apply(children.deployment(webapp), owner=webapp, force=True)
+    # Creates or updates each child, and reverts manual edits. The children are deleted with the WebApp.
+    *_, deployment = cluster.sync([children.config_map(webapp), children.service(webapp), children.deployment(webapp)])
 
     # The DNS record has no owner reference, so the status records which one to clean up.
     host, former_host = spec.get("host"), status.get("host")
@@ -68,10 +67,10 @@ def reconcile(
     ready, wanted = deployment.status.get("readyReplicas", 0), children.replicas(webapp)
     patch.status.update(host=host, replicas=wanted, readyReplicas=ready, observedGeneration=meta.get("generation"))
     was_ready, message = conditions.is_true("Ready"), f"{ready} of {wanted} replicas are ready"
-    if ready < wanted:
-        conditions.set("Ready", False, "ReplicasMissing", message)
+    if not opkit.is_ready(deployment):
+        conditions.set("Ready", False, "ReplicasMissing" if ready < wanted else "RollingOut", message)
         logger.info("%s of %s replicas are ready.", ready, wanted)
-        return opkit.success(requeue_after=REQUEUE_DELAY)
+        return opkit.success(requeue_after=REQUEUE_DELAY if ready < wanted else None)
     conditions.set("Ready", True, "AllReplicasReady", message)
     if not was_ready:
         event("Ready", f"All {wanted} replicas are ready.")

@@ -17,9 +17,9 @@ async def reconcile(
     patch: opkit.Patch,
     cluster: opkit.Cluster,
 ) -> None:
-    desired = deployment_of(shop.name, spec)
-    # `force` overwrites changes by other clients, such as `kubectl scale`.
-    deployment = await cluster.apply(desired, owner=shop, force=True)
+    # Applies the listed children, reverts manual edits such as `kubectl scale`,
+    # and deletes the children that are no longer listed.
+    (deployment,) = await cluster.sync([deployment_of(shop.name, spec)])
     patch.status = ShopStatus(replicas=deployment.status.get("readyReplicas", 0))
 
 
