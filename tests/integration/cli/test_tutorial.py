@@ -13,7 +13,7 @@ def test_the_tutorials_edits_pass_its_test(tmp_path):
     subprocess.run([sys.executable, "-m", "opkit", "init", "shop"], cwd=tmp_path, check=True, capture_output=True)
     handlers, tests = tmp_path / "shop/handlers.py", tmp_path / "shop/test_handlers.py"
     source = re.sub(r"@opkit\.reconcile.*\n", decorator, handlers.read_text())
-    handlers.write_text(source.replace("\n\ndef deployment_of", f"{addition}\n\ndef deployment_of"))
+    handlers.write_text(re.sub(r".*await cluster\.sync.*\n", addition, source))
     tests.write_text(f"{tests.read_text()}\n\n{test}")
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:asyncio"]
     done = subprocess.run(command, cwd=tmp_path / "shop", capture_output=True, text=True)
