@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import json
 import ssl
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -140,6 +140,16 @@ class Server:
         """Return the data of all ConfigMaps, by name."""
         answer = await self._send("GET", f"/api/v1/namespaces/{self.namespace}/configmaps")
         return {item["metadata"]["name"]: item.get("data", {}) for item in answer["items"]}
+
+    async def apply_secrets(self, values: Mapping[str, str]) -> None:
+        """Create or update Secrets, each with one base64-encoded value, by name."""
+
+        async def apply(name: str) -> None:
+            body = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": {"key": values[name]}}
+            path = f"/api/v1/namespaces/{self.namespace}/secrets/{name}?fieldManager=benchmark"
+            await self._send("PATCH", path, body, "application/apply-patch+yaml")
+
+        await _all(list(values), apply)
 
     async def change(self, numbers: Iterable[int], write: Callable[[int], Awaitable[None]]) -> None:
         """Write the changes as fast as the server accepts them."""

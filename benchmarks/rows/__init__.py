@@ -36,6 +36,8 @@ ROWS = {
     "sync": _of("sync"),
     "linear": _of("linear"),
     "memory": _of("memory"),
+    "references": _of("secondaries", "measure_references"),
+    "unrelated": _of("secondaries", "measure_memory"),
     "runtime": _of("runtime"),
     "typed": _of("typed"),
     "page": _of("page"),
