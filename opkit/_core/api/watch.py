@@ -7,7 +7,7 @@ import functools
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Body, Raw, metadata
 from opkit._core.api.selector import FieldSelector, LabelSelector
 
 if TYPE_CHECKING:
@@ -90,6 +90,10 @@ EVERYTHING = WatchOptions()
 
 _labels = functools.lru_cache(maxsize=256)(LabelSelector.parse)
 _fields = functools.lru_cache(maxsize=256)(FieldSelector.parse)
+
+
+class MetadataBody(Body):
+    """Mark a body from a metadata-only cache, which would erase the object's content if it were written back."""
 
 
 def cached_metadata(raw: Raw) -> Raw:

@@ -312,6 +312,8 @@ class Controller:
             self._on_added(change.uid)
         errors = self._errors
         if errors.group.by_type and change.type is ChangeType.UPDATED and errors.is_echo(change.body, change.old):
+            if change.origin is None and self._is_late_error(change):
+                self.schedule(change.uid, 0.0, Trigger.MODIFIED)
             change = dataclasses.replace(change, origin=EVERYONE)
         result = self.predicates.evaluate(change)
         self.stats.events[change.type, result.by] += 1
@@ -332,6 +334,13 @@ class Controller:
             self._accept(change)
         elif self._deletions is not None and not self._is_selected_only_by_others(change):
             self._deletions.add(change)
+
+    def _is_late_error(self, change: Change) -> bool:
+        """Return whether a change brings a previous leader's error condition, after this process has succeeded."""
+        if self._runtime.queue_client is not None:
+            return False  # a worker reads the object before each run, or after an earlier attempt
+        is_settled = change.uid not in self.results.failing and not self._coordinator.is_running(change.uid)
+        return is_settled and self._errors.is_reported(change.body)
 
     def _is_selected_only_by_others(self, change: Change) -> bool:
         """
@@ -537,6 +546,10 @@ class Controller:
     def reconciles(self, raw: Raw) -> bool:
         """Return whether an object matches this controller's selectors and its `when=` condition."""
         return self._selects(raw) and self.predicates.admits(raw).accepted
+
+    def other_managers(self, raw: Raw) -> list[str]:
+        """Return the field managers of the kind's other controllers that reconcile an object."""
+        return [one.manager for one in self._shared.kind.controllers() if one is not self and one.reconciles(raw)]
 
     def is_wanted(self, raw: Raw) -> bool:
         """Return whether any controller of the resource handles an object."""

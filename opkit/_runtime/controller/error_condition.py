@@ -132,6 +132,10 @@ class ErrorCondition:
         types = {one["type"] for one in after if self._reports_failure(one, _find(before, one["type"]))}
         return bool(types) and _without(new, types) == _without(old, types)
 
+    def is_reported(self, raw: Raw) -> bool:
+        """Return whether an object's conditions report a failure of this controller."""
+        return self.type is not None and self in self.group.errors(_find(stored(raw) or [], self.type), identity(raw))
+
     def _reports_failure(self, new: Raw, old: Raw | None) -> bool:
         if new["type"] == self.type:
             return _is_error(new) or (_is_false(new) and _is_false(old))

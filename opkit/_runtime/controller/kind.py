@@ -7,7 +7,7 @@ watched. A finalizer that has succeeded in one version counts for all.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Protocol
 
 from opkit._core.api.body import Raw, metadata
@@ -24,14 +24,25 @@ from opkit._runtime.observers.observer import Observers, Write
 from opkit._workqueue.coordinator import Coordinator
 
 
+class KindController(Protocol):
+    """Expose the field manager of a controller, and which objects it reconciles."""
+
+    manager: str
+
+    def reconciles(self, raw: Raw) -> bool: ...
+
+
 class WatchedKindVersion(Protocol):
-    """Expose the caches and pending delete handler calls of one watched API version of a kind."""
+    """Expose the controllers, caches and pending delete handler calls of one watched API version of a kind."""
 
     @property
     def resource(self) -> Resource: ...
 
     @property
     def stores(self) -> dict[WatchOptions, Store]: ...
+
+    @property
+    def controllers(self) -> Sequence[KindController]: ...
 
     def has_pending_delete(self, uid: str) -> bool: ...
 
@@ -67,6 +78,10 @@ class KindState:
     def join(self, member: WatchedKindVersion) -> None:
         """Register a watched API version of this kind."""
         self._members.append(member)
+
+    def controllers(self) -> Iterable[KindController]:
+        """Return the controllers of all API versions."""
+        return (controller for member in self._members for controller in member.controllers)
 
     def note_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
         """Add a write to the history of the object of this kind whose reconcile sent it, if it is to another object."""

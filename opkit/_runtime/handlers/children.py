@@ -43,6 +43,8 @@ class Parent:
     is_reconciling: bool
     """Whether the reconcile handler is running, as opposed to a finalizer, a delete handler or `on_invalid`."""
     owned: Sequence[Watched]
+    other_managers: Callable[[], Collection[str]]
+    """A function that returns the field managers of this operator's other controllers that reconcile the object."""
     find: Callable[[str], Awaitable[Sequence[tuple[Resource, Raw]]]]
     """A function that returns the known children that may match a label selector."""
     requeue: Callable[[], object]
@@ -72,6 +74,15 @@ class _Child:
     def key(self) -> _Key:
         return _key_of(self.resource, self.manifest)
 
+    def other_owner(self, stored: Raw) -> Raw | None:
+        """Return the stored child's controller, unless that is the handled object or a deleted one of its name."""
+        other = controller_of(stored)
+        return None if other is None or has_same_name(other, controller_of(self.manifest) or {}) else other
+
+    def has_other_group(self, stored: Raw) -> bool:
+        """Return whether the stored child is labeled with another group."""
+        return group_of(stored) not in (None, group_of(self.manifest))
+
     def __str__(self) -> str:
         return f"{self.resource.kind} {reference(self.manifest)}"
 
@@ -99,6 +110,11 @@ class ChildSync:
         if group is not None and not (isinstance(group, str) and group):
             raise TypeError(f"cluster.sync(): group must be a non-empty string, not {group!r}")
         name = group or self._parent.controller
+        if group is None and self._parent.manager in self._parent.other_managers():
+            raise ValueError(
+                f"cluster.sync(): two controllers of {self._parent.resource.kind_name} are named {name!r}, so they "
+                "would delete each other's children; rename one with controller="
+            )
         label = group_label_value(name)
         entries = [None if body is None else await self._prepare(body, label) for body in bodies]
         children = [child for child in entries if child is not None]
@@ -115,14 +131,19 @@ class ChildSync:
         return stored
 
     async def _prepare(self, body: Any, label: str) -> _Child:
-        manifest = manifest_of(body.body if isinstance(body, CreateOnly) else body, "sync")
+        is_create_only = isinstance(body, CreateOnly)
+        body = body.body if is_create_only else body
+        if isinstance(body, (list, tuple, bool, str)):
+            raise TypeError(
+                f"cluster.sync(): each child must be a body or None, not a {type(body).__name__}; unpack a nested list "
+                "with *, and write `body if condition else None` for an optional child"
+            )
+        manifest = manifest_of(body, "sync", overwrites=not is_create_only)
         meta = manifest["metadata"]
         if not isinstance(labels := meta.get("labels") or {}, dict):
             raise TypeError(f"cluster.sync(): metadata.labels must be a dict, not a {type(labels).__name__}")
         meta["labels"] = {**labels, GROUP_LABEL: label}
-        child = _Child(
-            await self._cluster._complete(manifest, self._parent.raw), manifest, isinstance(body, CreateOnly)
-        )
+        child = _Child(await self._cluster._complete(manifest, self._parent.raw), manifest, is_create_only)
         if child.key == _key_of(self._parent.resource, self._parent.raw):
             raise ValueError(f"cluster.sync(): {child} is the handled object, which can't own itself")
         self._check_watched(child)
@@ -159,25 +180,35 @@ class ChildSync:
                 )
 
     async def _reject_foreign(self, child: _Child) -> None:
-        """Raise `AlreadyOwned` before any write if the cache shows that another object controls a child."""
+        """Raise before any write if the cache suggests, and the server confirms, that a child is not ours to write."""
         _, namespace, name = child.key
-        for cached in self._writer.cached(child.resource, name, namespace):
-            if self._foreign_controller(cached, child) is not None:
-                live = await self._read(child)
-                if live is not None and (other := self._foreign_controller(live, child)) is not None:
-                    raise already_owned(live, other)
-                return
+        cached = self._writer.cached(child.resource, name, namespace)
+        is_suspect = any(child.other_owner(raw) or child.has_other_group(raw) for raw in cached)
+        if is_suspect and (live := await self._read(child)) is not None:
+            self._check_not_taken(child, live)
 
-    def _foreign_controller(self, raw: Raw, child: _Child) -> Raw | None:
-        other = controller_of(raw)
-        return None if other is None or has_same_name(other, controller_of(child.manifest) or {}) else other
+    def _check_not_taken(self, child: _Child, live: Raw) -> None:
+        if (other := child.other_owner(live)) is not None:
+            raise already_owned(live, other)
+        # Each controller would overwrite the label, and so trigger the other, forever.
+        if child.has_other_group(live) and (rivals := self._other_labelers(live)):
+            raise ValueError(
+                f"cluster.sync(): {child} is also synced by the controller {min(rivals)}; list it in only one. To move "
+                f"it, remove its label {GROUP_LABEL} while the operator is stopped"
+            )
+
+    def _other_labelers(self, live: Raw) -> set[str]:
+        """Return the field managers of the object's other controllers that have set a child's group label."""
+        if not self._parent.is_reconciling:
+            return set()  # any of the controllers may call a finalizer
+        return managers_of_label(live, GROUP_LABEL).intersection(self._parent.other_managers()) - {self._parent.manager}
 
     def _reserve(self, group: str, children: Iterable[_Child]) -> None:
         """Record a group and its children, or raise `ValueError` for a repetition, also by a concurrent call."""
         if group in self._groups:
             raise ValueError(
-                f"cluster.sync() was already called for the group {group!r} in this run, and a second call would "
-                "delete the children of the first; pass all children in one list, or give each call its own group="
+                f"cluster.sync() was already called for the group {group!r} in this run, and each call deletes the "
+                "children of the other; pass all children in one list, or give each call its own group="
             )
         keys: set[_Key] = set()
         for child in children:
@@ -189,6 +220,9 @@ class ChildSync:
 
     async def _write(self, child: _Child) -> Body:
         if not child.is_create_only:
+            cached = self._writer.cached(child.resource, child.key[2], child.key[1])
+            if cached and controller_of(cached[0]) is None:
+                logger.info("Adopting %s, which exists without a controller; it will be deleted like any child.", child)
             return await self._cluster._send_apply(child.resource, child.manifest, is_owned=True, force=True)
         # Read first: a create is a write for admission and quotas, even if the object exists.
         live = await self._read(child)
@@ -207,8 +241,7 @@ class ChildSync:
 
     async def _keep(self, child: _Child, live: Raw) -> Raw:
         """Return an existing create-only child, after updating the marks that would otherwise get it deleted."""
-        if (other := self._foreign_controller(live, child)) is not None:
-            raise already_owned(live, other)
+        self._check_not_taken(child, live)
         if (controller := controller_of(live)) is None:
             return live  # provided by someone else, so it must outlive the handled object
         meta, changes = metadata(live), dict[str, Any]()
@@ -217,7 +250,7 @@ class ChildSync:
             await self._writer.fresh(self._parent.resource, self._parent.raw)
             others = [one for one in meta["ownerReferences"] if one is not controller]
             changes["ownerReferences"] = [*others, controller_of(child.manifest)]
-        if group_of(live) not in (None, group_of(child.manifest)):
+        if child.has_other_group(live):
             changes["labels"] = {GROUP_LABEL: group_of(child.manifest)}
         if not changes:
             return live
@@ -249,7 +282,7 @@ class ChildSync:
                 live = await self._writer.fresh(resource, raw)
             except ObjectGone:
                 continue
-            if not self._is_obsolete(resource, live, label) or not self._is_labeled_by_us(live):
+            if not self._is_obsolete(resource, live, label) or not self._is_ours(live):
                 continue
             meta = metadata(live)
             try:
@@ -270,13 +303,19 @@ class ChildSync:
             live = await self._writer.fresh(self._parent.resource, self._parent.raw)
         except ObjectGone:
             return False
-        if _content(live) == _content(self._parent.raw):
+        # Neither test is enough: a changed CRD can add defaults, and a status write can increase the generation.
+        generation = metadata(self._parent.raw).get("generation")
+        if (generation and generation == metadata(live).get("generation")) or _content(live) == _content(
+            self._parent.raw
+        ):
             return True
         self._parent.requeue()
         return False
 
-    def _is_labeled_by_us(self, raw: Raw) -> bool:
-        """Return whether this operator set the group label, which a copy or another operator's child can also have."""
+    def _is_ours(self, raw: Raw) -> bool:
+        """Return whether this controller may prune a labeled child. Copies and other writers' children have labels too."""
+        if self._other_labelers(raw):
+            return False
         managers = managers_of_label(raw, GROUP_LABEL)
         return not managers or any(one.startswith(f"{self._parent.operator}/") for one in managers)
 

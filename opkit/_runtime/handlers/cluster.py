@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, 
 from typing import Any, Literal, TypeVar, get_args, overload
 
 from opkit._client.transport.retries import own_conflict
-from opkit._core.api.body import Body, Raw, finalizers, identity, metadata
+from opkit._core.api.body import Body, Raw, finalizers, identity, is_deleting, metadata, reference
 from opkit._core.api.children import CreateOnly
 from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.protocol import LogOptions, PatchType, Propagation
@@ -469,7 +469,9 @@ class Cluster:
 
         async def check_owner() -> None:
             if handled is not None and owner is not None and owner["uid"] == uid:
-                await self._writer.fresh(handled.resource, handled.raw)
+                live = await self._writer.fresh(handled.resource, handled.raw)
+                if is_deleting(live) and not is_deleting(handled.raw):
+                    raise Conflict(f"{owner['kind']} {reference(live)} is being deleted, so it can't adopt a child")
 
         return ApplyOwnership(owner, uid if not manager else None, check_owner)
 

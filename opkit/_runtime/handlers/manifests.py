@@ -7,28 +7,36 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.children import GROUP_LABEL, CreateOnly, group_of
 from opkit._core.api.resource import path_segment
+from opkit._core.api.watch import MetadataBody
 from opkit._core.crd.library_objects import is_library_object
 from opkit._core.crd.objects import Object, as_json, body_of
 from opkit._runtime.writer.ownership import already_owned, controller_of, has_same_name
 
 
-def manifest_of(body: Any, verb: str) -> Raw:
+def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
     """
     Return a copy of a dict, a `kubernetes` model or a pykube object as the manifest for `cluster.<verb>`.
 
-    Raises `TypeError` or `ValueError` if it identifies no object.
+    Raises `TypeError` or `ValueError` if it identifies no object, or if it `overwrites` one with only its metadata.
     """
     if isinstance(body, Object):
         raise TypeError(f"a {type(body).__name__} can't be sent as a whole: use the handler's patch, or send a dict")
     if isinstance(body, CreateOnly):
         raise TypeError(f"cluster.{verb}(): opkit.create_only(...) is only for cluster.sync(); pass the body itself")
+    if overwrites and isinstance(body, MetadataBody) and body.keys() <= {"apiVersion", "kind", "metadata"}:
+        raise ValueError(
+            f"cluster.{verb}(): {body.get('kind')} {reference(body)} comes from a metadata-only watch, so writing it "
+            "would erase its content; build a whole body, or use cluster.patch()"
+        )
     manifest = body_of(body) if is_library_object(body) else as_json(body)
     if not isinstance(manifest, dict):
         raise TypeError(f"cluster.{verb}() takes one manifest as a dict, not a {type(body).__name__}")
     if missing := [key for key in ("apiVersion", "kind") if not (isinstance(manifest.get(key), str) and manifest[key])]:
+        if "api_version" in manifest:
+            raise TypeError(f"cluster.{verb}(): the body has api_version; pass the model itself, not its to_dict()")
         if is_library_object(body):
             raise TypeError(
                 f"cluster.{verb}(): can't infer the API version and kind of a {type(body).__name__}; set them on the "
@@ -83,9 +91,10 @@ def add_owner(child: Raw, owner: Mapping[str, Any]) -> None:
     if owning.get("namespace") is not None and owning["namespace"] != meta.get("namespace"):
         what = f"an object in {meta['namespace']!r}" if meta.get("namespace") else "a cluster-scoped object"
         raise ValueError(
-            f"an owner in namespace {owning['namespace']!r} can't own {what}: Kubernetes would garbage-collect it"
+            f"an owner in namespace {owning['namespace']!r} can't own {what}: Kubernetes would garbage-collect it. "
+            f"Write {child['kind']} {reference(child)} with cluster.apply() and no owner, and delete it in a finalizer"
         )
-    reference = {
+    added = {
         "apiVersion": owner["apiVersion"],
         "kind": owner["kind"],
         "name": owning["name"],
@@ -95,7 +104,7 @@ def add_owner(child: Raw, owner: Mapping[str, Any]) -> None:
         "blockOwnerDeletion": True,
     }
     controller = controller_of(child)
-    if controller is not None and controller.get("uid") != owning["uid"] and not has_same_name(controller, reference):
+    if controller is not None and controller.get("uid") != owning["uid"] and not has_same_name(controller, added):
         raise already_owned(child, controller)
     # Keep the other references: an object may have several owners, but only one controller.
     others = [
@@ -103,4 +112,4 @@ def add_owner(child: Raw, owner: Mapping[str, Any]) -> None:
         for item in meta.get("ownerReferences") or []
         if item is not controller and item.get("uid") != owning["uid"]
     ]
-    meta["ownerReferences"] = [*others, reference]
+    meta["ownerReferences"] = [*others, added]

@@ -14,7 +14,7 @@ from typing import Any, Protocol, cast
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.api.watch import Watch, WatchOptions
+from opkit._core.api.watch import MetadataBody, Watch, WatchOptions
 from opkit._core.crd.objects import ResponseSource, resource_args_of
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan import options
@@ -182,12 +182,8 @@ class Secondaries:
             self._callers.add(handler)
             words = resource.resource if isinstance(resource, Watch) else (resource,)
             cls = words[0] if words and isinstance(words[0], type) else None
-
-            def read() -> list[Body]:
-                found = self._read(resource, primary, self._visible_to(handler))
-                return [Body.of(raw) for raw in _narrowed(found, primary, name, namespace)]
-
-            found = [cls(ResponseSource(body)) if cls else body for body in self._runtime.in_loop(read)]
+            bodies = self._runtime.in_loop(self._read, resource, primary, self._visible_to(handler), name, namespace)
+            found = [cls(ResponseSource(body)) if cls else body for body in bodies]
             return found if name is _ALL else next(iter(found), None)
 
         return cast(Secondary, secondary)
@@ -230,7 +226,9 @@ class Secondaries:
         """
         return self._group if handler in self._finalizers else [self]
 
-    def _read(self, resource: Any, primary: Raw, members: list[Secondaries]) -> list[Raw]:
+    def _read(
+        self, resource: Any, primary: Raw, members: list[Secondaries], child: str | None, namespace: str | None
+    ) -> list[Body]:
         self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
         available = [reader for member in members for reader in member._readers]
         reasons = {one: reason for member in members for one, reason in member._unserved.items()}
@@ -261,7 +259,10 @@ class Secondaries:
             raise
         if len(readers) > 1:
             ranked.sort(key=lambda one: (not one[0].options.metadata_only, version_number(one[1]) or 0))
-        return list({(one.resource.kind_key, reference(raw)): raw for one, raw in ranked}.values())
+        found = {(one.resource.kind_key, reference(raw)): raw for one, raw in ranked}
+        partial = {id(raw) for one, raw in ranked if one.options.metadata_only}
+        narrowed = _narrowed(list(found.values()), primary, child, namespace)
+        return [(MetadataBody if id(raw) in partial else Body).of(raw) for raw in narrowed]
 
     def _on_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
         for selector in self._unserved:

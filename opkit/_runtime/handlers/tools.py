@@ -47,6 +47,9 @@ class ToolsOwner(Protocol):
         Queue a reconcile of the cached object with this name in `after` seconds, and return whether it was queued.
         """
 
+    def other_managers(self, raw: Raw) -> list[str]:
+        """Return the field managers of the kind's other controllers that reconcile an object."""
+
     def is_wanted(self, raw: Raw) -> bool:
         """Return whether any controller of the resource handles an object."""
 
@@ -106,6 +109,7 @@ class HandlerTools:
             origin=(controller.full_name, uid),
             is_reconciling=run.handler is controller.plan.reconcile,
             owned=controller.secondaries.owned(run.handler),
+            other_managers=functools.partial(controller.other_managers, run.raw),
             find=functools.partial(controller.secondaries.children, run.handler, run.raw),
             requeue=functools.partial(controller.schedule, uid, _WATCH_LAG, Trigger.REQUEUE),
         )

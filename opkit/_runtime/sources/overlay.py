@@ -7,6 +7,7 @@ Each response is dropped once the watch has caught up with it.
 from __future__ import annotations
 
 import collections
+import math
 from collections.abc import Iterable
 
 from opkit._core.api.body import Raw, identity, metadata
@@ -26,7 +27,8 @@ class Overlay:
         self._progress = progress
         self._entries: dict[Scope, collections.OrderedDict[Name, tuple[Raw, tuple[Key, ...]]]] = {}
         self._index: dict[Key, dict[Name, Raw]] = {}
-        self._deleted: collections.OrderedDict[str, None] = collections.OrderedDict()
+        self._deleted: collections.OrderedDict[str, float] = collections.OrderedDict()
+        """By UID: the resource version up to which reads omit an object."""
 
     def is_ahead(self, raw: Raw) -> bool:
         """
@@ -55,9 +57,13 @@ class Overlay:
         for key in keys:
             self._index.setdefault(key, {})[name] = raw
 
-    def delete(self, uid: str) -> None:
-        """Record that a secondary object was deleted, so that reads omit it even while it is still cached."""
-        self._deleted[uid] = None
+    def delete(self, uid: str, up_to: int | None = None) -> None:
+        """
+        Record that a secondary object was deleted, so that reads omit it even while it is still cached.
+
+        `up_to` is the version of a list that lacks the object. It may only have left a selector, and can return later.
+        """
+        self._deleted[uid] = max(self._deleted.get(uid, 0), math.inf if up_to is None else up_to)
         if len(self._deleted) > _MAX_TOMBSTONES:
             self._deleted.popitem(last=False)
 
@@ -83,7 +89,7 @@ class Overlay:
         }
         for key in keys:
             found.update((name, raw) for name, raw in self._index.get(key, {}).items() if self.is_ahead(raw))
-        return [raw for raw in found.values() if identity(raw) not in self._deleted]
+        return [raw for raw in found.values() if (version_number(raw) or 0) > self._deleted.get(identity(raw), -1)]
 
     def prune(self, scope: Scope) -> None:
         """

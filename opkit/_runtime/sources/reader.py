@@ -19,7 +19,7 @@ from opkit._core.api.names import dns_label_problems
 from opkit._core.api.protocol import Mark, WatchScope
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions, cached_metadata
-from opkit._runtime.cache.progress import Scope, WatchProgress
+from opkit._runtime.cache.progress import Scope, WatchProgress, version_number
 from opkit._runtime.cache.store import Store
 from opkit._runtime.controller.watch_listeners import WatchListeners
 from opkit._runtime.handlers.runtime import Runtime
@@ -29,6 +29,9 @@ from opkit._runtime.sources.secondary import Dependents, name_of
 from opkit.errors import ApiError, NotSynced
 
 logger = logging.getLogger("opkit.secondary")
+
+# The number of possibly stale objects that are remembered by name. A handler without `secondary` never refreshes them.
+_MAX_STALE = 100
 
 _Query = tuple[str | None, str | None]
 """The namespace and name of the secondary objects to list from the API server. `None` for either is a wildcard."""
@@ -80,6 +83,7 @@ class SecondaryReader:
     def read(self, primary: Raw) -> list[Raw]:
         """Return the secondary objects that belong to a primary object. Raises `NotSynced`."""
         uid, kind = identity(primary), self.resource.kind_name
+        self._dependents.check(primary)
         if uid in self._unknown:
             raise NotSynced(
                 f"a write to {kind} failed with an unknown outcome; they are listed again before the next reconcile"
@@ -218,12 +222,12 @@ class SecondaryReader:
             if primary is None or self._belonging(raw, primary):
                 self._put(overlay, raw)
 
-        await self._stream(query, self.options, take)
+        version = await self._stream(query, self.options, take)
         for uid in missing:
-            overlay.delete(uid)
+            overlay.delete(uid, version)
 
-    async def _stream(self, query: _Query, options: WatchOptions, take: Callable[[Raw], None]) -> None:
-        """List secondary objects from the API server, and pass each to `take`."""
+    async def _stream(self, query: _Query, options: WatchOptions, take: Callable[[Raw], None]) -> int | None:
+        """List secondary objects from the API server, pass each to `take`, and return the list's resource version."""
         namespace, name = query
         by_name = "metadata.name=" + re.sub(r"[\\,=]", r"\\\g<0>", name) if name else None
         fields = _both(options.field_selector, by_name)
@@ -231,17 +235,18 @@ class SecondaryReader:
             self.resource, namespace, options.label_selector, fields, metadata_only=options.metadata_only
         )
 
-        async def stream() -> None:
+        async def stream() -> int | None:
             # Unlike `list`, this never has all objects in memory at once.
             async with contextlib.aclosing(self._runtime.cluster.watch(scope)) as batches:
                 async for batch in batches:
                     if batch is Mark.END_LIST:
-                        return
+                        bookmark = await anext(batches, ())  # follows at once, before any watch request
+                        return version_number(bookmark[-1][1]) if bookmark and not isinstance(bookmark, Mark) else None
                     for _, raw in () if isinstance(batch, Mark) else batch:
                         take(raw)
             raise ApiError(f"the list of {scope} ended early", status=502)
 
-        await self._runtime.writer.bounded(stream)
+        return await self._runtime.writer.bounded(stream)
 
     def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None:
         """
@@ -256,6 +261,8 @@ class SecondaryReader:
             queries = self._stale if primary is None else self._unknown.setdefault(primary, set())
             if primary is not None or not self._is_shared:
                 queries.add((write.namespace, write.name or None))
+            if len(self._stale) > _MAX_STALE + len(self._progress.scopes):
+                self._stale = {(self._progress.scope_of(namespace), None) for namespace, _ in self._stale}
             return
         for overlay in self._snapshots.values() if self._is_shared else (self._overlay,):
             if not is_removed(write.verb, response):

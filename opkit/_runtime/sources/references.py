@@ -13,7 +13,7 @@ from typing import Any
 from opkit._core.api.body import Raw, identity, reference
 from opkit._runtime.cache.store import Change, Store
 from opkit._runtime.sources.secondary import Dependents, Key, Name, name_of
-from opkit.errors import InvalidObject
+from opkit.errors import InvalidObject, PermanentError, describe
 
 logger = logging.getLogger("opkit.secondary")
 
@@ -28,8 +28,8 @@ class ReferenceIndex:
         self._primaries = primaries
         self._names: dict[str, tuple[Name, ...]] = {}
         self._uids: dict[Name, dict[str, None]] = {}
-        self._last: tuple[Raw, tuple[Name, ...]] | None = None
-        """The last body passed to the function, and the result. One reconcile needs it several times."""
+        self._last: tuple[Raw, tuple[Name, ...], str | None] | None = None
+        """The last body passed to the function, its names and any error. One reconcile needs them several times."""
 
     def update(self, uid: str) -> None:
         """Index the newest cached body of a primary object, or remove the object if it is no longer cached."""
@@ -50,18 +50,25 @@ class ReferenceIndex:
 
     def names(self, primary: Raw) -> tuple[Name, ...]:
         """Return the names that a primary object refers to, or its last indexed names if the function fails."""
-        if self._last is None or self._last[0] is not primary:
-            self._last = (primary, self._call(primary))
-        return self._last[1]
+        return self._evaluate(primary)[0]
 
-    def _call(self, primary: Raw) -> tuple[Name, ...]:
-        try:
-            return tuple(dict.fromkeys(self._names_in(primary)))
-        except InvalidObject:
-            pass  # the object's reconcile reports this
-        except Exception:
-            logger.exception("The references function %s failed on %s.", self._function, reference(primary))
-        return self._names.get(identity(primary), ())
+    def check(self, primary: Raw) -> None:
+        """Raise `PermanentError` if the function fails for a primary object, so that its references are unknown."""
+        if (error := self._evaluate(primary)[1]) is not None:
+            raise PermanentError(f"the references function {self._function} failed: {error}")
+
+    def _evaluate(self, primary: Raw) -> tuple[tuple[Name, ...], str | None]:
+        if self._last is None or self._last[0] is not primary:
+            names, problem = self._names.get(identity(primary), ()), None
+            try:
+                names = tuple(dict.fromkeys(name for name in self._names_in(primary) if name[1]))
+            except InvalidObject:
+                pass  # the object's reconcile reports this
+            except Exception as error:
+                problem = describe(error)
+                logger.exception("The references function %s failed on %s.", self._function, reference(primary))
+            self._last = (primary, names, problem)
+        return self._last[1:]
 
     def referrers(self, name: Name) -> tuple[str, ...]:
         """Return the UIDs of the primary objects that refer to a name."""
@@ -77,6 +84,9 @@ class Referenced(Dependents):
 
     def names(self, primary: Raw) -> tuple[Name, ...]:
         return self._references.names(primary)
+
+    def check(self, primary: Raw) -> None:
+        self._references.check(primary)
 
     def lookup_keys(self, raw: Raw) -> tuple[Key, ...]:
         # Not the referrers, which can change while the secondary object stays the same.

@@ -238,6 +238,9 @@ class Dependents:
         """Return the names of a primary object's secondary objects, or `None` if only the objects can tell."""
         return None
 
+    def check(self, primary: Raw) -> None:
+        """Raise an exception if it is unknown which secondary objects belong to a primary object."""
+
     def lookup_keys(self, raw: Raw) -> tuple[Key, ...]:
         """Return the keys under which a secondary object is found."""
         return self.related(raw)

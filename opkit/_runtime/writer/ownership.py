@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import contextlib
 import dataclasses
 import functools
 import logging
@@ -56,7 +57,7 @@ class ApplyOwnership:
     The UID of the object being reconciled; `None` if there is none, or if the handler chose its own field manager.
     """
     check_owner: Callable[[], Awaitable[object]]
-    """A function that raises `ApiError` if the child's owner no longer exists."""
+    """A function that raises `ApiError` if the child's owner was deleted after the handler received it."""
 
 
 def controller_of(raw: Raw) -> Raw | None:
@@ -237,11 +238,15 @@ class ChildWriter:
             return _IF_ABSENT
         if _is_controlled(live, claim.owner["uid"]):
             return _pinned(live, "uid")  # not its version, which changes with every status update
-        if (other := controller_of(live)) is not None:
-            if not has_same_name(other, claim.owner):
-                raise already_owned(live, other)
+        if (other := controller_of(live)) is None:
+            # The child may just have been orphaned by the deletion of this owner. Adoption works without `get`, too.
+            with contextlib.suppress(Forbidden):
+                await claim.check_owner()
+        elif has_same_name(other, claim.owner):
             # A recreated owner inherits the child, but a late reconcile of its predecessor must not take it back.
             await claim.check_owner()
+        else:
+            raise already_owned(live, other)
         return _pinned(live, "resourceVersion")
 
     async def _take_over(

@@ -21,6 +21,7 @@ from opkit._core.api.patches import accounts_for_changes, would_change
 from opkit._core.api.protocol import ClusterApi, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_marked
+from opkit._core.api.watch import cached_metadata
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, Origin
@@ -473,9 +474,10 @@ class Writer:
             known = watched.bodies(write.name, write.namespace)
             if not created and not is_ours(sent, write.subresource, known, settled):
                 origin = None
-            elif not created and not known and watched.partial_bodies(write.name, write.namespace):
-                # Without the old content, only managedFields can show that the version is not another client's.
-                origin = origin if is_last_writer(settled, manager) else None
+            elif not created and not known and (partial := watched.partial_bodies(write.name, write.namespace)):
+                # Without the old content, only managedFields can show that another client did not change it.
+                is_certain = is_last_writer(settled, manager) and is_ours(sent, None, partial, cached_metadata(settled))
+                origin = origin if is_certain else None
         except ApiError as error:
             if error.status == 409 and isinstance(write.body, dict) and metadata(write.body).get("name"):
                 watched.track([write.body], begun)  # the object exists
@@ -570,7 +572,7 @@ def _now() -> float:
 def _settle_unnamed(watched: WatchedResource, response: Raw, origin: Origin | None, begun: float) -> None:
     meta = metadata(response)
     name, namespace = meta.get("name"), meta.get("namespace")
-    if name and not watched.bodies(name, namespace):
+    if name and not watched.bodies(name, namespace) and not watched.partial_bodies(name, namespace):
         watched.begin_write(name, namespace)
         watched.end_write(name, namespace, response, origin=origin, created=True)
         watched.track([response], begun)

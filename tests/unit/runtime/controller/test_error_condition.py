@@ -410,3 +410,18 @@ def test_each_controller_clears_only_its_own_line(registry, event_injector):
     op.modify(web, {"metadata": {"labels": None}, "spec": {"size": 2}})
     op.advance(1)
     assert said(op, web) is None
+
+
+@clearing
+def test_an_error_that_arrives_after_a_failover_is_cleared(webapps):
+    op = webapps(error_condition="Ready")
+    op.lose_leadership()
+    web = op.add("webapps", "a")
+    op.advance(1)
+    op.watch("webapps").hold()
+    op.modify_status(web, {"conditions": [OTHER | {"type": "Ready", "status": "False", "reason": "ReconcileFailed"}]})
+    op.gain_leadership()
+    op.advance(1)
+    op.watch("webapps").release()
+    op.settle()
+    assert said(op, web) is None

@@ -249,6 +249,16 @@ def test_an_unsynced_cache_delays_pruning(event_injector, lister):
     assert names(op) == ["new"]
 
 
+def test_an_adoption_is_logged(event_injector, lister, caplog):
+    caplog.set_level("INFO")
+    op = event_injector(lister)
+    op.add("configmaps", "x")
+    op.drain()
+    want(op, "x", "y")
+    assert op.get("configmaps", "x").metadata["ownerReferences"][0]["name"] == "a"
+    assert caplog.text.count("Adopting ConfigMap") == 1
+
+
 def test_a_failed_deletion_is_retried(event_injector, lister):
     op = event_injector(lister)
     want(op, "x")
@@ -286,6 +296,8 @@ FOREIGN = [{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "1", "control
         (config(""), "has no name"),
         (config("x", labels=["a"]), "labels must be a dict"),
         ([config("x")], "not a list"),
+        (False, "body if condition else None"),
+        ({"api_version": "v1", "kind": "ConfigMap"}, "not its to_dict()"),
         ({"apiVersion": "example.com/v1", "kind": "App", "metadata": {"name": "a"}}, "can't own itself"),
     ],
 )
@@ -375,11 +387,13 @@ def test_any_group_name_works(run, prefix):
     assert names(op) == ["x"]
 
 
-def test_controllers_have_separate_groups(registry, event_injector):
+@pytest.mark.rule("13.15")
+@pytest.mark.parametrize("group", [None, "same"])
+def test_controllers_do_not_prune_each_others_children(registry, event_injector, group):
     for name in ("first", "second"):
 
         async def reconcile(cluster, child=name):
-            await cluster.sync([config(child)])
+            await cluster.sync([config(child)], group=group)
 
         opkit.reconcile(*APPS, controller=name, owns=["configmaps"], registry=registry)(reconcile)
     op = event_injector(registry)
@@ -550,3 +564,85 @@ def test_children_converge_through_faults_and_restarts(event_injector, lister, s
     op.watch("configmaps").release()
     op.advance(3600)
     assert names(op) == sorted(itertools.chain(*wanted.values()))
+
+
+@pytest.mark.rule("13.17")
+@pytest.mark.parametrize("mark", [lambda body: body, opkit.create_only], ids=["applied", "create-only"])
+def test_two_controllers_do_not_fight_over_a_child(registry, event_injector, mark):
+    async def reconcile(cluster):
+        await asyncio.sleep(0.1)
+        await cluster.sync([mark(config("x"))])
+
+    opkit.reconcile(*APPS, controller="first", owns=["configmaps"], registry=registry)(reconcile)
+    opkit.reconcile(*APPS, controller="second", owns=["configmaps"], label_selector="!a", registry=registry)(reconcile)
+    op = event_injector(registry)
+    want(op)
+    op.advance(30)
+    assert len(op.calls()) < 15
+    assert "ConfigMap default/x is also synced by the controller" in str(error_of(op))
+
+
+def test_a_child_follows_its_object_to_another_controller(registry, event_injector):
+    async def reconcile(cluster):
+        await cluster.sync([opkit.create_only(config("x")), config("y")])
+
+    for tier in ("gold", "silver"):
+        opkit.reconcile(*APPS, controller=tier, label_selector=tier, owns=["configmaps"], registry=registry)(reconcile)
+    op = event_injector(registry)
+    app = op.add("apps", "a", labels={"gold": ""})
+    op.settle()
+    op.modify(app, {"metadata": {"labels": {"gold": None, "silver": ""}}})
+    op.settle()
+    assert [one.labels for one in op.list("configmaps")] == [{LABEL: "silver"}] * 2
+
+
+@pytest.mark.rule("13.17")
+def test_controllers_of_two_versions_need_different_names(registry, event_injector):
+    for version in ("v1", "v2"):
+
+        async def reconcile(cluster, child=version):
+            await cluster.sync([config(child)])
+
+        opkit.reconcile("example.com", version, "apps", owns=["configmaps"], registry=registry)(reconcile)
+    op = event_injector(registry)
+    op.add(APPS, "a")
+    op.drain()
+    assert "rename one with controller=" in str(error_of(op))
+    assert op.writes() == []
+
+
+@pytest.mark.rule("7.15")
+@pytest.mark.parametrize("finalizers", [[], ["example.com/wait"]])
+def test_an_orphaned_child_is_not_adopted_again(event_injector, lister, finalizers):
+    op = event_injector(lister)
+    app = op.add("apps", "a", spec={"children": ["x"]}, metadata={"finalizers": finalizers})
+    op.settle()
+    uid = op.get("configmaps", "x").uid
+    op.watch("apps").hold()
+    op.delete(app, propagation="orphan")
+    op.advance(5)
+    child = op.get("configmaps", "x")
+    assert (child.uid, child.metadata.get("ownerReferences")) == (uid, None)
+
+
+@pytest.mark.rule("13.15")
+def test_a_new_default_of_the_crd_does_not_block_pruning(registry, event_injector):
+    opkit.references("secrets", of=APPS, registry=registry)(lambda: "s")
+
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(cluster, secondary):
+        await cluster.sync([config("x") if secondary("secrets", "s") else None])
+
+    op = event_injector(registry)
+    secret, app = op.add("secrets", "s"), op.add("apps", "a", spec={})
+    op.settle()
+    crd = ("customresourcedefinitions", "apps.example.com")
+    (version,) = op.get(crd).spec["versions"]
+    spec = {"type": "object", "properties": {"tier": {"type": "string", "default": "small"}}}
+    version["schema"]["openAPIV3Schema"]["properties"] = {"spec": spec}
+    op.modify(crd, {"spec": {"versions": [version]}})
+    op.advance(30)
+    assert op.get(app).spec == {"tier": "small"}
+    op.delete(secret)
+    op.settle()
+    assert names(op) == []

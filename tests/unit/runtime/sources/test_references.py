@@ -124,9 +124,13 @@ def test_a_failing_function_affects_only_its_object(event_injector, reader, capl
     op.add("apps", "bad", spec={})
     app = op.add("apps", "a", spec={"refs": ["x"]})
     op.settle()
-    op.modify(app, {"spec": {"refs": [7]}})
     assert triggered_by(op, lambda: relabel(op, "x", 2)) == ["a"]
-    assert (seen(op), seen(op, "bad")) == (["default/x=2"], [])
+    op.modify(app, {"spec": {"refs": [7]}})
+    assert triggered_by(op, lambda: relabel(op, "x", 3)) == ["a"]
+    op.restart()
+    op.settle()
+    assert seen(op) == ["default/x=2"], "an unknown reference must not look like a missing object"
+    assert "the references function secrets failed: KeyError" in str(op.calls("reconcile", ("apps", "bad"))[-1].error)
     assert "The references function secrets failed on default/bad" in caplog.text
 
 
@@ -244,9 +248,9 @@ def test_secondary_finds_one_object_by_name(event_injector, registry):
 def test_shared_queue(reader, role):
     with Group(reader, role=role) as group:
         group.start("worker")
-        group.add("apps", "a", spec={"refs": ["x", "a,b=c/..", ["../bad", "x"]]})
+        group.add("apps", "a", spec={"refs": ["x", "", "a,b=c/..", ["../bad", "x"]]})
         group.add("apps", "b", spec={"refs": []})
-        group.add("secrets", "unrelated")
+        group.add("secrets", "unrelated", labels={"n": "0"})
         group.advance(10)
         group.add("secrets", "x", labels={"n": "1"})
         group.advance(10)

@@ -1,8 +1,11 @@
 """Test secondary resources that are named with `opkit.watch`."""
 
+import asyncio
+
 import pytest
 
 import opkit
+from opkit.testing._process import ProcessConnection
 from tests.unit.runtime.sources.test_references import triggered_by
 from tests.unit.workqueue.backends.group import Group
 
@@ -105,15 +108,18 @@ def test_own_writes_to_a_metadata_only_child_cause_no_loop(webapps):
     assert triggered_by(op, lambda: op.modify(app, {"spec": {"n": 1}})) == ["a"]
 
 
-def test_a_no_op_write_hides_no_change_of_a_metadata_only_child(webapps):
+@pytest.mark.parametrize("change", [{"data": {"other": "dg=="}}, {"metadata": {"labels": {"added": None}}}], ids=str)
+def test_a_no_op_write_hides_no_change_of_a_metadata_only_child(webapps, change):
     async def reconcile(cluster):
         await cluster.sync([secret()])
 
     op = webapps(reconcile, owns=opkit.watch("secrets", metadata_only=True))
     app = op.add("webapps", "a")
     op.advance(5)
+    op.modify(("secrets", "x"), {"metadata": {"labels": {"added": "yes"}}})
+    op.advance(5)
     op.watch("secrets").hold()
-    op.modify(("secrets", "x"), {"data": {"other": "dg=="}})
+    op.modify(("secrets", "x"), change)
     op.modify(app, {"spec": {"n": 1}})
     assert triggered_by(op, op.watch("secrets").release) == ["a"]
 
@@ -150,3 +156,70 @@ def test_several_watches_of_one_resource(registry, event_injector):
         op.settle()
         assert seen == [[("x", True), ("y", False)], [("x", False), ("y", False)]]
         op.restart()
+
+
+def test_an_object_that_was_missing_from_a_list_can_match_again(watching):
+    op, seen, add = watching(opkit.watch("secrets", label_selector="app=db"))
+    child = add("x", labels={"app": "db"})
+    op.settle()
+    op.lose_leadership()
+    op.watch("secrets").hold()
+    op.modify(child, {"metadata": {"labels": {"app": None}}})
+    op.gain_leadership()
+    op.advance(1)
+    assert seen == []
+    op.watch("secrets").release()
+    op.modify(child, {"metadata": {"labels": {"app": "db"}}})
+    op.settle()
+    assert [one.name for one in seen] == ["x"]
+
+
+def test_a_generated_name_follows_changes_that_overtake_its_response(webapps, monkeypatch):
+    create = ProcessConnection.create
+
+    async def slow(*args, **options):
+        response = await create(*args, **options)
+        await asyncio.sleep(1)
+        return response
+
+    async def reconcile(body, cluster, secondary, patch):
+        if not secondary("secrets"):
+            await cluster.create(secret(None, generateName="x-"), owner=body)
+        patch.status["n"] = secondary("secrets")[0].labels.get("n")
+
+    monkeypatch.setattr(ProcessConnection, "create", slow)
+    op = webapps(reconcile, owns=opkit.watch("secrets", metadata_only=True))
+    app = op.add("webapps", "a")
+    for n in "12":
+        op.advance(0.7)
+        op.modify(("secrets", op.list("secrets")[0].name), {"metadata": {"labels": {"n": n}}})
+    op.settle()
+    assert op.get(app).status == {"n": "2"}
+
+
+def test_evictions_are_not_remembered_without_bound(webapps, monkeypatch):
+    async def reconcile(name, cluster):
+        await cluster.create({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}})
+
+    monkeypatch.setattr("opkit._runtime.sources.reader._MAX_STALE", 3)
+    op = webapps(reconcile, owns=["pods"])
+    for number in range(10):
+        op.add("pods", f"p{number}", spec={"containers": [{"name": "c", "image": "i"}]})
+        op.add("webapps", f"p{number}")
+        op.drain()
+    (reader,) = op._process.operator._internals.resource("webapps").controllers[0].secondaries._readers
+    assert op.list("pods") == [] and len(reader._stale) <= 4
+
+
+@pytest.mark.parametrize("verb", ["sync", "apply", "replace"])
+def test_a_metadata_only_body_is_not_written_back(webapps, verb):
+    async def reconcile(cluster, secondary):
+        await cluster.sync([secret()], group="first")
+        body = secondary("secrets", "x")
+        await getattr(cluster, verb)([body] if verb == "sync" else body)
+
+    op = webapps(reconcile, owns=opkit.watch("secrets", metadata_only=True))
+    op.add("webapps", "a")
+    op.drain()
+    assert "Secret default/x comes from a metadata-only watch" in str(op.calls()[0].error)
+    assert op.get("secrets", "x")["data"] == {"k": "dg=="}
