@@ -22,8 +22,8 @@ def service(db: Database) -> Manifest:
     return _manifest("v1", "Service", db.name, spec=spec)
 
 
-def stateful_set(db: Database, config: Manifest) -> Manifest:
-    """Return the StatefulSet of the server. `config` is the referenced Secret, or empty if there is none."""
+def stateful_set(db: Database, config: Manifest | None) -> Manifest:
+    """Return the StatefulSet of the server. `config` is the referenced Secret, if any."""
     container = {
         "name": "postgres",
         "image": db.spec.image,
@@ -35,7 +35,7 @@ def stateful_set(db: Database, config: Manifest) -> Manifest:
     if db.spec.configSecret:
         container["envFrom"] = [{"secretRef": {"name": db.spec.configSecret}}]
     # A new checksum restarts the Pod, which reads its environment only once.
-    checksum = hashlib.sha256(json.dumps([db.uid, config.get("data", {})], sort_keys=True).encode()).hexdigest()
+    checksum = hashlib.sha256(json.dumps([db.uid, (config or {}).get("data", {})], sort_keys=True).encode()).hexdigest()
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": db.spec.storage}}}
     spec = {
         "replicas": 1,

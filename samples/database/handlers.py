@@ -31,8 +31,8 @@ async def reconcile(
         # The data volume was initialized with the old password, so a new one would not work.
         conditions.set("Ready", False, "PasswordMissing", f"Restore the Secret {db.name}-password")
         return
-    config = await cluster.get("secrets", db.spec.configSecret, missing_ok=True) if db.spec.configSecret else {}
-    if config is None:
+    config = await cluster.get("secrets", db.spec.configSecret, missing_ok=True) if db.spec.configSecret else None
+    if db.spec.configSecret and config is None:
         conditions.set("Ready", False, "ConfigMissing", f"Create the Secret {db.spec.configSecret}")
         return
     # The server rejects the creation of a stored body, so even a stale cache can't cause a second password.
@@ -50,10 +50,9 @@ async def final_backup(db: Database | None, cluster: opkit.Cluster, conditions: 
     """Keep a deleted Database, and so its children, until its backup Job has completed."""
     if db is None:
         return opkit.failure("the spec is invalid; correct it so that the backup can start")
-    if not db.spec.finalBackup:
-        return opkit.success()
-    (job,) = await cluster.sync([opkit.create_only(children.backup_job(db))], group="backup")
-    if opkit.is_ready(job):
+    backup = opkit.create_only(children.backup_job(db)) if db.spec.finalBackup else None
+    (job,) = await cluster.sync([backup], group="backup")
+    if job is None or opkit.is_ready(job):
         return opkit.success()
     if any((one["type"], one["status"]) == ("Failed", "True") for one in job.status.get("conditions", [])):
         message = f"Delete the Job {job.name} to try again, or set spec.finalBackup to false"

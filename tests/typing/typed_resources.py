@@ -53,3 +53,16 @@ def cleanup(spec: Spec | None, cluster: opkit.BlockingCluster) -> None:
     assert_type(cluster.get(WebApp, "shop", subresource="scale"), opkit.Body)
     assert_type(cluster.logs("shop"), str)
     assert_type(cluster.list("pods"), list[opkit.Body])
+    assert_type(cluster.sync([{"kind": "Pod"}, opkit.create_only({"kind": "Job"})]), list[opkit.Body])
+
+
+@opkit.references(opkit.watch(WebApp, metadata_only=True), of=WebApp)
+def peer(webapp: WebApp) -> str:
+    return webapp.name
+
+
+def read_secondaries(secondary: opkit.Secondary, name: str | None) -> None:
+    assert_type(secondary("pods"), list[opkit.Body])
+    assert_type(secondary("pods", name), opkit.Body | None)
+    assert_type(secondary(WebApp), list[WebApp])
+    assert_type(secondary(WebApp, "shop", "default"), WebApp | None)

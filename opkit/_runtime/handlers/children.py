@@ -305,15 +305,14 @@ class ChildSync:
             return False
         # Neither test is enough: a changed CRD can add defaults, and a status write can increase the generation.
         generation = metadata(self._parent.raw).get("generation")
-        if (generation and generation == metadata(live).get("generation")) or _content(live) == _content(
-            self._parent.raw
-        ):
+        is_same_generation = generation is not None and generation == metadata(live).get("generation")
+        if is_same_generation or _content(live) == _content(self._parent.raw):
             return True
         self._parent.requeue()
         return False
 
     def _is_ours(self, raw: Raw) -> bool:
-        """Return whether this controller may prune a labeled child. Copies and other writers' children have labels too."""
+        """Return whether a child's group label may be trusted, because no other client or controller has set it."""
         if self._other_labelers(raw):
             return False
         managers = managers_of_label(raw, GROUP_LABEL)
