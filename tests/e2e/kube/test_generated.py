@@ -61,7 +61,8 @@ def test_sample_works_with_its_generated_rbac_and_uses_it(site, sample, tmp_path
     with installed.at_work(tmp_path):
         eventually(lambda: " succeeded in " in log.read_text(), 30)
         if sample == "webapp":  # it records an Event once it is ready
-            ready = '{"status": {"replicas": 2, "readyReplicas": 2}}'
+            counts = dict.fromkeys(("replicas", "updatedReplicas", "readyReplicas", "availableReplicas"), 2)
+            ready = json.dumps({"status": {"observedGeneration": 1, **counts}})
             site.kubectl("patch", "deployment", "shop", "--subresource=status", "--type=merge", "-p", ready)
             eventually(lambda: "create" in verbs(installed.requests)["", "events"])
         objects = [one for path in manifests for one in yaml.safe_load_all(path.read_text())]
