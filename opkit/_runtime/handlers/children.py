@@ -29,6 +29,9 @@ logger = logging.getLogger("opkit.objects")
 _Key = tuple[tuple[str, str], str | None, str]
 """The identity of a child in all API versions: its group and plural, its namespace and its name."""
 
+Synced = dict[str, set[_Key]]
+"""The children that one handler call has passed to `cluster.sync`, by group."""
+
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Parent:
@@ -95,15 +98,13 @@ def as_list(children: Iterable[Any]) -> list[Any]:
 
 
 class ChildSync:
-    """Serve the `cluster.sync` calls of one handler call."""
+    """Serve one `cluster.sync` call."""
 
-    def __init__(self, parent: Parent, cluster: ManifestWriter, writer: Writer) -> None:
+    def __init__(self, parent: Parent, cluster: ManifestWriter, writer: Writer, synced: Synced) -> None:
         self._parent = parent
         self._cluster = cluster
         self._writer = writer
-        self._groups: set[str] = set()
-        self._listed: set[_Key] = set()
-        """The children of all groups that this handler call has synced."""
+        self._synced = synced
 
     async def sync(self, bodies: Sequence[Any], group: str | None) -> list[Body | None]:
         """Validate all bodies, write them in order, and then prune the group's other children."""
@@ -205,18 +206,20 @@ class ChildSync:
 
     def _reserve(self, group: str, children: Iterable[_Child]) -> None:
         """Record a group and its children, or raise `ValueError` for a repetition, also by a concurrent call."""
-        if group in self._groups:
+        if group in self._synced:
             raise ValueError(
                 f"cluster.sync() was already called for the group {group!r} in this run, and each call deletes the "
                 "children of the other; pass all children in one list, or give each call its own group="
             )
         keys: set[_Key] = set()
         for child in children:
-            if child.key in keys or child.key in self._listed:
+            if child.key in keys or self._is_listed(child.key):
                 raise ValueError(f"cluster.sync(): {child} is listed twice in this run; remove or rename one")
             keys.add(child.key)
-        self._groups.add(group)
-        self._listed |= keys
+        self._synced[group] = keys
+
+    def _is_listed(self, key: _Key) -> bool:
+        return any(key in keys for keys in self._synced.values())
 
     async def _write(self, child: _Child) -> Body:
         if not child.is_create_only:
@@ -268,7 +271,7 @@ class ChildSync:
     def _is_obsolete(self, resource: Resource, raw: Raw, label: str) -> bool:
         return (
             group_of(raw) == label
-            and _key_of(resource, raw) not in self._listed
+            and not self._is_listed(_key_of(resource, raw))
             and (controller_of(raw) or {}).get("uid") == identity(self._parent.raw)
             and not is_deleting(raw)
         )

@@ -27,7 +27,7 @@ from opkit._core.crd.objects import Object, ResponseSource, as_json, body_of, re
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.handlers import subresources
-from opkit._runtime.handlers.children import ChildSync, Parent, as_list
+from opkit._runtime.handlers.children import ChildSync, Parent, Synced, as_list
 from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_eviction, manifest_of
 from opkit._runtime.handlers.run import Calls
 from opkit._runtime.writer import finalizer_list
@@ -115,7 +115,7 @@ class Cluster:
         self._handled = handled
         self._calls = calls if calls is not None else Calls()  # an empty `Calls` is falsy
         self._parent = parent
-        self._children: ChildSync | None = None
+        self._synced: Synced = {}
         self._seen: dict[tuple[str, str | None, str], int] = {}
         """The resource versions of the watched objects that this handler call has read, by kind, namespace and name."""
 
@@ -411,9 +411,8 @@ class Cluster:
         """
         if self._parent is None:
             raise TypeError("cluster.sync() needs a handled object; call it in a reconcile handler or a finalizer")
-        if self._children is None:
-            self._children = ChildSync(self._parent(), self, self._writer)
-        return self._calls.note("sync", self._children.sync(as_list(children), group))
+        call = ChildSync(self._parent(), self, self._writer, self._synced)
+        return self._calls.note("sync", call.sync(as_list(children), group))
 
     def apply(
         self,

@@ -14,7 +14,7 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.crd.objects import Object, body_of
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
-from opkit._registry.plan.parts import ControllerPlan
+from opkit._registry.plan.parts import ControllerPlan, Handler
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.children import Parent
 from opkit._runtime.handlers.cluster import Cluster, HandledObject
@@ -94,23 +94,24 @@ class HandlerTools:
                 self._resource.now, run.raw, self._controller.is_wanted, self._controller.finalizer_manager
             ),
             calls=run.calls,
-            parent=functools.partial(self._parent, run),
+            # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.
+            parent=functools.partial(self._parent, run.handler, run.raw),
         )
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
-    def _parent(self, run: Run) -> Parent:
-        controller, uid = self._controller, identity(run.raw)
+    def _parent(self, handler: Handler, raw: Raw) -> Parent:
+        controller, uid = self._controller, identity(raw)
         return Parent(
             resource=self._resource.now,
-            raw=run.raw,
+            raw=raw,
             operator=self._runtime.settings.name,
             controller=controller.name,
             manager=controller.manager,
             origin=(controller.full_name, uid),
-            is_reconciling=run.handler is controller.plan.reconcile,
-            owned=controller.secondaries.owned(run.handler),
-            other_managers=functools.partial(controller.other_managers, run.raw),
-            find=functools.partial(controller.secondaries.children, run.handler, run.raw),
+            is_reconciling=handler is controller.plan.reconcile,
+            owned=controller.secondaries.owned(handler),
+            other_managers=functools.partial(controller.other_managers, raw),
+            find=functools.partial(controller.secondaries.children, handler, raw),
             requeue=functools.partial(controller.schedule, uid, _WATCH_LAG, Trigger.REQUEUE),
         )
 

@@ -2,8 +2,10 @@
 
 import asyncio
 import contextlib
+import gc
 import itertools
 import random
+import weakref
 
 import pytest
 
@@ -646,3 +648,21 @@ def test_a_new_default_of_the_crd_does_not_block_pruning(registry, event_injecto
     op.delete(secret)
     op.settle()
     assert names(op) == []
+
+
+def test_a_finished_run_is_freed_without_garbage_collection(run):
+    """`opkit run` collects rarely, so a reference cycle would keep the bodies of thousands of runs."""
+    clusters = []
+
+    async def reconcile(cluster, secondary, conditions):
+        clusters.append(weakref.ref(cluster))
+        await cluster.sync([config("x")])
+        conditions.set("Ready", bool(secondary("configmaps", "x")), "Done")
+
+    op = run(reconcile, error_condition="Ready")
+    gc.disable()
+    try:
+        op.settle()
+        assert [one() for one in clusters] == [None]
+    finally:
+        gc.enable()
