@@ -33,8 +33,10 @@ def explained(look):
     return look.ask("explain", "widgets", None, "a")
 
 
-def lines(look):
-    return [line["text"] for line in explained(look)["told"] if line["tone"] == "write"]
+def lines(look, tone="write"):
+    """Return the lines of the history that have this tone, or all lines for `None`."""
+    history = explained(look)["told"]  # the released name of this JSON field
+    return [line["text"] for line in history if tone in (None, line["tone"])]
 
 
 def test_writes_to_other_objects_are_named_without_their_bodies(start):
@@ -80,9 +82,9 @@ def test_many_children_leave_the_rest_of_the_history_and_deletions_visible(start
     assert {"Deleted ConfigMap default/c198", "Deleted ConfigMap default/c199"} <= set(lines(look))
     look.op.modify(("widgets", "a"), {"spec": {"size": 1}})
     assert "And 178 more writes to other objects, including 178 deletions" in lines(look)
-    told = [line["text"] for line in explained(look)["told"]]
-    assert told[0] == "Object first seen: reconcile queued"
-    assert any("and 194 more changed" in text for text in told)
+    history = lines(look, tone=None)
+    assert history[0] == "Object first seen: reconcile queued"
+    assert any("and 194 more changed" in text for text in history)
 
 
 def test_repeated_writes_are_counted_and_a_lost_response_is_marked(start):
