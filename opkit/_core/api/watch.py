@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from opkit._core.api.body import Body, Raw, metadata
@@ -52,8 +52,16 @@ def watch(
         logger.info("%d Secrets", len(secondary("secrets")))
     ```
     """
-    words = tuple(resource[0]) if len(resource) == 1 and isinstance(resource[0], (tuple, list)) else resource
-    return Watch(words, label_selector, field_selector, metadata_only)
+    return Watch(
+        name_parts(resource[0]) if len(resource) == 1 else resource, label_selector, field_selector, metadata_only
+    )
+
+
+def name_parts(resource: Any) -> tuple[Any, ...]:
+    """Return the strings, or the one class, with which an argument names a resource."""
+    if isinstance(resource, Watch):
+        return resource.resource
+    return tuple(resource) if isinstance(resource, Iterable) and not isinstance(resource, str) else (resource,)
 
 
 class WatchOptions(NamedTuple):

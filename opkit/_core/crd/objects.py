@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar, Protocol, TypeVar
 
 from opkit._core.api.body import Body, Meta, Raw, clone, without_nulls
+from opkit._core.api.resource import ResourceSelector
 from opkit._core.crd.library_objects import LibraryObject, is_library_object, library_json, type_meta
 from opkit.errors import InvalidObject
 
@@ -278,6 +279,12 @@ def resource_args_of(cls: type) -> tuple[str, ...]:
             f"{cls.__name__} is not a resource class: subclass opkit.Object and decorate it with @opkit.resource(...)"
         )
     return cls.__opkit_resource__
+
+
+def selector_of(parts: tuple[Any, ...]) -> ResourceSelector:
+    """Parse the strings, or the one `opkit.Object` subclass, that name a resource. Raises `TypeError`."""
+    is_class = len(parts) == 1 and isinstance(parts[0], type)
+    return ResourceSelector.parse(*(resource_args_of(parts[0]) if is_class else parts))
 
 
 def _annotations(cls: type) -> Mapping[str, Any]:

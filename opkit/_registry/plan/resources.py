@@ -13,7 +13,7 @@ from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import Watch
-from opkit._core.crd.objects import resource_args_of
+from opkit._core.crd.objects import selector_of
 from opkit._registry.plan.resource_names import CORE
 
 
@@ -25,9 +25,7 @@ def named(words: Any) -> ResourceSelector:
             "opkit.watch(...) stands for a whole secondary resource, in owns=, @opkit.secondary or @opkit.references; "
             "name the resource directly here"
         )
-    if len(given) == 1 and isinstance(given[0], type):
-        given = resource_args_of(given[0])
-    selector = ResourceSelector.parse(*given)
+    selector = selector_of(given)
     # As in kubectl, `pods` of another API group must be qualified with the group.
     if selector.group is None and selector.name.lower() in CORE:
         return dataclasses.replace(selector, group="")

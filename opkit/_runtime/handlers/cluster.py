@@ -21,9 +21,9 @@ from opkit._core.api.children import CreateOnly
 from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.protocol import LogOptions, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
-from opkit._core.api.watch import Watch
+from opkit._core.api.watch import Watch, name_parts
 from opkit._core.crd.library_objects import LibraryObject
-from opkit._core.crd.objects import Object, ResponseSource, as_json, body_of, resource_args_of
+from opkit._core.crd.objects import Object, ResponseSource, as_json, body_of, selector_of
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.handlers import subresources
@@ -709,13 +709,9 @@ class Cluster:
 
 def _selector(resource: str | Sequence[str] | type[Object] | Watch) -> ResourceSelector:
     """Parse a resource name or a typed class. Raises `TypeError`."""
-    if isinstance(resource, Watch):
-        return _selector(resource.resource[0] if len(resource.resource) == 1 else resource.resource)
-    if isinstance(resource, type):
-        resource = resource_args_of(resource)
-    words = (resource,) if isinstance(resource, str) else tuple(resource)
+    words = name_parts(resource)
     try:
-        return ResourceSelector.parse(*words)
+        return selector_of(words)
     except TypeError:
         subresources.check_not_in_name(words[-1] if words else None)
         raise

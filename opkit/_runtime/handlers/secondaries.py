@@ -14,8 +14,8 @@ from typing import Any, Protocol, cast
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.api.watch import MetadataBody, Watch, WatchOptions
-from opkit._core.crd.objects import ResponseSource, resource_args_of
+from opkit._core.api.watch import MetadataBody, Watch, WatchOptions, name_parts
+from opkit._core.crd.objects import ResponseSource, selector_of
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
@@ -180,7 +180,7 @@ class Secondaries:
             if name is not _ALL and name is not None and not isinstance(name, str):
                 raise TypeError(f"secondary() takes the name of one object as a string, not a {type(name).__name__}")
             self._callers.add(handler)
-            words = resource.resource if isinstance(resource, Watch) else (resource,)
+            words = name_parts(resource)
             cls = words[0] if words and isinstance(words[0], type) else None
             bodies = self._runtime.in_loop(self._read, resource, primary, self._visible_to(handler), name, namespace)
             found = [cls(ResponseSource(body)) if cls else body for body in bodies]
@@ -232,10 +232,11 @@ class Secondaries:
         self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
         available = [reader for member in members for reader in member._readers]
         reasons = {one: reason for member in members for one, reason in member._unserved.items()}
-        selector = _selector_of(resource)
+        selector = selector_of(name_parts(resource))
         readers = [one for one in available if selector.select([one.resource])]
         if isinstance(resource, Watch):
-            readers = [one for one in readers if one.options == options.watch(resource)]
+            wanted = options.watch(resource)
+            readers = [one for one in readers if one.options == wanted]
         unserved = [one for one in reasons if one.may_equal(selector)]
         if not readers and not unserved:
             name = self._controller.name
@@ -290,14 +291,6 @@ class Secondaries:
                 reference(raw),
                 owned[0].options,
             )
-
-
-def _selector_of(resource: Any) -> ResourceSelector:
-    """Parse the first argument of `secondary()`."""
-    words = (
-        resource.resource if isinstance(resource, Watch) else resource if isinstance(resource, tuple) else (resource,)
-    )
-    return ResourceSelector.parse(*(resource_args_of(words[0]) if words and isinstance(words[0], type) else words))
 
 
 def _narrowed(found: list[Raw], primary: Raw, name: str | None, namespace: str | None) -> list[Raw]:
