@@ -5,6 +5,7 @@ import pytest
 import opkit
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.rules import rules_for
+from opkit._cli.manifests.usage import Usage
 
 APPS = ("example.com", "v1", "apps")
 
@@ -52,6 +53,12 @@ def test_references_are_read_only_and_children_can_be_pruned(plan):
     }
     assert verbs["configmaps"] == verbs["pods"] == ("get", "list", "watch")
     assert verbs["secrets"] == ("create", "delete", "get", "list", "patch", "watch")
+
+
+def test_the_error_condition_can_be_written_even_if_no_test_fails(plan):
+    installation = Installation(name="op", namespace="op", image="op", handlers=("handlers.py",))
+    verbs = {rule.resource: rule.verbs for rule in rules_for(plan, installation, Usage({}))[None]}
+    assert "patch" in verbs["apps/status"] and "patch" not in verbs["secrets"]
 
 
 @pytest.mark.parametrize(

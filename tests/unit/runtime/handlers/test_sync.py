@@ -666,3 +666,29 @@ def test_a_finished_run_is_freed_without_garbage_collection(run):
         assert [one() for one in clusters] == [None]
     finally:
         gc.enable()
+
+
+@pytest.mark.parametrize("prunes_old_group", [False, True])
+def test_a_renamed_controller_keeps_its_children(event_injector, tmp_path, prunes_old_group):
+    source = """
+import opkit
+
+@opkit.reconcile("example.com", "v1", "apps", controller="{}", owns=["configmaps"])
+async def reconcile(spec, cluster):
+    bodies = [dict(apiVersion="v1", kind="ConfigMap", metadata=dict(name=name)) for name in spec["children"]]
+    await cluster.sync([opkit.create_only(bodies[0]), *bodies[1:]])
+"""
+    handlers = tmp_path / "renamed.py"
+    handlers.write_text(source.format("old"))
+    op = event_injector(handlers)
+    want(op, "once", "kept", "dropped")
+    handlers.write_text(source.format("renamed") + '    await cluster.sync([], group="old")\n' * prunes_old_group)
+    op.modify(("apps", "a"), {"spec": {"children": ["once", "kept"]}})
+    op.restart(kill=True)
+    op.settle()
+    left = {} if prunes_old_group else {"dropped": "old"}
+    assert {one.name: one.labels[LABEL] for one in op.list("configmaps")} == {
+        "once": "renamed",
+        "kept": "renamed",
+        **left,
+    }

@@ -248,7 +248,7 @@ def test_secondary_finds_one_object_by_name(event_injector, registry):
 def test_shared_queue(reader, role):
     with Group(reader, role=role) as group:
         group.start("worker")
-        group.add("apps", "a", spec={"refs": ["x", "", "a,b=c/..", ["../bad", "x"]]})
+        group.add("apps", "a", spec={"refs": ["x", "a,b=c/..", ["../bad", "x"]]})
         group.add("apps", "b", spec={"refs": []})
         group.add("secrets", "unrelated", labels={"n": "0"})
         group.advance(10)
@@ -299,3 +299,13 @@ def test_every_referrer_ends_with_the_current_state(event_injector, reader, seed
     for app in op.list("apps"):
         wanted = [f"default/{one.name}={one.labels['n']}" for one in op.list("secrets") if one.name in app.spec["refs"]]
         assert app.status["seen"] == wanted
+
+
+def test_an_empty_name_costs_a_worker_no_request(reader):
+    with Group(reader) as group:
+        group.start("worker")
+        group.advance(5)
+        group.fail("list", "secrets").times(100)
+        group.add("apps", "a", spec={"refs": [""]})
+        group.advance(10)
+        assert seen(group) == []

@@ -223,3 +223,17 @@ def test_a_metadata_only_body_is_not_written_back(webapps, verb):
     op.drain()
     assert "Secret default/x comes from a metadata-only watch" in str(op.calls()[0].error)
     assert op.get("secrets", "x")["data"] == {"k": "dg=="}
+
+
+def test_a_primary_that_leaves_a_secondary_selector_still_counts_as_terminating(registry, event_injector):
+    opkit.reconcile(*APPS, owns=[opkit.watch(*APPS, label_selector="child")], registry=registry)(lambda: None)
+    opkit.finalizer(*APPS, name="example.com/wait", registry=registry)(lambda: opkit.success(requeue_after=60))
+    op = event_injector(registry)
+    app = op.add("apps", "a", labels={"child": ""})
+    op.settle()
+    op.delete(app)
+    op.watch("apps").hold()
+    op.modify(app, {"metadata": {"labels": None}})
+    op.watch("apps").release()
+    op.drain()
+    assert list(op._process.operator._internals.resource("apps").terminating) == [app.uid]
