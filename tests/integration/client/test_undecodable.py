@@ -1,6 +1,7 @@
 """Test that an undecodable object is logged and skipped, isn't treated as deleted, and doesn't stop its watch."""
 
 import asyncio
+import gc
 import json
 
 import aiohttp.web
@@ -125,6 +126,15 @@ def test_deletion_of_an_undecodable_object_is_handled(bad):
     assert run([listed(item("one", 1))], [stream(pause(0.2), *events, *LAST)]) == (["one", "deleted one", "last"], 1)
 
 
+@pytest.fixture
+def paused_gc():
+    """Pause garbage collection, whose callbacks raise `RecursionError` if it starts at the recursion limit."""
+    gc.disable()
+    yield
+    gc.enable()
+
+
+@pytest.mark.usefixtures("paused_gc")
 def test_no_nesting_depth_stops_the_watch():
     depths = [*range(100, 1100, 45), *range(930, 1000, 3), 1500, 9000]
     lists = [listed(*(item(f"listed-{number}", 1, nested(depth)) for number, depth in enumerate(depths)))]
