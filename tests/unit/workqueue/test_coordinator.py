@@ -319,9 +319,10 @@ def test_internal_error_is_reported_and_the_request_is_retried_later(workshop, c
 
 
 def test_keyboard_interrupt_propagates_and_releases_the_lock(workshop):
-    shop = workshop()
+    shop, tasks = workshop(), []
 
     def interrupted(request):
+        tasks.append(asyncio.current_task())
         raise KeyboardInterrupt
 
     shop.outcome = interrupted
@@ -329,6 +330,8 @@ def test_keyboard_interrupt_propagates_and_releases_the_lock(workshop):
     with pytest.raises(KeyboardInterrupt):
         shop.loop.run_until(10)
     assert not shop.coordinator.is_running("x")
+    # An unretrieved exception would be logged by the garbage collector, in the middle of another test.
+    assert isinstance(tasks[0].exception(), KeyboardInterrupt)
 
 
 @pytest.mark.rule("4.9")
