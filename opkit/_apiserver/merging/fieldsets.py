@@ -34,6 +34,17 @@ def of(body: Raw, rules: MergeRules) -> Fields:
     return frozenset(path for path, _ in _leaves(body, rules))
 
 
+def applied(body: Raw, rules: MergeRules) -> Fields:
+    """Return the paths of the fields that an apply of an object owns. An empty keyed list or set gives it none."""
+    return frozenset(path for path, value in _leaves(body, rules) if value != [] or _is_atomic_list(path, rules))
+
+
+def _is_atomic_list(path: Path, rules: MergeRules) -> bool:
+    for step in path:
+        rules = rules.field(step[2:]) if step.startswith("f:") else rules.item()
+    return not (rules.keys or rules.is_set)
+
+
 def changed(old: Raw, new: Raw, rules: MergeRules) -> tuple[Fields, Fields]:
     """
     Compare two versions of an object, and return the paths of the added or changed fields and of the removed fields.

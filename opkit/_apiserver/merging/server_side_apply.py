@@ -36,7 +36,7 @@ def merge(
     typed.check(endpoint, config, live["metadata"].get("name") or config["metadata"].get("name") or "")
     rules = rules_of(endpoint)
     entries = managers.read(live["metadata"])
-    wanted = fieldsets.of(config, rules)
+    wanted = fieldsets.applied(config, rules)
     mine = ManagerEntry(manager, APPLY, endpoint.api_version, subresource, wanted, time)
     others = [entry for entry in entries if entry.owner != mine.owner]
     before = next((entry for entry in entries if entry.owner == mine.owner), None)

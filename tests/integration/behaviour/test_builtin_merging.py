@@ -242,3 +242,9 @@ def test_write_in_an_older_api_version_keeps_newer_fields(api, namespace):
     stored = api.get(f"{new}/x").ok(200)["spec"]
     assert stored["maxReplicas"] == 4
     assert sorted(metric["resource"]["name"] for metric in stored["metrics"]) == ["cpu", "memory"]
+
+
+def test_an_apply_owns_an_empty_list_only_if_it_is_atomic(deployments):
+    (entry,) = deployments.apply(deployment({"ports": [], "args": []})).ok(201)["metadata"]["managedFields"]
+    (container,) = entry["fieldsV1"]["f:spec"]["f:template"]["f:spec"]["f:containers"].values()
+    assert "f:args" in container and "f:ports" not in container
