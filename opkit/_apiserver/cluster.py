@@ -144,6 +144,13 @@ class SimulatedCluster:
 
         return await self._write("apply", resource, None, request, body)
 
+    async def schema(self, resource: Resource) -> Raw | None:
+        schema = self._endpoint(resource).version.schema
+        return schema.source if schema is not None else None
+
+    def has_injected_fault(self, verb: str, resource: Resource) -> bool:
+        return self.faults.affects(verb, resource.plural)
+
     async def patch(
         self,
         resource: Resource,
@@ -239,6 +246,7 @@ class SimulatedCluster:
         stream = WatchFaults(resource.plural, wakeup.fail, wakeup.wake)
         self.faults.opened(stream)
         try:
+            yield ()  # the watch is accepted
             while True:
                 # The inactivity timeout applies only to an injected silence; otherwise, wait for the next bookmark.
                 is_woken = await wakeup.wait(patience if stream.is_silent else self._bookmark_interval)

@@ -197,6 +197,11 @@ class FaultPlan:
         """Select the open watches to inject faults into."""
         return StreamFailure(list(self.streams(resource)), self.expire)
 
+    def affects(self, verb: str, resource: str) -> bool:
+        """Return whether a fault is scheduled for such a request, or a watch of the resource is paused or muted."""
+        is_scheduled = any(rule.matches(verb, resource, None) for rule in self._rules)
+        return is_scheduled or any(stream.is_held or stream.is_silent for stream in self.streams(resource))
+
     def take(self, verb: str, resource: str, subresource: str | None = None) -> Fault:
         """Return the injected fault for a request, and count it as used. A delay can be combined with another fault."""
         if not self._rules:

@@ -30,6 +30,9 @@ _NO_RETRIES: tuple[float, ...] = ()
 # Seconds by which the server may be late in ending a watch.
 _WATCH_GRACE = 30.0
 
+# Seconds. A reconcile waits for a schema, but can do without.
+_SCHEMA_TIMEOUT = 5.0
+
 # Bookmarks are optional, so a quiet watch must be ended by the server before it looks like a dead connection.
 _SHARE_OF_INACTIVITY_TIMEOUT = 5 / 6
 
@@ -155,6 +158,19 @@ class RemoteCluster(Connection):
             media_type="application/apply-patch+yaml",
         )
 
+    async def schema(self, resource: Resource) -> Raw | None:
+        path = f"/openapi/v3/{'apis' if resource.group else 'api'}/{resource.api_version}"
+        document = await self.json("GET", path, backoffs=_NO_RETRIES, total=_SCHEMA_TIMEOUT)
+        wanted = {"group": resource.group, "version": resource.version, "kind": resource.kind}
+        try:
+            schemas = document["components"]["schemas"].values()
+            return next((one for one in schemas if wanted in one.get("x-kubernetes-group-version-kind", ())), None)
+        except (AttributeError, KeyError, TypeError):
+            return None  # not an OpenAPI document
+
+    def has_injected_fault(self, verb: str, resource: Resource) -> bool:
+        return False
+
     async def patch(
         self,
         resource: Resource,
@@ -268,7 +284,8 @@ class RemoteCluster(Connection):
             self._expired.discard(scope)
             yield Mark.BEGIN_LIST
             # The caller retries with a backoff, and reports failures.
-            pages = self._pages(scope, _NO_RETRIES, is_paged=is_paged, cached=cached, decode_items=self._decode_items)
+            decode_items = decode if scope.managed_fields else self._decode_items
+            pages = self._pages(scope, _NO_RETRIES, is_paged=is_paged, cached=cached, decode_items=decode_items)
             try:
                 async with contextlib.aclosing(pages):
                     async for items, meta in pages:

@@ -50,6 +50,10 @@ def _describe(value: Any, go: str) -> str:
     return "string" if isinstance(value, str) else "array" if isinstance(value, list) else "object"
 
 
+class DroppedFields(list[str]):
+    """Collect the paths of unknown fields and, unlike a plain list, also those behind disabled feature gates."""
+
+
 def decode(type: str, value: Any, unknown: list[str]) -> Raw:
     """Decode a JSON value as the named built-in Go type. The paths of unknown fields are added to `unknown`."""
     made: Raw = _reader(type, go_name(type))(value, unknown)
@@ -191,6 +195,8 @@ class _Struct:
 
 
 def _read_nothing(value: Any, unknown: list[str]) -> str:
+    if isinstance(unknown, DroppedFields):
+        unknown.append("")
     return ""
 
 

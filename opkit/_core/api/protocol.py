@@ -68,6 +68,8 @@ class WatchScope:
     """The `shardSelector` query parameter, which limits a watch to some shards. Servers without support ignore it."""
     metadata_only: bool = False
     """Whether the objects have only `apiVersion`, `kind` and `metadata`."""
+    managed_fields: bool = False
+    """Whether listed objects must have their `metadata.managedFields`, which a client may otherwise omit."""
 
     def trim(self, batch: Batch) -> Batch:
         """Reduce the objects of a batch to the resource's `apiVersion` and `kind` and their metadata, if requested."""
@@ -196,6 +198,12 @@ class ClusterApi(Protocol):
         force: bool = False,
     ) -> Raw:
         """Send a server-side apply with `manager` as the field manager."""
+
+    async def schema(self, resource: Resource) -> Raw | None:
+        """Return the OpenAPI v3 schema of a resource, or `None` if the server has not published one."""
+
+    def has_injected_fault(self, verb: str, resource: Resource) -> bool:
+        """Return whether a test has injected a fault that such a request would meet, so that it must be sent."""
 
     async def patch(
         self,

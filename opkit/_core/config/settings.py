@@ -273,6 +273,9 @@ class ReconcileSettings(Group):
     timeout: float | None = None
     """The time limit for one reconcile, in seconds; `None` means no limit."""
 
+    skip_no_op_applies: bool = True
+    """Skip an apply of a child in `owns=` if the cached child shows that it would change nothing."""
+
 
 @dataclasses.dataclass(eq=False, repr=False)
 class WatchSettings(Group):

@@ -148,7 +148,7 @@ def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
 def _repeat_key(entry: Decision) -> Hashable:
     """Return a key that is equal for two entries of an object's history if one merely repeats the other."""
     names = ("what", "controller", "type", "outcome", "message", "verb", "resource", "subresource", "sent", "why")
-    writes = tuple(tuple(one.values()) for one in entry.get("writes", ()))
+    writes = tuple(tuple(one.values()) for one in entry.get("writes") or entry.get("children", ()))
     return (writes, *(entry.get(name) for name in (*names, "sources", "subject", "more", "more_deletions")))
 
 
@@ -242,11 +242,22 @@ def _writes(entry: Decision) -> str:
         more, deletions = entry["more"], entry["more_deletions"]
         including = f", including {deletions} deletion{'s' if deletions > 1 else ''}" if deletions else ""
         return f"and {more} more write{'s' if more > 1 else ''} to other objects{including}{_times(entry)}"
-    target = f"{write['kind']} {'/'.join(filter(None, (write['namespace'], write['name'])))}"
+    target = _target(write)
     target = one_line(f"the {write['subresource']} of {target}" if write["subresource"] else target)
     if not write["confirmed"]:
         return f"tried to {write['verb']} {target}; the outcome is unknown{_times(entry)}"
     return f"{_DONE.get(write['verb'], write['verb'])} {target}{_times(entry)}"
+
+
+def _skipped_applies(entry: Decision) -> str:
+    count = len(entry["children"]) + entry["more"]
+    names = ", ".join(map(_target, entry["children"])) + (f" and {entry['more']} more" if entry["more"] else "")
+    applies = "1 apply" if count == 1 else f"{count} applies"
+    return f"skipped {applies} that would change nothing: {one_line(names)}{_times(entry)}"
+
+
+def _target(write: Decision) -> str:
+    return f"{write['kind']} {'/'.join(filter(None, (write['namespace'], write['name'])))}"
 
 
 def _next(entry: Decision) -> str:
@@ -273,6 +284,7 @@ _SENTENCES: dict[str, tuple[str, Callable[[Decision], str]]] = {
     "run": ("run", _run),
     "write": ("write", _write),
     "writes": ("write", _writes),
+    "skipped_applies": ("ignored", _skipped_applies),
     "next": ("next", _next),
     "dropped": ("ignored", _dropped),
     "warning": ("warning", _warning),

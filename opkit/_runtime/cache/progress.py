@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Protocol
 
 from opkit._core.api.protocol import Batch, Mark
@@ -48,6 +49,8 @@ class WatchProgress:
         self.synced: set[Scope] = set()
         self.versions: dict[Scope, int] = {}
         self.listeners: list[ProgressListener] = []
+        self.health_checks: dict[Scope, Callable[[], bool]] = {}
+        """The functions that return whether each watch is working."""
 
     def scope_of(self, namespace: str | None) -> Scope:
         """
@@ -56,6 +59,11 @@ class WatchProgress:
         """
         return None if None in self.scopes else namespace
 
+    def is_watching(self, namespace: str | None) -> bool:
+        """Return whether the cache of a namespace is complete, and its watch has not failed since it last connected."""
+        check = self.health_checks.get(self.scope_of(namespace))
+        return check is not None and check()
+
     def set_scopes(self, scopes: frozenset[Scope]) -> None:
         """
         Set the watched namespaces (`None` for the whole cluster), and forget the progress of those no longer watched.
@@ -63,6 +71,7 @@ class WatchProgress:
         removed, self.scopes = self.scopes - scopes, scopes
         for scope in removed:
             self.synced.discard(scope)
+            self.health_checks.pop(scope, None)
             self._reset(scope)
 
     def set_synced(self, scope: Scope, is_synced: bool) -> None:

@@ -104,6 +104,7 @@ class Reflector:
         self._listed = False
         self._is_list_incomplete = False
         self._has_list_failed = False
+        self._is_broken = True
         self._nothing_seen = not is_continuation
         self._last_sign = clock.now()
         self._backoff = Backoff(settings.reconnect_backoff, random.random)
@@ -119,6 +120,10 @@ class Reflector:
     def is_synced(self) -> bool:
         """Return whether the cache holds a complete list, and no later list has failed."""
         return self._listed and not self._has_list_failed
+
+    def is_watching(self) -> bool:
+        """Return whether the cache is complete and receives changes, as far as the reflector can tell."""
+        return not (self._is_broken or self._is_list_incomplete)
 
     async def run(self) -> None:
         """List and watch until cancelled."""
@@ -178,6 +183,8 @@ class Reflector:
                 self._version = None
             else:
                 self._listed, self._is_list_incomplete, self._has_list_failed = True, False, False
+                # After a reported failure, a list does not prove that the watch request will succeed.
+                self._is_broken = self._reported is not None
                 self._on_progress()
             return False
         if batch:
@@ -191,6 +198,8 @@ class Reflector:
         self._just_listed = False
         # An accepted watch resolves a 401, 403 or 404. Other failures can also arrive as events, and need more proof.
         is_accepted = not batch and not self._is_list_incomplete
+        if alive or is_accepted:
+            self._is_broken = False
         if alive or (is_accepted and self._reported in _ADVICE):
             self._report_recovery()
         return alive
@@ -203,6 +212,7 @@ class Reflector:
     async def _end(self, lasted: float, has_events: bool) -> None:
         """Handle a watch that the server ended cleanly. Relist if watches keep ending immediately without events."""
         pause = self._backoff.ended(lasted)
+        self._is_broken = self._is_broken or pause > 0
         if lasted >= TOO_SHORT:
             self._report_recovery()  # an idle watch gives no other sign of health
         self._empty = 0 if has_events or lasted >= TOO_SHORT else self._empty + 1
@@ -211,6 +221,7 @@ class Reflector:
         await self._pause(pause)
 
     async def _fail(self, error: ApiError, lasted: float) -> None:
+        self._is_broken = True
         pause = self._backoff.failed(lasted, at_least=error.retry_after)
         self._stats.failures[self._reason_of(error)] += 1
         if error.status == 410:

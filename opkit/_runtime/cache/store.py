@@ -24,6 +24,7 @@ from opkit._client.undecodable import UNDECODABLE, reason_of
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.protocol import Batch, EventType, Mark, WatchEvent
 from opkit._core.api.watch import cached_metadata
+from opkit._runtime.cache.applied_fields import AppliedFields
 
 OPEN = 1_000
 """
@@ -172,6 +173,7 @@ class StoreStatistics:
     """The total number of UIDs in the cache's per-namespace indexes, including those of list requests in progress."""
     expected_echoes: int
     writes_under_way: int
+    applied_fields: int
 
 
 class Store:
@@ -195,6 +197,9 @@ class Store:
         self._writers: dict[_Name, int] = {}
         self.outdated: dict[str, str] = {}
         """By UID: why an object's newest state could not be decoded, which leaves an older state in the cache."""
+        self.keeps_applied_fields = False
+        """Whether to keep which fields of each owned object were applied, so that no-op applies can be skipped."""
+        self._applied = AppliedFields()
 
     def get(self, uid: str) -> Raw | None:
         """
@@ -213,6 +218,40 @@ class Store:
         uid = self._uids.get((namespace, name), "")
         own = self._own.get(uid) if own_writes else None
         return own.latest if own is not None else self._seen.get(uid)
+
+    def applied_child(self, name: str, namespace: str | None) -> tuple[Raw, list[Raw]] | None:
+        """
+        Return the body with this name and the entries of its `managedFields` that can affect an apply.
+
+        Return `None` if there are none, or if the watch has yet to deliver a change that this process knows of.
+        """
+        uid = self._uids.get((namespace, name))
+        if uid is None or uid in self._own or uid in self.outdated or (namespace, name) in self._writing:
+            return None
+        entries = self._applied.get(uid)
+        return (raw, entries) if entries and (raw := self._seen.get(uid)) is not None else None
+
+    def mark_stale(self, name: str | None, namespace: str | None) -> None:
+        """
+        Exclude an object from `applied_child` until the next response to a write shows its state.
+
+        Without a name, exclude all objects in the namespace.
+        """
+        if self.keeps_applied_fields:
+            keys = [(namespace, name)] if name else [key for key in self._uids if namespace in (None, key[0])]
+            self._applied.stale.update(self._uids[key] for key in keys if key in self._uids)
+
+    def outcome(self, uid: str, manager: str) -> bytes | None:
+        """Return the digest that `remember_outcome` has stored for an object and a field manager."""
+        return self._applied.outcomes.get(uid, {}).get(manager)
+
+    def remember_outcome(self, uid: str, manager: str, digest: bytes | None) -> None:
+        """Store the digest of a field manager's last apply for as long as the object is cached. `None` removes it."""
+        outcomes = self._applied.outcomes
+        if digest is not None and (uid in self._seen or uid in self._created):
+            outcomes.setdefault(uid, {})[manager] = digest
+        elif uid in outcomes:
+            outcomes[uid].pop(manager, None)
 
     def is_buffering_events(self, name: str, namespace: str | None) -> bool:
         """
@@ -245,6 +284,7 @@ class Store:
             members=sum(map(len, (*self._members.values(), *self._listing.values()))),
             expected_echoes=sum(len(own.expected) for own in self._own.values()) + len(self._created),
             writes_under_way=len(self._writers),
+            applied_fields=len(self._applied),
         )
 
     def apply(self, scope: Scope, batch: Batch) -> list[Change]:
@@ -312,8 +352,6 @@ class Store:
         if UNDECODABLE in meta or ((labels := meta.get("labels")) and labels.__class__ is not dict):
             self._skip(scope, event, name, changes)
             return
-        if not self._keep_managed_fields:
-            meta.pop("managedFields", None)
         if self.metadata_only:
             raw = cached_metadata(raw)
         uid = meta.get("uid") or identity(raw)  # hot path: avoid a call
@@ -353,11 +391,16 @@ class Store:
     def _put(
         self, scope: Scope, type_: EventType | str, uid: str, name: _Name, raw: Raw, changes: list[Change]
     ) -> None:
+        meta = raw["metadata"]
+        if self.keeps_applied_fields:
+            self._applied.put(uid, meta.get("managedFields") if meta.get("ownerReferences") else None)
+        if not self._keep_managed_fields:
+            meta.pop("managedFields", None)
         if uid not in self._seen:
             self._add(scope, uid, name, raw, changes)
             return
         seen = self._seen.replace(uid, raw)
-        version = raw["metadata"].get("resourceVersion")
+        version = meta.get("resourceVersion")
         if version is not None and version == seen["metadata"].get("resourceVersion"):
             return  # the same state, possibly in another API version
         if uid in self._own:
@@ -405,11 +448,14 @@ class Store:
         changes.append(Change(ChangeType.ADDED, uid, raw, origin=origin))
 
     def _delete(self, scope: Scope, uid: str, raw: Raw, changes: list[Change]) -> None:
+        if not self._keep_managed_fields:
+            raw["metadata"].pop("managedFields", None)
         if (seen := self._seen.get(uid)) is not None:
             self._forget(uid)
             changes.append(Change(ChangeType.DELETED, uid, raw, seen))
         else:
             self._created.pop(uid, None)
+            self._applied.forget(uid)
 
     def _infer_deletion(self, uid: str) -> Change:
         seen = self._seen.get(uid)
@@ -420,6 +466,7 @@ class Store:
         raw = self._seen.pop(uid)
         own = self._own.pop(uid, None)
         self.outdated.pop(uid, None)
+        self._applied.forget(uid)
         meta = raw["metadata"]
         name = (meta.get("namespace"), meta["name"])
         self._uids.pop(name, None)
@@ -459,6 +506,8 @@ class Store:
         key = (namespace, name)
         if response is not None:
             self._expect(response, origin, created)
+        else:
+            self.mark_stale(name, namespace)
         self._writers[key] -= 1
         if self._writers[key]:
             return []
@@ -486,6 +535,7 @@ class Store:
             if created:  # otherwise it is already deleted, and a response must not revive it
                 self._remember_creation(uid, version, origin)
             return
+        self._applied.stale.discard(uid)
         if version == seen["metadata"].get("resourceVersion"):
             return  # the write changed nothing, so no event will come
         own = self._own.setdefault(uid, _OwnWrites([]))
@@ -495,7 +545,8 @@ class Store:
     def _remember_creation(self, uid: str, version: str, origin: Origin | None) -> None:
         self._created[uid] = (version, origin)
         while len(self._created) > 10_000:  # bounded, because objects outside the selector have no echo
-            del self._created[next(iter(self._created))]
+            del self._created[oldest := next(iter(self._created))]
+            self._applied.forget(oldest)
 
 
 def _common_origin(own: _OwnWrites) -> Origin | None:

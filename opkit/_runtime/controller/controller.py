@@ -209,6 +209,7 @@ class Controller:
         self._decision_log = shared.kind.decision_log
         if shared.kind.note_write not in runtime.writer.listeners:
             runtime.writer.listeners.append(shared.kind.note_write)
+            runtime.writer.skip_listeners.append(shared.kind.note_skipped_apply)
         settings = runtime.settings
         self.stats = runtime.counters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
         # Include the resource: controllers of different resources may share a name, but are different write origins.

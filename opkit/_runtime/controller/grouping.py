@@ -65,6 +65,10 @@ class WatchedVersions:
         for member in self._members:
             member.end_write(name, namespace, response, origin=origin, created=created)
 
+    def mark_stale(self, name: str | None, namespace: str | None) -> None:
+        for member in self._members:
+            member.mark_stale(name, namespace)
+
     def track(self, found: Sequence[Raw], since: float) -> None:
         for member in self._members:
             member.track(found, since)

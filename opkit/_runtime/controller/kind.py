@@ -98,9 +98,15 @@ class KindState:
         namespace = write.namespace if write.resource.namespaced else None
         self.decision_log.note_write(
             uid,
-            origin[0].rpartition("@")[0] or origin[0],
+            _controller_name(origin),
             OtherWrite(write.verb, kind, namespace, name, write.subresource, response is not None),
         )
+
+    def note_skipped_apply(self, write: Write, origin: Origin | None) -> None:
+        """Add a skipped apply to the history of the object of this kind whose reconcile requested it."""
+        if origin is not None:
+            child = (write.resource.kind, write.namespace, write.name)
+            self.decision_log.note_skipped_apply(origin[1], _controller_name(origin), child)
 
     def _names(self, write: Write, uid: str) -> bool:
         """Return whether a write is addressed to the cached object with this UID."""
@@ -132,3 +138,7 @@ class KindState:
 
     def _stores(self) -> Iterable[Store]:
         return (store for member in self._members for store in member.stores.values())
+
+
+def _controller_name(origin: Origin) -> str:
+    return origin[0].rpartition("@")[0] or origin[0]

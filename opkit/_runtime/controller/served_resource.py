@@ -139,9 +139,10 @@ class ServedResource:
     def scopes(self, namespaces: Iterable[str | None]) -> Iterator[WatchScope]:
         """Yield the parameters of each watch that this resource needs: one per selector in each of these namespaces."""
         wanted = set(namespaces) if self.resource.namespaced else {None}
-        for labels, fields, metadata_only in self.stores:
+        for (labels, fields, metadata_only), store in self.stores.items():
+            flags = {"metadata_only": metadata_only, "managed_fields": store.keeps_applied_fields}
             for namespace in sorted(wanted, key=str):  # set order varies between processes
-                yield WatchScope(self.resource, namespace, labels, fields, metadata_only=metadata_only)
+                yield WatchScope(self.resource, namespace, labels, fields, None, **flags)
 
     def apply(self, scope: WatchScope, batch: Batch) -> None:
         """Apply a batch of watch events to the cache, and pass the resulting changes to the controllers."""
@@ -261,6 +262,10 @@ class ServedResource:
                 update(identity(response or {}))
         if not begun:
             self._writing.pop((namespace, name), None)
+
+    def mark_stale(self, name: str | None, namespace: str | None) -> None:
+        for store in self.stores.values():
+            store.mark_stale(name, namespace)
 
     def track(self, found: Sequence[Raw], since: float) -> None:
         """

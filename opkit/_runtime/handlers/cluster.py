@@ -11,9 +11,10 @@ import builtins
 import contextlib
 import dataclasses
 import functools
+import math
 import re
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Literal, TypeVar, get_args, overload
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, get_args, overload
 
 from opkit._client.transport.retries import own_conflict
 from opkit._core.api.body import Body, Raw, finalizers, identity, is_deleting, metadata, reference
@@ -35,6 +36,9 @@ from opkit._runtime.writer.delivery import Delivery
 from opkit._runtime.writer.ownership import ApplyOwnership, controller_of
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, Conflict, NotFound
+
+if TYPE_CHECKING:
+    from opkit._runtime.writer.no_op_applies import CachedApply, OwnedCache
 
 T = TypeVar("T")
 
@@ -106,6 +110,8 @@ class Cluster:
         handled: HandledObject | None = None,
         calls: Calls | None = None,
         parent: Callable[[], Parent] | None = None,
+        owned_caches: Callable[[Resource], Sequence[OwnedCache]] | None = None,
+        may_skip: bool = False,
     ) -> None:
         self._server = server
         self._writer = writer
@@ -115,9 +121,15 @@ class Cluster:
         self._handled = handled
         self._calls = calls if calls is not None else Calls()  # an empty `Calls` is falsy
         self._parent = parent
+        self._owned_caches = owned_caches
+        self._may_skip = may_skip
         self._synced: Synced = {}
-        self._seen: dict[tuple[str, str | None, str], int] = {}
-        """The resource versions of the watched objects that this handler call has read, by kind, namespace and name."""
+        self._seen: dict[tuple[str, str | None, str], float] = {}
+        """
+        The resource versions of the watched objects that this handler call has read, by kind, namespace and name.
+
+        The version of a missing object is infinite, because that is newer than any cached body.
+        """
 
     @overload
     def get(
@@ -215,7 +227,12 @@ class Cluster:
             async def get() -> Sequence[Raw]:
                 return [await self._server.get(target, name, where)]
 
-            (found,) = await self._read(target, get)
+            try:
+                (found,) = await self._read(target, get)
+            except NotFound:
+                if self._writer.cached(target, name, where):
+                    self._seen[target.kind_name, where, name] = math.inf
+                raise
             return _wrap_response(resource, found)
 
         return await (self._request_if_present if missing_ok else self._request)(resource, read)
@@ -428,6 +445,9 @@ class Cluster:
         earlier and that are missing now are removed. Raises `Conflict` if another manager owns a field that this would
         change; `force` takes over its ownership. With `owner`, raises `AlreadyOwned` if another object controls it,
         even with `force`. A Secret's `stringData` is sent as `data`, so that dropped keys are removed.
+
+        If the cached child of an `owns=` kind shows that nothing would change, no request is sent and that child is
+        returned.
         """
         return self._calls.note("apply", self._apply(body, owner, force, manager))
 
@@ -448,6 +468,7 @@ class Cluster:
         if target.kind_key == ("", "secrets"):
             encode_string_data(prepared)
         claim = self._claim(controller_of(prepared) if is_owned else None, manager)
+        manager = manager or self._manager
         with _convert_unknown_path_error(), _unmask_own_conflict(prepared):
             return own(
                 await self._writer.apply(
@@ -455,12 +476,29 @@ class Cluster:
                     meta["name"],
                     meta.get("namespace"),
                     prepared,
-                    manager=manager or self._manager,
+                    manager=manager,
                     force=force,
                     origin=self._origin,
                     claim=claim,
+                    comparison=self._comparison(target, prepared, manager),
                 )
             )
+
+    def _comparison(self, target: Resource, prepared: Raw, manager: str) -> CachedApply | None:
+        if self._handled is None or self._owned_caches is None or not (caches := self._owned_caches(target)):
+            return None
+        from opkit._runtime.writer.no_op_applies import CachedApply  # lazily, as for `OwnedCache`
+
+        meta = metadata(prepared)
+        return CachedApply(
+            resource=target,
+            manifest=prepared,
+            manager=manager,
+            owner=identity(self._handled.raw),
+            caches=caches,
+            may_skip=self._may_skip and not self._server.has_injected_fault("apply", target),
+            seen=self._seen.get((target.kind_name, meta.get("namespace"), meta["name"]), 0),
+        )
 
     def _claim(self, owner: Raw | None, manager: str | None) -> ApplyOwnership:
         handled = self._handled

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Collection, Iterable
-from typing import Any, Protocol, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.protocol import Topology
@@ -25,6 +25,9 @@ from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Secondary
 from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError, NotSynced
+
+if TYPE_CHECKING:
+    from opkit._runtime.writer.no_op_applies import OwnedCache
 
 # Seconds until a failed refresh is repeated, for handlers that catch NotSynced and so are not retried.
 _REFRESH_RETRY = 10.0
@@ -102,6 +105,8 @@ class Secondaries:
         """The resources for which a write outside the watch's selectors has been logged."""
         self._callers: set[Handler] = set()
         self._readers: list[ObjectReader] = []
+        self.owned_caches: list[tuple[ObjectReader, OwnedCache]] = []
+        """The caches that can show that an apply would change nothing, each with the reader of its resource."""
         self._unserved: dict[ResourceSelector, str | None] = {}
         """
         The declared secondary resources that have no watch, each with the reason; `None` if the server has no such
@@ -191,6 +196,11 @@ class Secondaries:
     def owned(self, handler: Handler) -> list[Watched]:
         """Return the watches of the resources whose objects a handler may write with `cluster.sync`."""
         return [one for member in self._visible_to(handler) for one in member._controller.plan.owned]
+
+    def caches_of(self, resource: Resource) -> list[OwnedCache]:
+        """Return the caches with which an apply to this resource may be compared."""
+        self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
+        return [cache for reader, cache in self.owned_caches if reader.resource.kind_key == resource.kind_key]
 
     async def children(self, handler: Handler, primary: Raw, labels: str) -> list[tuple[Resource, Raw]]:
         """

@@ -96,6 +96,9 @@ class HandlerTools:
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.
             parent=functools.partial(self._parent, run.handler, run.raw),
+            owned_caches=self._controller.secondaries.caches_of,
+            # A finalizer or a delete handler may be the last run, so no later event could correct a stale cache.
+            may_skip=run.handler is self._controller.plan.reconcile and Trigger.RESYNC not in run.trigger,
         )
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 

@@ -285,6 +285,7 @@ class Watches:
             # A list from the server's cache could lack children that the previous process has just created.
             is_continuation=served.count() > 0 or bool(served.watch(WatchOptions.of(scope)).progress.listeners),
         )
+        served.watch(WatchOptions.of(scope)).progress.health_checks[scope.namespace] = stream.is_watching
         task = runtime.loop.create_task(stream.run(), name=f"watch of {scope}")
         self._running[watch_key] = _Running(stream, task)
         self._gates.expect(resource_key, scope)

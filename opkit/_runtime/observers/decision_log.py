@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Iterator
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from opkit._core.api.body import Raw
 from opkit._core.reconcile.report import Outcome, Report, run_id
@@ -41,12 +41,15 @@ _FIELDS: dict[str, tuple[str, ...]] = {
     "run": ("controller", "handler", "attempt", "trigger", "outcome", "duration", "message", "run", "finalizing"),
     "write": ("verb", "resource", "subresource", "sent", "why"),
     "writes": ("controller", "writes", "more", "more_deletions"),
+    "skipped_applies": ("controller", "children", "more"),
     "next": ("controller", "due_in", "trigger", "attempt"),
     "dropped": ("controller", "why"),
     "warning": ("message",),
 }
 
 Decision = tuple[Any, ...]
+
+T = TypeVar("T")
 
 
 class OtherWrite(NamedTuple):
@@ -131,7 +134,21 @@ class DecisionLog(Observer):
             writes += (write,)
         else:
             more, more_deletions = more + 1, more_deletions + 1
-        self._note(uid, "writes", controller, _shared(writes, decisions), more, more_deletions)
+        self._note(uid, "writes", controller, _shared(writes, decisions, "writes"), more, more_deletions)
+
+    def note_skipped_apply(self, uid: str, controller: str, child: tuple[str, str | None, str | None]) -> None:
+        """Add a child's kind, namespace and name to the applies that an object's current reconcile has skipped."""
+        if (decisions := self._decisions.get(uid)) is None:
+            return
+        children, more = (), 0
+        for place in _since_progress(decisions):
+            if decisions[place][1:3] == ("skipped_applies", controller):
+                *_, children, more = decisions.pop(place)
+                break
+        if len(children) < _WRITES:
+            self._note(uid, "skipped_applies", controller, _shared((*children, child), decisions, "skipped_applies"), 0)
+        else:
+            self._note(uid, "skipped_applies", controller, children, more + 1)
 
     def knows(self, uid: str) -> bool:
         """Return whether an object has a history, even if it was deleted."""
@@ -224,16 +241,16 @@ class DecisionLog(Observer):
 
 
 def _since_progress(decisions: list[Decision]) -> Iterator[int]:
-    """Yield the positions of the trailing events, requests and writes to other objects, newest first."""
+    """Yield the positions of the trailing events, requests and writes or skips of other objects, newest first."""
     for place in reversed(range(len(decisions))):
-        if decisions[place][1] not in ("event", "request", "writes"):
+        if decisions[place][1] not in ("event", "request", "writes", "skipped_applies"):
             return
         yield place
 
 
-def _shared(writes: tuple[OtherWrite, ...], decisions: list[Decision]) -> tuple[OtherWrite, ...]:
+def _shared(writes: tuple[T, ...], decisions: list[Decision], kind: str) -> tuple[T, ...]:
     """Reuse the record of the newest write from the previous entry, because most reconciles repeat their writes."""
-    before = next((one[3] for one in reversed(decisions) if one[1] == "writes"), ())
+    before = next((one[3] for one in reversed(decisions) if one[1] == kind), ())
     return (*writes[:-1], before[before.index(writes[-1])]) if writes[-1] in before else writes
 
 
@@ -272,6 +289,8 @@ def _render(decision: Decision) -> dict[str, Any]:
         record[name] = sorted(str(item) for item in value) if isinstance(value, frozenset) else _plain(value)
     if kind == "writes":
         record["writes"] = [one._asdict() for one in details[1]]
+    elif kind == "skipped_applies":
+        record["children"] = [dict(zip(("kind", "namespace", "name"), one, strict=True)) for one in details[1]]
     elif kind == "run":
         record["run"] = run_id(record["run"]) if record["run"] else None
     return record

@@ -9,7 +9,7 @@ from typing import Any
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import WatchOptions
-from opkit._core.config.settings import ReconcileStrategy
+from opkit._core.config.settings import ConflictStrategy, ReconcileStrategy, Settings
 from opkit._registry.plan.parts import Filters, Handler, Reference, Secondary
 from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import Store
@@ -40,9 +40,21 @@ class Link:
         dependents = self._dependents(watch.store, runtime)
         reader = SecondaryReader(dependents, watch, runtime, secondaries.wake)
         secondaries.attach(reader)
+        if self._can_skip_applies(runtime.settings):
+            # Imported lazily, because it imports the merge rules of the simulated server.
+            from opkit._runtime.writer.no_op_applies import OwnedCache
+
+            cache = OwnedCache(watch.store, watch.progress, dependents.related, runtime.cluster)
+            secondaries.owned_caches.append((reader, cache))
         if secondaries.is_used:
             watch.progress.listeners.append(reader)
         watch.add_dependents(dependents)
+
+    def _can_skip_applies(self, settings: Settings) -> bool:
+        """Return whether whole children are cached, and no filter or conflict strategy can drop their events."""
+        is_complete = self.relation is None and not self.options.metadata_only
+        is_wanted = settings.reconcile.skip_no_op_applies and self.controller.secondaries.is_used
+        return is_complete and is_wanted and settings.parallel.conflict is not ConflictStrategy.DISCARD
 
     def _dependents(self, store: Store, runtime: Runtime) -> Dependents:
         relation, primary, secondary = self.relation, self.primary, self.secondary

@@ -55,7 +55,7 @@ class Delivery:
         origin: Origin | None,
         manager: str | None = None,
         only: Raw | None = None,
-        seen: int = 0,
+        seen: float = 0,
     ) -> None:
         self._writer = writer
         self._resource = resource

@@ -139,7 +139,6 @@ class ChildWriter:
 
         `fence` is called before each write, and raises if this replica is no longer the leader.
         """
-        self._current.add(manager)
         meta = metadata(body)
         path = resource.path(meta.get("namespace"), meta["name"])
         precondition = self._cached_precondition(path, claim, cached)
@@ -175,6 +174,17 @@ class ChildWriter:
                 return response
             precondition = await self._live_precondition(response, claim)  # the next apply removes the dropped fields
         raise Conflict(f"{body.get('kind')} {reference(body)} keeps changing while it is applied")
+
+    def has_former_manager(self, body: Raw, claim: ApplyOwnership, entries: list[Raw]) -> bool:
+        """Return whether an apply would take over fields from a former field manager in these `managedFields`."""
+        if claim.handled is None:
+            return False
+        live = {"metadata": {"managedFields": entries}}
+        return any(former_managers(live, body, claim.handled, self._operator, self._current).values())
+
+    def note_manager(self, manager: str) -> None:
+        """Record that a field manager is in use, so that it is not mistaken for a former one."""
+        self._current.add(manager)
 
     async def _send(
         self, resource: Resource, body: Raw, precondition: Raw, manager: str, force: bool, fence: Callable[[], None]

@@ -1,8 +1,9 @@
 """
 Send the API writes of opkit and of handlers.
 
-A merge patch that would not change the cached body is skipped (see rule 7.4 in docs/reference/guarantees.md). Each
-response goes into the caches at once, so that they can recognize the watch event that the write causes.
+A merge patch or an apply that would not change the cached body is skipped (see rules 7.4 and 7.25 in
+docs/reference/guarantees.md). Each response goes into the caches at once, so that they can recognize the watch event
+that the write causes.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from opkit.errors import ApiError, NotFound, not_leading
 
 if TYPE_CHECKING:
     from opkit._client.injected.writes import ClientWrite
+    from opkit._runtime.writer.no_op_applies import CachedApply
 
 
 def version_of(raw: Raw) -> object:
@@ -113,6 +115,9 @@ class WatchedResource(Protocol):
         self, name: str, namespace: str | None, response: Raw | None, *, origin: Origin | None, created: bool
     ) -> None: ...
 
+    def mark_stale(self, name: str | None, namespace: str | None) -> None:
+        """Record a write whose result the caches don't get. Without a name, it affects the whole namespace."""
+
     def track(self, found: Sequence[Raw], since: float) -> None:
         """
         Remember objects that a handler has read or written, so that a later list can reveal their deletion.
@@ -175,6 +180,8 @@ class Writer:
         """
         The callbacks to call after each API write. They get the response, or `None` if the write's outcome is unknown.
         """
+        self.skip_listeners: list[Callable[[Write, Origin | None], None]] = []
+        """The callbacks to call for each skipped apply."""
         self._epoch: int | None = None
         self._in_flight: set[asyncio.Task[Any]] = set()
         self._watched: Callable[[Resource], WatchedResource | None] = lambda resource: None
@@ -239,7 +246,7 @@ class Writer:
         origin: Origin | None = EVERYONE,
         manager: str | None = None,
         only: Raw | None = None,
-        seen: int = 0,
+        seen: float = 0,
     ) -> Raw:
         """
         Patch an object and return the response, or the cached body if the patch would change nothing in it.
@@ -259,9 +266,7 @@ class Writer:
                 if would_change(body, patch) or (seen and (version_number(body) or 0) < seen):
                     break
             else:  # check every store, because one may lag
-                self._settled(watched, write, bodies[0], sent=False, why="would change nothing")
-                self._observer.on_skipped_write(write)
-                self._counts[resource.kind_name, write.verb, "skipped"] += 1
+                self._skipped(watched, write, bodies[0])
                 return bodies[0]
         send = functools.partial(
             self._cluster.patch, resource, name, namespace, type=type, subresource=subresource, manager=manager
@@ -353,18 +358,28 @@ class Writer:
         force: bool = False,
         origin: Origin | None = EVERYONE,
         claim: ApplyOwnership | None = None,
+        comparison: CachedApply | None = None,
     ) -> Raw:
         """
-        Server-side apply an object.
+        Server-side apply an object, or return the cached body if `comparison` shows that nothing would change.
 
         Raises `Conflict` if another field manager owns a field. If `claim` names an owner, raises `AlreadyOwned` if
         another object controls the existing one.
         """
+        write = Write("apply", resource, name, namespace, None, body)
+        self._ownership.note_manager(manager)
+        if comparison is not None and claim is not None:
+            has_former_manager = functools.partial(self._ownership.has_former_manager, body, claim)
+            if (child := await comparison.unchanged_child(has_former_manager)) is not None:
+                self._lead.check(self._epoch)
+                self._skipped(self._watched(resource), write, child)
+                for listener in self.skip_listeners:
+                    listener(write, origin)
+                return child
         watched = self._watched(resource)
         cached = self.cached(resource, name, namespace)
         # The response does not say whether the object is new. Assume so if it is not cached.
         created = watched is not None and not cached
-        write = Write("apply", resource, name, namespace, None, body)
         request = functools.partial(self._cluster.apply, resource, name, namespace, body, manager=manager, force=force)
         if claim is not None:
             request = functools.partial(
@@ -377,7 +392,19 @@ class Writer:
                 force=force,
                 fence=functools.partial(self._lead.check, self._epoch),
             )
-        return await self._send(write, request, watched, origin, manager, created=created)
+        if comparison is None:
+            return await self._send(write, request, watched, origin, manager, created=created)
+        managed_fields: object = None
+
+        async def send() -> Raw:
+            nonlocal managed_fields
+            response = await request()
+            managed_fields = metadata(response).get("managedFields")  # the caches remove them from the response
+            return response
+
+        response = await self._send(write, send, watched, origin, manager, created=created)
+        comparison.remember(response, managed_fields, is_new=created)
+        return response
 
     async def replace(
         self,
@@ -406,12 +433,9 @@ class Writer:
     ) -> Raw:
         """Delete an object; with `uid`, only if it has that UID."""
         # Expect no echo: every controller must see a deletion, including the one that requested it.
-        self._lead.check(self._epoch)
         write = Write("delete", resource, name, namespace, None, None)
-        if self._reports_writes:
-            self._observer.on_write(write)
         request = functools.partial(self._cluster.delete, resource, name, namespace, uid=uid, propagation=propagation)
-        response = await self._request(write, request, origin)
+        response = await self._send_uncached(write, request, origin)
         self._settled(self._watched(resource), write, response)
         return response
 
@@ -444,6 +468,8 @@ class Writer:
         self._lead.check(self._epoch)
         if self._reports_writes:
             self._observer.on_write(write)
+        if (watched := self._watched(write.resource)) is not None:
+            watched.mark_stale(write.name, write.namespace)
         return await self._request(write, request, origin)
 
     async def _send(
@@ -495,6 +521,8 @@ class Writer:
         watched = self._watched(sent.resource)
         if watched is None and sent.response is None:
             return
+        if watched is not None and (sent.name or sent.verb == "delete"):
+            watched.mark_stale(sent.name, sent.namespace)
         if sent.is_confirmed and sent.response is None:
             # Don't tie it to the reconcile, or a handler that scales an object and then calls `secondary()` would
             # always fail.
@@ -556,6 +584,11 @@ class Writer:
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise
             raise not_leading(in_doubt=self._lead.is_open) from None
+
+    def _skipped(self, watched: WatchedResource | None, write: Write, cached: Raw) -> None:
+        self._settled(watched, write, cached, sent=False, why="would change nothing")
+        self._observer.on_skipped_write(write)
+        self._counts[write.resource.kind_name, write.verb, "skipped"] += 1
 
     def _settled(
         self, watched: WatchedResource | None, write: Write, body: Raw, *, sent: bool = True, why: str = ""

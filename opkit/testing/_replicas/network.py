@@ -186,7 +186,7 @@ class SimulatedApiServer:
 
     def __init__(self, timeline: Timeline, faults: FaultPlan, rng: random.Random | None) -> None:
         self._timeline = timeline
-        self._faults = faults
+        self.faults = faults
         self._rng = rng
         self._feeds: dict[WatchFeed, None] = {}
         self._hanging: list[NetworkRequest] = []
@@ -222,7 +222,7 @@ class SimulatedApiServer:
             else:
                 request.reply(ApiError.of(0, message="the connection was refused"))
             return
-        fault = self._faults.take(request.verb, request.resource.plural, request.subresource)
+        fault = self.faults.take(request.verb, request.resource.plural, request.subresource)
         if fault.delay:
             self._timeline.after(fault.delay, functools.partial(self._execute_and_reply, request, fault))
         else:
@@ -329,6 +329,9 @@ class NetworkConnection(ProcessConnection):
         self._pod = pod
         self._on_write = on_write
 
+    def has_injected_fault(self, verb: str, resource: Resource) -> bool:
+        return self._server.faults.affects(verb, resource.plural)
+
     def _reply(self, callback: Callable[[], None]) -> None:
         """Send a response over the simulated network: `callback` runs in this replica's process when it arrives."""
         self._pod.replies.send(functools.partial(self._arrive, callback))
@@ -403,6 +406,7 @@ class NetworkConnection(ProcessConnection):
                 endpoint = await self._request("watch", resource, None, request, timeout or _TIMEOUT)
             finally:
                 self.pending_watches -= 1
+            yield ()  # the watch is accepted
             while (item := await inbox.next(timeout)) is not None:
                 if isinstance(item, int):
                     yield [bookmark(endpoint, item)]

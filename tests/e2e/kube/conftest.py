@@ -54,11 +54,12 @@ class Things:
 
 
 class Watcher(Observer):
-    """Record handler calls, writes and internal errors."""
+    """Record handler calls, sent and skipped writes, and internal errors."""
 
     def __init__(self):
         self.calls = []
         self.writes = []
+        self.skipped = []
         self.bugs = []
 
     def on_call(self, call):
@@ -66,6 +67,9 @@ class Watcher(Observer):
 
     def on_write(self, write):
         self.writes.append(write)
+
+    def on_skipped_write(self, write):
+        self.skipped.append(write)
 
     def on_bug(self, error):
         self.bugs.append(error)

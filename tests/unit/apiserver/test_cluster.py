@@ -34,7 +34,8 @@ class Reader:
         try:
             async with contextlib.aclosing(watch):
                 async for batch in watch:
-                    self.batches.append(batch)
+                    if batch:  # an empty batch only shows that the watch was accepted
+                        self.batches.append(batch)
         except ApiError as error:
             self.error = error
 

@@ -81,10 +81,26 @@ def test_many_children_leave_the_rest_of_the_history_and_deletions_visible(start
     look.op.modify(("widgets", "a"), {"spec": {"size": 198}})
     assert {"Deleted ConfigMap default/c198", "Deleted ConfigMap default/c199"} <= set(lines(look))
     look.op.modify(("widgets", "a"), {"spec": {"size": 1}})
-    assert "And 178 more writes to other objects, including 178 deletions" in lines(look)
+    assert "And 177 more writes to other objects, including 177 deletions" in lines(look)
     history = lines(look, tone=None)
     assert history[0] == "Object first seen: reconcile queued"
     assert any("and 194 more changed" in text for text in history)
+
+
+@pytest.mark.rule("7.25")
+def test_skipped_applies_share_one_line(start):
+    async def reconcile(spec, body, cluster):
+        for number in range(spec.get("size", 1)):
+            await cluster.apply(config_map(name=f"c{number}"), owner=body)
+
+    look = start(reconcile)
+    look.op.drain()
+    look.op.modify(("widgets", "a"), {"spec": {"size": 12}})
+    assert "Skipped 1 apply that would change nothing: ConfigMap default/c0" in lines(look, tone="ignored")
+    look.op.trigger(("widgets", "a"))
+    names = ", ".join(f"ConfigMap default/c{number}" for number in range(10))
+    assert f"Skipped 12 applies that would change nothing: {names} and 2 more" in lines(look, tone="ignored")
+    assert "s3cret" not in str(explained(look))
 
 
 def test_repeated_writes_are_counted_and_a_lost_response_is_marked(start):

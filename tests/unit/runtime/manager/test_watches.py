@@ -90,6 +90,9 @@ class Reflector:
             await asyncio.sleep(0.1)
             OPEN.remove(str(self))
 
+    def is_watching(self):
+        return self.has_listed
+
     def statistics(self):
         return types.SimpleNamespace(listed=self.has_listed)
 

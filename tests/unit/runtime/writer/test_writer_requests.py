@@ -93,6 +93,9 @@ class Harness(Observer):
     def end_write(self, name, namespace, answer, *, origin, created):
         self.ended.append((name, answer, origin, created))
 
+    def mark_stale(self, name, namespace):
+        pass
+
     def track(self, found, since):
         self.met += found
 

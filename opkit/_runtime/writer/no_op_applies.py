@@ -1,0 +1,148 @@
+"""
+Decide from the cache whether a handler's apply can be skipped.
+
+The cache may lag. A skip is safe only if the event that the cache lacks will reconcile the same object again, so the
+child must be in a working `owns=` watch and name that object as an owner. See rules 7.25 to 7.27 in
+docs/reference/guarantees.md.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import logging
+import math
+from collections.abc import Callable, Collection, Sequence
+
+from opkit._core.api.body import Raw, identity, is_deleting, metadata
+from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import Resource
+from opkit._runtime.cache.applied_fields import relevant_entries
+from opkit._runtime.cache.progress import WatchProgress, version_number
+from opkit._runtime.cache.store import Store
+from opkit._runtime.writer.apply_comparison import (
+    UNKNOWN_KIND,
+    Fields,
+    KindModel,
+    builtin_model,
+    has_empty_value,
+    is_no_op,
+    outcome_digest,
+    schema_model,
+)
+from opkit.errors import ApiError
+
+logger = logging.getLogger("opkit.objects")
+
+# Seconds until a missing schema is requested again. The server publishes that of a new CRD with a delay.
+_SCHEMA_RETRY = 300.0
+
+
+class OwnedCache:
+    """Give access to the cache of one watch in a controller's `owns=`, and to the model of its kind."""
+
+    def __init__(
+        self, store: Store, progress: WatchProgress, owners: Callable[[Raw], Collection[object]], cluster: ClusterApi
+    ) -> None:
+        """Create the view. `owners` returns the UIDs of the primary objects that a change of a child reconciles."""
+        self.store = store
+        self.progress = progress
+        self.owners = owners
+        self._cluster = cluster
+        self._fetched: dict[Resource, KindModel] = {}
+        self._tried = -math.inf
+        self._fetching = asyncio.Lock()
+        store.keeps_applied_fields = True
+
+    def model(self, resource: Resource) -> KindModel:
+        """Return the merge rules and defaults of the kind, as far as they are known."""
+        return builtin_model(resource.api_version, resource.kind) or self._fetched.get(resource, UNKNOWN_KIND)
+
+    async def fetch_model(self, resource: Resource) -> None:
+        """Request the OpenAPI schema of the kind, unless it is known or was requested recently."""
+        async with self._fetching:
+            now = asyncio.get_running_loop().time()
+            if resource in self._fetched or now < self._tried + _SCHEMA_RETRY:
+                return
+            self._tried = now
+            try:
+                if (schema := await self._cluster.schema(resource)) is not None:
+                    self._fetched[resource] = schema_model(schema)
+            except ApiError as error:
+                logger.debug("Can't read the OpenAPI schema of %s, so fewer applies are skipped: %s", resource, error)
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class CachedApply:
+    """Compare one apply with the cached child, and remember its outcome if the comparison can't predict it."""
+
+    resource: Resource
+    manifest: Raw
+    manager: str
+    owner: str
+    """The UID of the object being reconciled."""
+    caches: Sequence[OwnedCache]
+    may_skip: bool
+    seen: float
+    """The newest resource version of the child that the run has read; infinite if the run found it deleted."""
+    _owned_before: Raw | None = None
+
+    async def unchanged_child(self, has_former_manager: Callable[[list[Raw]], bool]) -> Raw | None:
+        """Return the cached child if the apply would change nothing, and `None` if it must be sent."""
+        if not self.may_skip or "resourceVersion" in metadata(self.manifest):  # the server checks preconditions
+            return None
+        if (found := self._find(has_former_manager)) is None:
+            return None
+        cache, child, fields = found
+        self._owned_before = fields.own
+        if self._is_no_op(cache, child, fields):
+            return child
+        if cache.model(self.resource) is not UNKNOWN_KIND:
+            return None
+        await cache.fetch_model(self.resource)
+        found = self._find(has_former_manager)  # the cache may have changed in the meantime
+        return found[1] if found is not None and self._is_no_op(*found) else None
+
+    def remember(self, response: Raw, managed_fields: object, *, is_new: bool) -> None:
+        """Record the outcome of the sent apply if the server or a webhook has rewritten a value."""
+        if (fields := self._fields(relevant_entries(managed_fields))) is None:
+            return
+        # With a map's last field, the server removes the map itself. Only the next apply adds it back as an empty one.
+        is_final = is_new or fields.own == self._owned_before or not has_empty_value(self.manifest)
+        for cache in self.caches:
+            digest = None
+            if is_final and not is_no_op(self.resource, self.manifest, response, fields, cache.model(self.resource)):
+                digest = outcome_digest(self.resource, self.manifest, response, fields)
+            cache.store.remember_outcome(identity(response), self.manager, digest)
+
+    def _find(self, has_former_manager: Callable[[list[Raw]], bool]) -> tuple[OwnedCache, Raw, Fields] | None:
+        """Return the cache, the body and the managed fields of the child, if they can be trusted."""
+        meta = metadata(self.manifest)
+        for cache in self.caches:
+            if not cache.progress.is_watching(meta.get("namespace")):
+                continue
+            if (found := cache.store.applied_child(meta["name"], meta.get("namespace"))) is None:
+                continue
+            child, entries = found
+            is_current = child.get("apiVersion") == self.resource.api_version and (
+                not self.seen or self.seen <= (version_number(child) or 0)
+            )
+            if is_current and not is_deleting(child) and self.owner in cache.owners(child):
+                fields = self._fields(entries)
+                if fields is not None and not (fields.others and has_former_manager(entries)):
+                    return cache, child, fields
+        return None
+
+    def _fields(self, entries: list[Raw]) -> Fields | None:
+        """Split `managedFields` into those of this apply's manager and the others. Return `None` if it has none."""
+        wanted = {"manager": self.manager, "operation": "Apply", "apiVersion": self.resource.api_version}
+        for entry in entries:
+            if wanted.items() <= entry.items() and "subresource" not in entry:
+                return Fields(entry["fieldsV1"], [other["fieldsV1"] for other in entries if other is not entry])
+        return None
+
+    def _is_no_op(self, cache: OwnedCache, child: Raw, fields: Fields) -> bool:
+        outcome = cache.store.outcome(identity(child), self.manager)
+        if outcome is not None and outcome == outcome_digest(self.resource, self.manifest, child, fields):
+            return True
+        return is_no_op(self.resource, self.manifest, child, fields, cache.model(self.resource))
