@@ -130,6 +130,7 @@ def _as_json(counts: Mapping[tuple[str, str], Counts], found: Sequence[Waiting])
                 "uid": one.entry.request.key,
                 "due_in": round(one.entry.request.due, 3),
                 "triggers": sorted(one.entry.request.triggers),
+                "priority": "low" if one.entry.priority else "high",
                 "attempt": one.entry.request.attempt,
                 "returns": one.entry.returns,
                 "holder": one.holder,
@@ -165,6 +166,8 @@ def _entry_row(one: Waiting) -> Sequence[str]:
     else:
         state = f"in {duration(request.due)}" if request.due > 0 else f"due for {duration(-request.due)}"
     why = ", ".join(sorted(request.triggers))
+    if entry.priority == 1:  # a resync is always low
+        why += "; low priority"
     if entry.returns:
         why += f"; {entry.returns} {'claim' if entry.returns == 1 else 'claims'} expired"
     return f"{kind} {where}", entry.controller, state, str(request.attempt), why

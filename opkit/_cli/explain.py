@@ -110,7 +110,8 @@ def _controller_state(one: dict[str, Any], is_shared: bool, is_deleting: bool) -
         case "running":
             now = f"{one['controller']} is {doing} this object (attempt {one['attempt']})"
         case "due":
-            now = f"{one['controller']} has queued this object, and is waiting for other reconciles to finish"
+            how = " at low priority" if one.get("priority") == "low" else ""  # an older operator reports none
+            now = f"{one['controller']} has queued this object{how}, and is waiting for other reconciles to finish"
         case "scheduled":
             why = describe_triggers(one["triggers"])
             now = f"{one['controller']} will {verb} this object in {duration(one['due_in'])}, because {why}"

@@ -80,8 +80,8 @@ class Entry:
         """
         Return this entry's priority in the shared queue, where 0 is the highest.
 
-        It is 0 for a changed object or an explicit request, 1 for an object that a list found, and 2 for a periodic
-        resync.
+        It is 0 for high priority, 2 for a periodic resync, and 1 for any other low-priority request, such as that of an
+        object that a list found.
         """
         if self.request.triggers == RESYNC_ONLY:
             return 2
@@ -112,6 +112,7 @@ def moved(entry: Entry, by: float) -> Entry:
         one.afresh,
         one.listed,
     )
+    request.requested = one.requested + by
     return Entry(entry.resource, entry.controller, entry.namespace, entry.name, request, entry.returns)
 
 
@@ -306,6 +307,10 @@ class Backlog(Protocol):
 
         Entries are chosen by priority and then by due time. An object that is claimed for any controller is never
         returned, and no object is returned twice.
+
+        To give low-priority work its share of the slots, also accept the keyword argument `low_limit: int | None =
+        None`. If it is a number, claim up to `limit` entries of priority 0 and up to `low_limit` of the others, each
+        group by due time. Either number may be 0. `Taken.next_in` must then cover each group that had too few entries.
         """
 
     async def wait(self, resource: str, controller: str, timeout: float) -> None:

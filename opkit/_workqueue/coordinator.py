@@ -2,7 +2,8 @@
 Start the reconciles of all controllers of one kind, within the kind's concurrency limit.
 
 A reconcile request gets a concurrency slot and its object's lock together, so no slot is wasted on waiting for a lock.
-When the reconcile ends, the coordinator queues the object's next request, such as a retry.
+High-priority requests start first, except in the share of the slots that low-priority ones are guaranteed. When the
+reconcile ends, the coordinator queues the object's next request, such as a retry.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from opkit._core.counters import QueueCounters
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._workqueue.priority import Fetching, LowPriorityShare
 from opkit._workqueue.queue import Added, Queue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 
@@ -26,6 +28,8 @@ logger = logging.getLogger("opkit.coordinator")
 
 Serve = Callable[[Request], Awaitable[Request | None]]
 """A function that processes a reconcile request, and returns the object's next request (such as a retry) or `None`."""
+
+_TakeByPriority = Callable[[Queue, float, bool], Request | Fetching | None]
 
 # Seconds before a request is retried after an internal error. The delay prevents a hot loop.
 _AFTER_A_BUG = 30.0
@@ -44,8 +48,16 @@ class ControllerQueue:
     queue: Queue
     serve: Serve
     urgent: bool = False
-    """Whether this queue's reconcile requests start before those of all non-urgent queues."""
+    """Whether this queue's reconcile requests start before the high-priority ones of all non-urgent queues."""
     stats: QueueCounters = dataclasses.field(default_factory=QueueCounters)
+
+    def take(self, now: float, low: bool) -> Request | Fetching | None:
+        """Take a due request of one priority. A custom queue sets its own order, and counts as high priority."""
+        # Looked up on the class, so that a wrapper that forwards unknown attributes is not bypassed.
+        take: _TakeByPriority | None = getattr(type(self.queue), "_take_by_priority", None)
+        if take is not None:
+            return take(self.queue, now, low)
+        return None if low else self.queue.take(now)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -86,7 +98,9 @@ class Coordinator:
         self._queues: list[ControllerQueue] = []
         self._urgent: list[ControllerQueue] = []
         self._ordinary: list[ControllerQueue] = []
-        self._next_index = 0
+        self._next_index = [0, 0]
+        """For high and for low priority: the position of the controller that is served next."""
+        self._share = LowPriorityShare(limit)
         self._running: dict[str, tuple[ControllerQueue, asyncio.Task[None], Request]] = {}
         self._cancelled: set[str] = set()
         self._most_running = 0
@@ -160,29 +174,52 @@ class Coordinator:
         while len(self._running) < self._limit:
             if (found := self._next(now)) is None:
                 break
+            if isinstance(found, Fetching):
+                self._set_timer(found.until)
+                return
             self._start(*found, now)
-        self._set_timer()
+        self._set_timer(self._first_due())
 
-    def _next(self, now: float) -> tuple[ControllerQueue, Request] | None:
-        """Take the next due request: delete handlers and finalizer removals first, then controllers in turn."""
+    def _next(self, now: float) -> tuple[ControllerQueue, Request] | Fetching | None:
+        """
+        Take the next due request: delete handlers and finalizer removals first, then high priority, then low priority.
+
+        Low priority goes before all others if the free slot is part of its share.
+        """
+        if self._share.is_due(len(self._running)):
+            if (found := self._next_of(now, True)) is not None:
+                return found
+            self._share.note_unused()
         for controller_queue in self._urgent:
             if (request := controller_queue.queue.take(now)) is not None:
+                self._share.note_start(request, is_low=False)
                 return controller_queue, request
+        return self._next_of(now, False) or self._next_of(now, True)
+
+    def _next_of(self, now: float, low: bool) -> tuple[ControllerQueue, Request] | Fetching | None:
+        """Take the next due request of one priority, from the controllers in turn."""
         queues = self._ordinary
         for step in range(len(queues)):
-            position = (self._next_index + step) % len(queues)
-            if (request := queues[position].queue.take(now)) is not None:
-                self._next_index = (position + 1) % len(queues)
-                return queues[position], request
+            position = (self._next_index[low] + step) % len(queues)
+            if (request := queues[position].take(now, low)) is None:
+                continue
+            if isinstance(request, Fetching):
+                return request
+            self._next_index[low] = (position + 1) % len(queues)
+            self._share.note_start(request, is_low=low)
+            return queues[position], request
         return None
 
-    def _set_timer(self) -> None:
+    def _first_due(self) -> float | None:
         due = None
         if len(self._running) < self._limit:  # otherwise the end of a reconcile wakes us
             for controller_queue in self._queues:
                 first = controller_queue.queue.next_due()
                 if first is not None and (due is None or first < due):
                     due = first
+        return due
+
+    def _set_timer(self, due: float | None) -> None:
         if due == self._timer_due:
             return  # most reconciles don't change the next due time
         if self._timer is not None:
@@ -249,12 +286,14 @@ class Coordinator:
         Queue an object's next request (such as a retry) after its reconcile has ended, and release the object's lock.
         """
         del self._running[key]
+        self._share.note_end(key)
         self._cancelled.discard(key)
         # Requeue before releasing the lock, so that the object never appears idle in between.
         if again is not None and self._lead.is_open:
             if again.triggers == RESYNC_ONLY:  # the common case, which is not counted
                 controller_queue.queue.add(again)
             else:
+                again.requested = self._clock.now()
                 _add_and_count(controller_queue, again)
         for other in self._queues:
             other.queue.release(key)
@@ -274,6 +313,10 @@ class Coordinator:
 
     def is_running(self, key: str) -> bool:
         return key in self._running
+
+    def running_request(self, key: str) -> Request | None:
+        """Return the `Request` of the active reconcile of the object with this UID, if any."""
+        return self._running[key][2] if key in self._running else None
 
     def running(self) -> Iterable[tuple[str, str]]:
         """Return the queue name and object UID of each active reconcile."""

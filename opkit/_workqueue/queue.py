@@ -73,6 +73,9 @@ class Queue(Protocol):
     a held key from `take`. An accepted request that is not cancelled or cleared must be taken exactly once after its
     last addition. All calls come from the event loop's thread, and must not block.
 
+    A subclass of `InMemoryQueue` inherits opkit's two priorities. Any other implementation sets the order itself, and
+    can read a request's priority from `Request.listed`.
+
     ```python
     from opkit.queue import InMemoryQueue
 
@@ -142,13 +145,67 @@ _DUE = operator.itemgetter(0)
 _SMALL = 64
 
 
+class _Line:
+    """
+    Order the entries of one priority by due time.
+
+    New entries go into a heap. Once the heap outgrows the sorted list beside it, both are merged into that list, from
+    which taking costs the same at any size. A rescheduled or cancelled request leaves a stale entry.
+    """
+
+    __slots__ = ("heap", "sorted")
+
+    def __init__(self) -> None:
+        self.heap: list[_Entry] = []
+        self.sorted: list[_Entry] = []
+
+    def sort(self) -> None:
+        """
+        Merge the heap into the sorted list, and drop the stale entries.
+
+        This happens only when the heap outgrows the list or most entries are stale, so the cost per request stays low.
+        """
+        self.sorted += self.heap
+        self.heap.clear()
+        self.sorted = [entry for entry in self.sorted if entry[2].entry is entry]
+        # Sorting by the float alone first halves the total work. The second sort only breaks ties.
+        self.sorted.sort(key=_DUE, reverse=True)
+        self.sorted.sort(reverse=True)
+
+    def head(self) -> _Entry | None:
+        """Return the entry that is due first, skipping stale ones."""
+        if len(self.heap) > len(self.sorted) + _SMALL:
+            self.sort()
+        heap, line = self.heap, self.sorted
+        while heap and heap[0][2].entry is not heap[0]:
+            heapq.heappop(heap)
+        while line and line[-1][2].entry is not line[-1]:
+            line.pop()
+        if not heap or not line:
+            return heap[0] if heap else line[-1] if line else None
+        return heap[0] if heap[0] < line[-1] else line[-1]
+
+    def due(self, now: float) -> list[Request]:
+        """Return the requests that are due, in any order, without scanning all entries."""
+        found = []
+        for entry in reversed(self.sorted):
+            if entry[0] > now:
+                break
+            found.append(entry)
+        heap, places = self.heap, [0]
+        while places:  # the children of a node that is not due are not due either
+            place = places.pop()
+            if place < len(heap) and heap[place][0] <= now:
+                found.append(heap[place])
+                places += (2 * place + 1, 2 * place + 2)
+        return [entry[2] for entry in found if entry[2].entry is entry]
+
+
 class InMemoryQueue:
     """
     Keep reconcile requests in memory, ordered by due time. This is the default queue.
 
-    New entries go into a heap. Once the heap outgrows the sorted list beside it, both are merged into that list, from
-    which `take` costs the same at any size. A rescheduled or cancelled request leaves a stale entry, and stale entries
-    are removed when they outnumber the others.
+    When opkit calls `take`, it has chosen a priority, and only requests of that priority are returned.
 
     ```python
     from opkit.queue import InMemoryQueue, Request
@@ -164,8 +221,8 @@ class InMemoryQueue:
         """Create an empty queue. With `keeps_bodies=False`, it drops the object body of each request to save memory."""
         self._keeps_bodies = keeps_bodies
         self._requests: dict[str, Request] = {}
-        self._heap: list[_Entry] = []
-        self._sorted: list[_Entry] = []
+        self._high_line, self._low_line = _Line(), _Line()
+        self._chosen_line: _Line | None = None
         self._held: set[str] = set()
         self._sequence = itertools.count()
         self._closed = False
@@ -181,9 +238,10 @@ class InMemoryQueue:
             if request.key not in self._held:  # a follow-up request arrives while its key is still held
                 self._enter(request)
             return Added.SCHEDULED
-        before = waiting.due
+        before, was_listed = waiting.due, waiting.listed
         earlier = merge(waiting, request)
-        if waiting.due != before:  # it can also move later, when an event meets a backoff
+        # It can also move later, when an event meets a backoff.
+        if waiting.due != before or waiting.listed != was_listed:
             self._enter(waiting)
         return Added.MERGED_EARLIER if earlier else Added.MERGED
 
@@ -192,56 +250,50 @@ class InMemoryQueue:
         if request.key in self._held:
             return
         entry = request.entry = (request.due, next(self._sequence), request)
-        heapq.heappush(self._heap, entry)
-        if len(self._heap) + len(self._sorted) > 2 * len(self._requests) + _SMALL:
-            self._sort()
-
-    def _sort(self) -> None:
-        """
-        Merge the heap into the sorted list, and drop the stale entries that rescheduled or cancelled requests left
-        behind.
-
-        This happens only when the heap outgrows the list or most entries are stale, so the cost per request stays low.
-        """
-        self._sorted += self._heap
-        self._heap.clear()
-        self._sorted = [entry for entry in self._sorted if entry[2].entry is entry]
-        # Sorting by the float alone first halves the total work. The second sort only breaks ties.
-        self._sorted.sort(key=_DUE, reverse=True)
-        self._sorted.sort(reverse=True)
+        line = self._low_line if request.listed else self._high_line
+        heapq.heappush(line.heap, entry)
+        if len(line.heap) + len(line.sorted) > 2 * len(self._requests) + _SMALL:
+            line.sort()
 
     def take(self, now: float) -> Request | None:
-        if not self._requests or (entry := self._head()) is None or entry[0] > now:
+        if not self._requests:
             return None
-        if self._sorted and self._sorted[-1] is entry:
-            self._sorted.pop()
+        line = self._chosen_line or self._first_line()
+        if (entry := line.head()) is None or entry[0] > now:
+            return None
+        if line.sorted and line.sorted[-1] is entry:
+            line.sorted.pop()
         else:
-            heapq.heappop(self._heap)
+            heapq.heappop(line.heap)
         request = entry[2]
         request.entry = None
         del self._requests[request.key]
         return request
 
+    def _take_by_priority(self, now: float, low: bool) -> Request | None:
+        """Take a due request of one priority. This goes through `take`, because a subclass may override that."""
+        if low and not (self._low_line.heap or self._low_line.sorted):
+            return None
+        self._chosen_line = self._low_line if low else self._high_line
+        try:
+            return self.take(now)
+        finally:
+            self._chosen_line = None
+
     def next_due(self) -> float | None:
-        if not self._requests or (entry := self._head()) is None:
+        if not self._requests or (entry := self._first_line().head()) is None:
             return None
         return entry[0]
 
-    def _head(self) -> _Entry | None:
-        """
-        Return the entry of the reconcile request that is due first, skipping those of rescheduled or cancelled
-        requests.
-        """
-        if len(self._heap) > len(self._sorted) + _SMALL:
-            self._sort()
-        heap, line = self._heap, self._sorted
-        while heap and heap[0][2].entry is not heap[0]:
-            heapq.heappop(heap)
-        while line and line[-1][2].entry is not line[-1]:
-            line.pop()
-        if not heap or not line:
-            return heap[0] if heap else line[-1] if line else None
-        return heap[0] if heap[0] < line[-1] else line[-1]
+    def _first_line(self) -> _Line:
+        """Return the line with the request that is due first, whatever its priority."""
+        high, low = self._high_line, self._low_line
+        if not (low.heap or low.sorted):
+            return high
+        if not (high.heap or high.sorted):
+            return low
+        one, other = high.head(), low.head()
+        return high if other is None or (one is not None and one < other) else low
 
     def hold(self, key: str) -> None:
         self._held.add(key)
@@ -269,25 +321,13 @@ class InMemoryQueue:
         """
         Return the reconcile requests that are due and not blocked, in any order, without scanning the whole queue.
         """
-        found = []
-        for entry in reversed(self._sorted):
-            if entry[0] > now:
-                break
-            found.append(entry)
-        heap, places = self._heap, [0]
-        while places:  # the children of a node that is not due are not due either
-            place = places.pop()
-            if place < len(heap) and heap[place][0] <= now:
-                found.append(heap[place])
-                places += (2 * place + 1, 2 * place + 2)
-        return [entry[2] for entry in found if entry[2].entry is entry]
+        return self._high_line.due(now) + self._low_line.due(now)
 
     def clear(self) -> None:
         for request in self._requests.values():
             request.entry = None
         self._requests.clear()
-        self._heap.clear()
-        self._sorted.clear()
+        self._high_line, self._low_line = _Line(), _Line()
 
     def close(self) -> None:
         self._closed = True
@@ -305,9 +345,11 @@ class InMemoryQueue:
         return len(self._requests)
 
     def statistics(self) -> QueueStatistics:
+        high, low = self._high_line, self._low_line
+        entries = itertools.chain(high.heap, high.sorted, low.heap, low.sorted)
         return QueueStatistics(
             waiting=len(self._requests),
             held=len(self._held),
             closed=self._closed,
-            stale=sum(entry[2].entry is not entry for line in (self._heap, self._sorted) for entry in line),
+            stale=sum(entry[2].entry is not entry for entry in entries),
         )

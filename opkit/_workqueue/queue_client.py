@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import inspect
 import logging
 import math
 from collections.abc import Awaitable, Callable, Coroutine
@@ -102,6 +103,9 @@ class QueueClient:
         as metrics.
         """
         self._backlog = backlog
+        self._take: Callable[..., Awaitable[Taken]] = backlog.take
+        self.splits_priorities = "low_limit" in inspect.signature(backlog.take).parameters
+        """Whether the backend can be asked for each priority separately. A custom backend may lack that."""
         self._clock = clock
         self._lead = lead
         self._hold = hold
@@ -242,12 +246,17 @@ class QueueClient:
             self._logged.clear()
             logger.info("The shared queue has recovered.")
 
-    async def take(self, resource: str, controller: str, limit: int) -> Taken:
-        """Wait until this worker may reconcile, then claim due entries from the shared queue. Raises `BacklogError`."""
+    async def take(self, resource: str, controller: str, limit: int, low_limit: int) -> Taken:
+        """
+        Wait until this worker may reconcile, then claim due entries from the shared queue. Raises `BacklogError`.
+
+        With `splits_priorities`, `limit` is for high priority and `low_limit` for low. Otherwise `limit` is for both.
+        """
         if not await self._may_take():
             return Taken(())
         sent, started = self._lead.now(), self._clock.now()
-        taken = await self._backlog.take(resource, controller, limit, holder=self._holder, hold=self._hold)
+        split = {"low_limit": low_limit} if self.splits_priorities else {}
+        taken = await self._take(resource, controller, limit, holder=self._holder, hold=self._hold, **split)
         self._stats.takes.observe(self._clock.now() - started)
         if self._lead.now() - sent > (1 - _SURE) * self._hold:
             # Release these claims: the response was so slow that they would expire before the others, which were
@@ -271,19 +280,20 @@ class QueueClient:
             await self._await_until_shutdown(self._lead.wait())
         return not self._leaving.is_set()
 
-    async def wait_for_work(self, resource: str, controller: str, taken: Taken) -> None:
+    async def wait_for_work(self, resource: str, controller: str, taken: Taken, interrupt: asyncio.Event) -> None:
         """
-        Wait until a controller's shared queue may have new work. `taken` is the last fetch's result. Raises
-        `BacklogError`.
+        Wait until a controller's shared queue may have new work, or until `interrupt` is set.
+
+        `taken` is the last fetch's result. Raises `BacklogError`.
         """
         timeout = (
             _MAINTENANCE_INTERVAL if taken.next_in is None else min(max(0.0, taken.next_in), _MAINTENANCE_INTERVAL)
         )
-        await self._await_until_shutdown(self._backlog.wait(resource, controller, timeout))
+        await self._await_until_shutdown(self._backlog.wait(resource, controller, timeout), interrupt.wait())
 
-    async def _await_until_shutdown(self, waiting: Coroutine[Any, Any, Any]) -> None:
-        """Await a coroutine, but return early at shutdown."""
-        tasks = {self._loop.create_task(waiting), self._loop.create_task(self._leaving.wait())}
+    async def _await_until_shutdown(self, *waiting: Coroutine[Any, Any, Any]) -> None:
+        """Wait until one of the coroutines ends, but return early at shutdown."""
+        tasks = {self._loop.create_task(one) for one in (*waiting, self._leaving.wait())}
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 
 from opkit._core.api.body import Raw
 from opkit._core.reconcile.triggers import Trigger
@@ -68,13 +69,14 @@ class Request:
     """
     listed: bool = False
     """
-    Whether the object was queued by a list or a resync, and not by a change. This lowers its priority in a shared
-    queue.
+    Whether this request has low priority: it stems from an initial list, a failover or a resync, and not from a change.
     """
     entry: object = None
     """A slot for the queue implementation's own use. `InMemoryQueue` keeps the request's heap entry here."""
     started: float = 0.0
     """The monotonic time, in seconds, when the requested reconcile started."""
+    requested: float = -math.inf
+    """The time when this request was queued, if known. `merge` tells by it whether a request is already due."""
 
     @property
     def in_backoff(self) -> bool:
@@ -94,6 +96,9 @@ def merge(waiting: Request, arriving: Request) -> bool:
     The result has the earlier due time, the union of the triggers and the newest body. It keeps the attempt number,
     unless a change with a new generation resets it to 1. During a backoff, one change without a new generation may
     cause an early reconcile; the attempt number and the time of the retry are kept.
+
+    A high-priority request that is due raises a low-priority one (see `Request.listed`), and the result is ordered by
+    its due time. One that is scheduled for later does not.
 
     ```python
     from opkit.queue import Request, merge
@@ -120,6 +125,8 @@ def merge(waiting: Request, arriving: Request) -> bool:
     else:
         waiting.due = min(waiting.due, arriving.due)
         waiting.attempt = max(waiting.attempt, arriving.attempt)
+    if waiting.listed != arriving.listed:
+        _merge_priorities(waiting, arriving, before)
     # A change is always newer than the state that a finished reconcile saw. Don't compare the numbers, because
     # generations can decrease after an etcd restore.
     generation = arriving.generation
@@ -133,10 +140,19 @@ def merge(waiting: Request, arriving: Request) -> bool:
     elif waiting.triggers != arriving.triggers:
         waiting.triggers = (waiting.triggers | arriving.triggers) - RESYNC_ONLY
     waiting.afresh = waiting.afresh or arriving.afresh
-    waiting.listed = waiting.listed and arriving.listed
     if arriving.body is not None:
         waiting.body = arriving.body
     return waiting.due < before
+
+
+def _merge_priorities(waiting: Request, arriving: Request, before: float) -> None:
+    """Set the priority of `waiting` after merging requests of both priorities. `before` is its previous due time."""
+    due, triggers = (arriving.due, arriving.triggers) if waiting.listed else (before, waiting.triggers)
+    now = waiting.requested = max(waiting.requested, arriving.requested)
+    if waiting.due < due <= now:
+        waiting.due = due  # the time spent at low priority must not put it ahead of earlier changes
+    # Otherwise a restart would give high priority to every object that has a requeue stored in a shared queue.
+    waiting.listed = waiting.due < due and triggers.isdisjoint(CHANGES)
 
 
 def _resets_backoff(one: Request, other: Request) -> bool:

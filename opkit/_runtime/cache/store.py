@@ -142,6 +142,8 @@ class Change:
     """
     left: bool = False
     """Whether the object still exists, and only stopped matching the controller's selector."""
+    listed: bool = False
+    """Whether an initial list found the object, so that nothing is known to have changed."""
 
 
 EVERYONE: Origin = ("*", "")

@@ -31,6 +31,7 @@ from opkit._runtime.controller.failure_events import FailureEvents
 from opkit._runtime.controller.finalizers import Finalizers
 from opkit._runtime.controller.foreign_finalizers import attached_by
 from opkit._runtime.controller.kind import KindState
+from opkit._runtime.controller.priority import ListedObjects
 from opkit._runtime.controller.reconciler import Reconciler, ReconcilerConfig, undecodable
 from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.retry_policy import RetryPolicy, logger
@@ -238,6 +239,8 @@ class Controller:
         self._reports_refusals = runtime.observer.wants("on_refusal")
         self._shares = runtime.lead.shares
         self._loops = LoopDetector(self._now)
+        self._listed = ListedObjects(shared.resource)
+        self._low_runs = shared.kind.low_runs
         self.controller_queue = make_controller_queue(self, self._serve, shared.resource, runtime, shared.kind)
         self._coordinator.join(self.controller_queue)
         self._deletions = self._make_delete_queue() if plan.delete is not None else None
@@ -372,7 +375,16 @@ class Controller:
         """
         for uid in self.predicates.lost():
             if (raw := self.store.get(uid)) is not None:
-                self.offer(Change(ChangeType.UPDATED, uid, raw, raw))
+                self.offer(Change(ChangeType.UPDATED, uid, raw, raw, listed=True))
+
+    def raise_new_objects(self) -> None:
+        """Give high priority to the queued objects that were never reconciled. Only a complete list reveals them."""
+        is_shared = self._runtime.queue_client is not None  # its entries can't be looked up
+        for uid in self._listed.pop_new():
+            waiting = self.controller_queue.queue.get(uid)
+            is_waiting = is_shared or (waiting is not None and Trigger.ADDED in waiting.triggers)
+            if is_waiting and not self._coordinator.is_running(uid):
+                self.schedule(uid, 0.0, Trigger.ADDED, low=False)
 
     def _report_refusal(self, type_: str, by: str, uid: str, body: Raw) -> None:
         self.refuse(Refusal(type_, by, self.name, self._shared.resource.now, uid, body))
@@ -401,14 +413,28 @@ class Controller:
             generation=body["metadata"].get("generation"),
             body=body,
             afresh=begins_deletion,
-            listed=self.store.is_listing,
+            listed=self._can_wait(change),
         )
         # The conflict strategy or a closed queue may drop the request.
         if not self.add(request, now):
             self.predicates.dropped(change)
 
+    def _can_wait(self, change: Change) -> bool:
+        """Return whether the reconcile for a change of a primary object has low priority."""
+        if not change.listed and change.origin is None:
+            return False
+        if self._deletions is not None and self._deletions.has_pending:
+            return False  # in the low-priority share, a recreated object could overtake its predecessor's handler
+        return self._listed.can_wait(change.uid, change.body) if change.listed else self._low_runs.caused(change)
+
+    def is_low_priority(self, uid: str) -> bool:
+        """Return whether an object's active run, or else its queued one, has low priority. It has if there is none."""
+        request = self._coordinator.running_request(uid) or self.controller_queue.queue.get(uid)
+        return request is None or request.listed
+
     def add(self, request: Request, now: float) -> bool:
         """Add a reconcile request to this controller's work queue, and return whether the queue accepted it."""
+        request.requested = now
         added = self._coordinator.add(self.controller_queue, request)
         due_in = request.due - now if request.due > now else 0.0  # a conflict strategy may have delayed it
         self._observer.on_request(
@@ -481,6 +507,7 @@ class Controller:
             return None
         if self.predicates.unreconciled:
             self.predicates.seen(request.key)
+        self._low_runs.note_start((self.full_name, request.key), is_low=request.listed)
         lead = self._runtime.lead
         epoch = lead.epoch
         try:
@@ -586,28 +613,47 @@ class Controller:
         """
         return await self._reconciler.finalize(raw, request, only)
 
-    def schedule(self, uid: str, after: float, trigger: Trigger, *, afresh: bool = False) -> bool:
+    def schedule(
+        self, uid: str, after: float, trigger: Trigger, *, afresh: bool = False, low: bool | None = None
+    ) -> bool:
         """
         Queue a reconcile of a cached object, and return whether it was queued. `afresh` bypasses the retry backoff.
+
+        Unless `low` sets the priority, a manual trigger is high, `ADDED` counts as listed, and any other trigger
+        continues the object's work at the same priority.
         """
         raw = self.store.get(uid)
         if raw is None or not self.view.matches(raw) or not self.is_ours(raw):
             return False
         generation, now = metadata(raw).get("generation"), self._now()
         request = Request(uid, now + after, frozenset({trigger}), generation=generation, body=raw, afresh=afresh)
-        request.listed = trigger is Trigger.ADDED  # part of a bulk add: startup or a shard handover
+        if low is not None:
+            request.listed = low
+        elif trigger is Trigger.ADDED:  # part of a bulk add: a failover or a shard handover
+            request.listed = self._listed.can_wait(uid, raw)
+        elif trigger is not Trigger.MANUAL:
+            request.listed = self.is_low_priority(uid)
         return self.add(request, now)
 
-    def schedule_for_secondary(self, uid: str, resource: str, namespace: str | None, name: str) -> None:
+    def is_low_priority_change(self, change: Change) -> bool:
+        """Return whether a change of a secondary object stems from an initial list or from a low-priority run."""
+        return change.listed or self._low_runs.caused(change)
+
+    def schedule_for_secondary(self, uid: str, resource: str, namespace: str | None, name: str, *, low: bool) -> None:
         """Queue a reconcile because a secondary object changed, and record which one for `opkit explain`."""
-        if self.schedule(uid, 0.0, Trigger.SECONDARY):
+        if self.schedule(uid, 0.0, Trigger.SECONDARY, low=low):
             self._decision_log.note_source(uid, resource, namespace, name)
 
-    def schedule_named(self, name: str, namespace: str | None, after: float, trigger: Trigger) -> bool:
+    def schedule_named(
+        self, name: str, namespace: str | None, after: float, trigger: Trigger, by: str | None = None
+    ) -> bool:
         """
         Queue a reconcile of the cached object with this name in `after` seconds, and return whether it was queued.
+
+        `by` is the UID of the object whose run requests this, and passes on its priority.
         """
-        return (uid := self.uid_of(name, namespace)) is not None and self.schedule(uid, after, trigger)
+        low = by is not None and self.is_low_priority(by)
+        return (uid := self.uid_of(name, namespace)) is not None and self.schedule(uid, after, trigger, low=low)
 
     def uid_of(self, name: str, namespace: str | None) -> str | None:
         """Return the UID of the cached object with this name."""

@@ -98,6 +98,11 @@ class DeleteQueue:
     def __contains__(self, uid: str) -> bool:
         return uid in self._pending
 
+    @property
+    def has_pending(self) -> bool:
+        """Return whether any delete handler call is pending."""
+        return bool(self._pending)
+
     def add(self, change: Change) -> None:
         """Queue a delete handler call for a deletion."""
         reason = (

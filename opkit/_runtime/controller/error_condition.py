@@ -305,8 +305,12 @@ class ErrorEdit:
     def _has_subresource(self) -> bool:
         return "status" in self.subject.resource.subresources
 
-    def follow_up(self, again: Request | None, now: float) -> Request | None:
-        """Return the object's next request, given the one that the retry policy chose. Call this after the write."""
+    def follow_up(self, again: Request | None, now: float, *, low: bool) -> Request | None:
+        """
+        Return the object's next request, given the one that the retry policy chose. Call this after the write.
+
+        `low` is whether the finished run had low priority.
+        """
         source, report = self._source, self._report
         if (raw := source.body_of(self._uid)) is None:
             return again
@@ -324,7 +328,8 @@ class ErrorEdit:
                 other.owner.schedule(self._uid, 0.0, Trigger.MODIFIED)
         if not report.saw_conditions:
             return again
-        return Request(self._uid, now, frozenset({Trigger.MODIFIED}), generation=metadata(raw).get("generation"))
+        generation = metadata(raw).get("generation")
+        return Request(self._uid, now, frozenset({Trigger.MODIFIED}), generation=generation, listed=low)
 
 
 def _find(conditions: list[Raw], type_: str) -> Raw | None:

@@ -89,7 +89,7 @@ class Results:
         again = self.policy.after(request, report, now, self._random)
         if report.outcome is Outcome.FAILURE and self._failures is not None and not is_free_retry(request, report):
             self._failures.post(request.key, report)
-        return again if edit is None else edit.follow_up(again, now)
+        return again if edit is None else edit.follow_up(again, now, low=request.listed)
 
     def _recovered(self, uid: str) -> None:
         self.invalid.discard(uid)

@@ -151,4 +151,4 @@ def _restore_retry(request: Request, retry_due: float) -> Request:
 
 
 def _request(request: Request, due: float, trigger: Trigger) -> Request:
-    return Request(request.key, due, _TRIGGERS[trigger], generation=request.generation)
+    return Request(request.key, due, _TRIGGERS[trigger], generation=request.generation, listed=request.listed)

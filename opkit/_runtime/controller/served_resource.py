@@ -149,11 +149,16 @@ class ServedResource:
         selector = WatchOptions.of(scope)
         # Most batches are bookmarks or our own writes, and change nothing.
         if changes := self.stores[selector].apply(scope.namespace, batch):
+            # A later list yields only the objects that have really changed.
+            if self._listeners[selector].is_in_initial_list(scope.namespace):
+                for change in changes:
+                    change.listed = change.type is ChangeType.ADDED
             self._offer(selector, changes)
         self._listeners[selector].advance(scope.namespace, batch)
         if batch is Mark.END_LIST:
             for controller in self._readers.get(selector, ()):
                 controller.retry_dropped_changes()
+                controller.raise_new_objects()
 
     def listed(self, scope: WatchScope) -> None:
         """
@@ -326,6 +331,7 @@ class ServedResource:
         for controller in self.controllers:
             for uid in controller.store:
                 controller.schedule(uid, 0.0, Trigger.ADDED)
+            controller.raise_new_objects()
 
     def drop_reassigned(self, uids: Collection[str] | None = None) -> None:
         """
@@ -358,6 +364,7 @@ class ServedResource:
                     if not self.coordinator.is_running(uid):
                         self.kind.memos.pop(uid, None)
                     controller.take(uid)
+            controller.raise_new_objects()
         self._sweep_again()
 
     def _sweep_again(self) -> None:

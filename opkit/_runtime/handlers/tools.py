@@ -134,7 +134,8 @@ class HandlerTools:
                 return self._runtime.in_loop(controller.schedule, identity(run.raw), wait, Trigger.REQUEUE)
             # The namespace defaults to the handled object's, as in `cluster`.
             where = namespace if namespace is not None else run.namespace
-            return self._runtime.in_loop(controller.schedule_named, name, where, wait, Trigger.REQUEUE)
+            by = identity(run.raw)
+            return self._runtime.in_loop(controller.schedule_named, name, where, wait, Trigger.REQUEUE, by)
 
         return requeue
 

@@ -350,13 +350,14 @@ class Poller:
 
     def _take(self, uid: str, value: Any, begun: Moment) -> None:
         try:
+            is_first = self._polled[uid].polled is _UNKNOWN  # then no change is known, and the reconcile can wait
             is_changed = self._polled[uid].take(None if value is _MISSING else (value,), begun)
         except Exception as error:  # a value that can't be copied
             logger.error("The value that the poll %s returned can't be stored: %s", self.name, describe(error))
             return
         if is_changed:
             for controller in self._served.controllers:
-                if controller.schedule(uid, 0.0, Trigger.POLL) and self._runtime.queue_client is not None:
+                if controller.schedule(uid, 0.0, Trigger.POLL, low=is_first) and self._runtime.queue_client is not None:
                     self._polled[uid].note_queued()
 
     def _body(self, uid: str) -> Raw | None:

@@ -91,7 +91,9 @@ class MemoryBacklog:
         for wakeups in self.data.wakeups.values():
             wakeups[resource, controller].set()
 
-    async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
+    async def take(
+        self, resource: str, controller: str, limit: int, *, holder: str, hold: float, low_limit: int | None = None
+    ) -> Taken:
         now, data = self._now(), self.data
         data.wakeups[self][resource, controller].clear()
         free = [
@@ -100,12 +102,16 @@ class MemoryBacklog:
             if place[:2] == (resource, controller) and (resource, place.uid) not in data.held
         ]
         due = sorted((entry for entry in free if entry.request.due <= now), key=_by_urgency)
+        chosen = due[:limit]
+        if low_limit is not None:
+            low = sorted((entry for entry in due if entry.priority), key=lambda entry: entry.request.due)
+            chosen = [entry for entry in chosen if not entry.priority] + low[:low_limit]
         holds = []
-        for entry in due[:limit]:
+        for entry in chosen:
             del data.waiting[entry.place]
             held = data.held[resource, entry.request.key] = _Claim(entry, next(data.tokens), holder, now + hold)
             holds.append(Hold(moved(entry, -now), held.token))
-        if len(due) > limit:
+        if low_limit is None and len(due) > limit:
             return Taken(holds)
         later = min((entry.request.due for entry in free if entry.request.due > now), default=None)
         return Taken(holds, None if later is None else later - now)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 import random
 import time
 import uuid
@@ -548,6 +549,29 @@ class BacklogConformance(HoldConformance, HistoryConformance):
         await one.put([entry("e", -30, listed=True), entry("a", -30), entry("g", -5, triggers=resync)])
         await one.put([entry("c", -10), entry("h", HOUR)])
         assert [uids_of(await take(client, 3)) for client in (other, one, other)] == [list("abc"), list("def"), ["g"]]
+
+    @two_clients
+    async def test_each_priority_can_be_taken_alone(self, one: Backlog, other: Backlog) -> None:
+        """
+        Check that `take`, if it has the optional `low_limit`, claims that many low-priority items, oldest first.
+        """
+        if "low_limit" not in inspect.signature(other.take).parameters:
+            return
+        take_split: Callable[..., Awaitable[Any]] = other.take
+
+        async def split(limit: int, low_limit: int) -> tuple[list[str], float | None]:
+            taken = await take_split(KIND, WEB, limit, holder="tests", hold=LONG, low_limit=low_limit)
+            return uids_of(taken.holds), taken.next_in
+
+        await one.put([entry("a", -30), entry("b", -20), entry("c", -10), entry("later", LONG)])
+        await one.put([entry("x", -50, listed=True), entry("y", -40, triggers={Trigger.RESYNC})])
+        await one.put([entry("z", -35, listed=True), entry("last", -5, listed=True)])
+        assert (await split(1, 2))[0] == ["a", "x", "y"]
+        assert (await split(0, 1))[0] == ["z"]
+        uids, next_in = await split(5, 0)
+        assert uids == ["b", "c"]
+        assert next_in is not None and 0 < next_in <= LONG + TOLERANCE
+        assert (await split(5, 5))[0] == ["last"]
 
     @two_clients
     async def test_nothing_comes_out_before_it_is_due(self, one: Backlog, other: Backlog) -> None:

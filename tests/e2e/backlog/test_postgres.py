@@ -194,6 +194,7 @@ CHANGES = f"'{json.dumps([{'uid': 'entry1', 'version': '(0,2) 1', **ROW}, {'uid'
 HELD = "0, 'tests', now(),"
 CALLS = {
     "TAKE": f"{QUEUE}, 10, 'tests', 30",
+    "TAKE_SPLIT": f"{QUEUE}, 10, 'tests', 30, 10",
     "PUT": f"{QUEUE}, 'news', NULL, {CHANGES}",
     "END": f"{QUEUE}, 'news', NULL, {CHANGES}, false",
     "EXTEND": f"ARRAY['hold1', 'hold2'], ARRAY['{KIND}', '{KIND}'], ARRAY[0, 0], 30",

@@ -79,13 +79,20 @@ class PostgresBacklog:
         for queue, batch in _batches(entries, lambda entry: (entry.resource, entry.controller)):
             await self._write(sql.PUT, queue, {(entry.request.key, 0): entry for entry in batch})
 
-    async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
+    async def take(
+        self, resource: str, controller: str, limit: int, *, holder: str, hold: float, low_limit: int | None = None
+    ) -> Taken:
         wakeup = self._wakeups[resource, controller]
         fetch_number = wakeup.begin()
-        *rows, others = await self._connections.fetch(sql.TAKE, resource, controller, limit, holder, hold)
+        arguments = (resource, controller, limit, holder, hold)
+        if low_limit is None:
+            *rows, others = await self._connections.fetch(sql.TAKE, *arguments)
+        else:
+            *rows, others = await self._connections.fetch(sql.TAKE_SPLIT, *arguments, low_limit)
         holds = [Hold(_entry(row, resource, controller), row["token"]) for row in rows]
-        holds.sort(key=lambda hold: (hold.entry.priority, hold.entry.request.due))
-        if len(holds) < limit:
+        last = 2 if low_limit is None else 1
+        holds.sort(key=lambda hold: (min(hold.entry.priority, last), hold.entry.request.due))
+        if len(holds) < limit + (low_limit or 0):
             wakeup.end(fetch_number, others["rest"], others["is_stuck"])
         return Taken(holds, others["rest"])
 

@@ -129,14 +129,19 @@ _QUEUE = "length({0})::text || {0} || {1}"
 _OF_QUEUE = f"{_QUEUE.format('resource', 'controller')} = {_QUEUE.format('$1', '$2')} AND priority = kind.priority"
 _IS_FREE = "NOT EXISTS (SELECT FROM holds WHERE (uid, resource) = (entries.uid, entries.resource) OFFSET 0)"
 
-# The last row describes the remaining entries: when the next is due, and whether due ones are blocked by claims.
-TAKE = f"""
-WITH due AS MATERIALIZED (
-    SELECT found.* FROM generate_series(0, 2) AS kind (priority) CROSS JOIN LATERAL (
+
+def _due(first: int, last: int, limit: str) -> str:
+    """Return a query that locks up to `limit` due entries of each priority from `first` to `last`."""
+    return f"""
+    SELECT found.* FROM generate_series({first}, {last}) AS kind (priority) CROSS JOIN LATERAL (
         SELECT uid, due, entry FROM entries WHERE {_OF_QUEUE} AND due <= now() AND {_IS_FREE}
-        ORDER BY due LIMIT $3 FOR UPDATE SKIP LOCKED
-    ) AS found LIMIT $3
-), held AS (
+        ORDER BY due LIMIT {limit} FOR UPDATE SKIP LOCKED
+    ) AS found"""
+
+
+# The last row describes the remaining entries: when the next is due, and whether due ones are blocked by claims.
+_CLAIM = f"""
+held AS (
     INSERT INTO holds
     SELECT uid, $1, $2,
         (SELECT setval('tokens', greatest(nextval('tokens'), extract(epoch FROM clock_timestamp()) * 1000000)::bigint)),
@@ -153,7 +158,17 @@ FROM generate_series(0, 2) AS kind (priority) LEFT JOIN LATERAL (
 ) AS later ON true LEFT JOIN LATERAL (
     SELECT uid FROM entries WHERE {_OF_QUEUE} AND due <= now() AND uid NOT IN (SELECT uid FROM held) LIMIT 1
 ) AS stuck ON true
+"""
+
+TAKE = f"""
+WITH due AS MATERIALIZED ({_due(0, 2, "$3")} LIMIT $3), {_CLAIM}
 WHERE (SELECT count(*) FROM held) < $3
+"""
+
+# Takes up to $3 entries of high priority, and up to $6 of low priority.
+TAKE_SPLIT = f"""
+WITH due AS MATERIALIZED (({_due(0, 0, "$3")}) UNION ALL ({_due(1, 2, "$6")} ORDER BY due LIMIT $6)), {_CLAIM}
+WHERE (SELECT count(*) FROM held) < $3 + $6 AND CASE kind.priority WHEN 0 THEN $3 ELSE $6 END > 0
 """
 
 EXTEND = """

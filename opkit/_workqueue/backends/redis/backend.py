@@ -133,12 +133,14 @@ class RedisBacklog:
                 left = again
         return lost
 
-    async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
+    async def take(
+        self, resource: str, controller: str, limit: int, *, holder: str, hold: float, low_limit: int | None = None
+    ) -> Taken:
         wakeup = self._wakeups[resource, controller]
         wakeup.event.clear()
         wakeup.next_due = math.inf
         now, found, next_due = await self._connections.run(
-            "take", resource, controller, limit, holder, _microseconds(hold)
+            "take", resource, controller, limit, holder, _microseconds(hold), low_limit
         )
         holds = [Hold(_read(Place(resource, controller, uid), stored, now), int(token)) for uid, token, stored in found]
         if next_due is None:

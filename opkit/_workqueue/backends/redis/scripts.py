@@ -176,9 +176,9 @@ function commands.change(changes)
   return lost, outdated
 end
 
-local function next_due(q)
+local function next_due(q, priorities)
   local first
-  for priority = 0, 2 do
+  for _, priority in ipairs(priorities) do
     local found = call('ZRANGE', q[priority], 0, 0, 'WITHSCORES')
     while found[1] and call('HEXISTS', q.held, found[1]) == 1 do
       call('ZADD', q.blocked, found[2], found[1])
@@ -192,18 +192,41 @@ local function next_due(q)
   return first and digits(first)
 end
 
-function commands.take(resource, controller, limit, holder, hold)
+-- Returns the UIDs of up to `most` due entries of these priorities, the longest due first.
+local function oldest(q, priorities, most)
+  if #priorities == 1 then
+    return call('ZRANGEBYSCORE', q[priorities[1]], '-inf', now, 'LIMIT', 0, most)
+  end
+  local one = call('ZRANGEBYSCORE', q[priorities[1]], '-inf', now, 'WITHSCORES', 'LIMIT', 0, most)
+  local other = call('ZRANGEBYSCORE', q[priorities[2]], '-inf', now, 'WITHSCORES', 'LIMIT', 0, most)
+  local uids, i, j = {}, 1, 1
+  while #uids < most and (one[i] or other[j]) do
+    if not other[j] or (one[i] and tonumber(one[i + 1]) <= tonumber(other[j + 1])) then
+      uids[#uids + 1], i = one[i], i + 2
+    else
+      uids[#uids + 1], j = other[j], j + 2
+    end
+  end
+  return uids
+end
+
+function commands.take(resource, controller, limit, holder, hold, low_limit)
   local q, holds = queue(resource, controller), {}
   local till = '\n' .. digits(now + hold) .. '\n' .. cjson.encode({controller, holder}) .. '\n'
   -- Greater than all earlier tokens, even if the data was lost.
   local token = math.max(call('GET', name .. ':token') or 0, now)
-  local priority = 0
-  while priority <= 2 and #holds < limit do
-    local most = math.min(limit - #holds, 1000)
-    local uids = call('ZRANGEBYSCORE', q[priority], '-inf', now, 'LIMIT', 0, most)
-    if #uids == 0 then
-      priority = priority + 1
-    else
+  local exhausted = {}
+
+  -- Claims entries of these priorities until there are `total` claims.
+  local function claim(priorities, total)
+    while #holds < total do
+      local uids = oldest(q, priorities, math.min(total - #holds, 1000))
+      if #uids == 0 then
+        for _, priority in ipairs(priorities) do
+          exhausted[#exhausted + 1] = priority
+        end
+        return
+      end
       local entries, taken = call('HMGET', q.entries, unpack(uids)), {}
       for index, uid in ipairs(uids) do
         local entry = entries[index]
@@ -216,16 +239,27 @@ function commands.take(resource, controller, limit, holder, hold)
           call('ZADD', q.blocked, due, uid)
         end
       end
-      call('ZREM', q[priority], unpack(uids))
+      for _, priority in ipairs(priorities) do
+        call('ZREM', q[priority], unpack(uids))
+      end
       if #taken > 0 then
         call('HDEL', q.entries, unpack(taken))
       end
     end
   end
+
+  claim({0}, limit)
+  if (low_limit or null) == null then
+    claim({1}, limit)
+    claim({2}, limit)
+    exhausted = #holds < limit and exhausted or {}
+  else
+    claim({1, 2}, #holds + low_limit)
+  end
   if #holds > 0 then
     call('SET', name .. ':token', digits(token))
   end
-  return holds, #holds < limit and next_due(q) or null
+  return holds, next_due(q, exhausted) or null
 end
 
 function commands.extend(holds, time)
