@@ -240,7 +240,7 @@ class Controller:
         self._shares = runtime.lead.shares
         self._loops = LoopDetector(self._now)
         self._listed = ListedObjects(shared.resource)
-        self._low_runs = shared.kind.low_runs
+        self._low_runs = runtime.low_runs
         self.controller_queue = make_controller_queue(self, self._serve, shared.resource, runtime, shared.kind)
         self._coordinator.join(self.controller_queue)
         self._deletions = self._make_delete_queue() if plan.delete is not None else None
@@ -635,12 +635,15 @@ class Controller:
             request.listed = self.is_low_priority(uid)
         return self.add(request, now)
 
-    def is_low_priority_change(self, change: Change) -> bool:
-        """Return whether a change of a secondary object stems from an initial list or from a low-priority run."""
-        return change.listed or self._low_runs.caused(change)
+    def schedule_for_secondary(
+        self, uid: str, resource: str, namespace: str | None, name: str, change: Change | None
+    ) -> None:
+        """
+        Queue a reconcile because a secondary object changed, and record which one for `opkit explain`.
 
-    def schedule_for_secondary(self, uid: str, resource: str, namespace: str | None, name: str, *, low: bool) -> None:
-        """Queue a reconcile because a secondary object changed, and record which one for `opkit explain`."""
+        `change` is `None` if a change is only suspected.
+        """
+        low = change is None or change.listed or self._low_runs.caused(change)
         if self.schedule(uid, 0.0, Trigger.SECONDARY, low=low):
             self._decision_log.note_source(uid, resource, namespace, name)
 

@@ -17,7 +17,6 @@ from opkit._runtime.cache.store import Origin, Store
 from opkit._runtime.controller.error_condition import ErrorConditions
 from opkit._runtime.controller.finalizers import FinalizerResults
 from opkit._runtime.controller.foreign_finalizers import UnknownFinalizers
-from opkit._runtime.controller.priority import LowPriorityRuns
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Memo
 from opkit._runtime.observers.decision_log import DecisionLog, OtherWrite
@@ -54,10 +53,8 @@ class KindState:
     results.
     """
 
-    def __init__(self, runtime: Runtime, low_runs: LowPriorityRuns | None = None) -> None:
-        """Create the state. All kinds of an operator share `low_runs`, because a run can write to any of them."""
+    def __init__(self, runtime: Runtime) -> None:
         settings = runtime.settings
-        self.low_runs = low_runs or LowPriorityRuns()
         self.decision_log = DecisionLog(runtime.clock.now)
         self.observer = Observers(self.decision_log, runtime.observer)
         """

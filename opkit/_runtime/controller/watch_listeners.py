@@ -36,7 +36,7 @@ class DependentsListener(Protocol):
         `is_late` means that a list ended during the handler's API call.
         """
 
-    def end_list(self, namespace: str | None, is_initial: bool) -> None:
+    def end_list(self, namespace: str | None) -> None:
         """
         Reconcile the primary objects of remembered secondary objects that a finished list of a namespace (or all)
         lacks.
@@ -75,10 +75,9 @@ class WatchListeners:
         if batch is Mark.BEGIN_LIST:
             self._listed.setdefault(namespace, -math.inf)
         elif batch is Mark.END_LIST:
-            is_initial = self.is_in_initial_list(namespace)
             self._listed[namespace] = self._now()
             for one in self.dependents:
-                one.end_list(namespace, is_initial)
+                one.end_list(namespace)
 
     def is_in_initial_list(self, namespace: str | None) -> bool:
         """Return whether the first list of a namespace (`None` for the whole cluster) has begun but not ended."""

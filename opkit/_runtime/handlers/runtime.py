@@ -16,6 +16,7 @@ from opkit._core.config.settings import Settings
 from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._runtime.controller.priority import LowPriorityRuns
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
 from opkit._runtime.handlers.run import current_run
 from opkit._runtime.handlers.values import Memo
@@ -53,6 +54,7 @@ class Runtime:
     """The counter that gives each handler call a number, which identifies it in logs and in `opkit explain`."""
     queue_client: QueueClient | None = None
     """The client of the shared queue, if one is configured."""
+    low_runs: LowPriorityRuns = dataclasses.field(default_factory=LowPriorityRuns)
     _client_writes: collections.deque[tuple[ClientWrite, Origin | None]] = dataclasses.field(
         default_factory=collections.deque
     )

@@ -25,7 +25,6 @@ from opkit._registry.plan.plan import Plan
 from opkit._runtime.cache.reflector import Reflector
 from opkit._runtime.controller.grouping import ResourceKey, WatchedVersions, refers_to, resource_key_of
 from opkit._runtime.controller.kind import KindState
-from opkit._runtime.controller.priority import LowPriorityRuns
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.cache_sync import CacheSync
@@ -73,7 +72,6 @@ class Watches:
         self._namespaces = namespaces
         self._clusterwide = clusterwide
         self._kinds: dict[tuple[str, str], KindState] = {}
-        self._low_runs = LowPriorityRuns()
         self._served: dict[ResourceKey, ServedResource] = {}
         self._found: dict[Resource, WatchedResource | None] = {}
         self._running: dict[_WatchKey, _Running] = {}
@@ -222,7 +220,7 @@ class Watches:
         served = self._served.get(resource_key)
         if served is None:
             plans = [plan for plan in self._plan.resources if refers_to(plan.resource, resource_key, resource)]
-            kind = self._kinds.setdefault(resource.kind_key, KindState(self._runtime, self._low_runs))
+            kind = self._kinds.setdefault(resource.kind_key, KindState(self._runtime))
             self._served[resource_key] = ServedResource(resource, plans, self._runtime, kind)
             logger.debug("Serving %s.", resource)
         elif served.resource.shape != resource.shape:

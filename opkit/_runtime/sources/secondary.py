@@ -144,12 +144,12 @@ class Dependents:
                 Refusal(_WIRE[change.type], by, self._controller.name, self.resource, change.uid, change.body)
             )
             return
-        self._trigger(others, name, low=self._controller.is_low_priority_change(change))
+        self._trigger(others, name, change)
 
-    def _trigger(self, primaries: Iterable[Key], source: Name, *, low: bool) -> None:
+    def _trigger(self, primaries: Iterable[Key], source: Name, change: Change | None) -> None:
         for key in primaries:
             if uid := key if isinstance(key, str) else self._controller.uid_of(key[1], key[0]):
-                self._controller.schedule_for_secondary(uid, self.resource.kind, *source, low=low)
+                self._controller.schedule_for_secondary(uid, self.resource.kind, *source, change)
 
     def track(self, raw: Raw, is_late: bool) -> None:
         """
@@ -164,7 +164,7 @@ class Dependents:
         indexed = set(self._indexed((namespace, name)))
         keys = tuple(key for key in self.related(raw) if key not in indexed)
         if is_late:
-            self._trigger(keys, (namespace, name), low=True)  # a precaution: no change is known
+            self._trigger(keys, (namespace, name), None)
         elif keys:
             self._tracked[namespace, name] = keys
             if len(self._tracked) > _MAX_TRACKED:
@@ -174,15 +174,15 @@ class Dependents:
         """Return the primary objects that the deletion of the cached object with this name would trigger."""
         return self._keys.get(self._store.names().get(name, ""), ())
 
-    def end_list(self, namespace: str | None, is_initial: bool = False) -> None:
+    def end_list(self, namespace: str | None) -> None:
         """
         After a list, reconcile the primary objects of each secondary object that a handler has seen but the list lacks.
 
         The secondary object was probably deleted. If it was instead created after the list began, this costs one extra
-        reconcile. That is the usual case for an initial list, whose reconciles therefore have low priority.
+        reconcile, at low priority.
         """
         for name in [name for name in self._tracked if namespace in (None, name[0])]:
-            self._trigger(self._tracked.pop(name), name, low=is_initial)
+            self._trigger(self._tracked.pop(name), name, None)
 
     def forget(self, uid: str) -> None:
         """Remove a secondary object that was evicted from the cache from the index, without triggering a reconcile."""

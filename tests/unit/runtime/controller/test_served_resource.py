@@ -51,6 +51,9 @@ class Controller:
     def retry_dropped_changes(self):
         self.received.append("lost")
 
+    def raise_new_objects(self):
+        """Do nothing."""
+
     def stand_by(self):
         self.received.append("stand by")
 
