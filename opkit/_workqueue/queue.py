@@ -174,9 +174,10 @@ class _Line:
 
     def head(self) -> _Entry | None:
         """Return the entry that is due first, skipping stale ones."""
-        if len(self.heap) > len(self.sorted) + _SMALL:
-            self.sort()
         heap, line = self.heap, self.sorted
+        if heap and len(heap) > len(line) + _SMALL:
+            self.sort()
+            line = self.sorted
         while heap and heap[0][2].entry is not heap[0]:
             heapq.heappop(heap)
         while line and line[-1][2].entry is not line[-1]:
