@@ -115,12 +115,12 @@ class Process:
 
     def cpu(self) -> float:
         """Return the CPU seconds of the process and its descendants."""
-        return sum(map(_cpu, _family(self._process.pid))) / 1e9
+        return cpu_of(self._process.pid)
 
-    async def at_rest(self) -> float:
-        """Wait until the peer is idle, and return its CPU seconds."""
+    async def at_rest(self, idle: float = _REST) -> float:
+        """Wait until the peer uses at most `idle` CPU seconds in `_SETTLE` seconds, and return its CPU seconds."""
         used = -1.0
-        while (now := self.cpu()) - used > _REST:
+        while (now := self.cpu()) - used > idle:
             used = now
             await asyncio.sleep(_SETTLE)
         return now
@@ -142,12 +142,12 @@ def _family(pid: int) -> Iterator[int]:
                 yield from _family(int(child))
 
 
-def _cpu(pid: int) -> int:
-    """Return the CPU nanoseconds of all threads of a process."""
-    total = 0
-    for statistics in Path(f"/proc/{pid}/task").glob("*/schedstat"):
-        with contextlib.suppress(OSError):
-            total += int(statistics.read_text().split()[0])
+def cpu_of(pid: int) -> float:
+    """Return the CPU seconds of a process and its descendants, including threads that have exited."""
+    total = 0.0
+    for member in _family(pid):
+        with contextlib.suppress(OSError):  # the process has just exited
+            total += time.clock_gettime(~member << 3 | 2)  # Linux's clock_getcpuclockid(), which Python lacks
     return total
 
 
