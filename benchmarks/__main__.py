@@ -18,7 +18,7 @@ from typing import Any
 import click
 
 from benchmarks.measures import Row
-from benchmarks.operators import OPERATORS
+from benchmarks.operators import CREATE_OR_UPDATE, OPERATORS
 from benchmarks.options import Options
 from benchmarks.process import PEERS
 from benchmarks.rows import ROWS
@@ -26,9 +26,9 @@ from benchmarks.server import serving
 from benchmarks.table import render
 
 # Benchmarks that need no shared server.
-_SERVERLESS = frozenset({"queue", "sync", "memory", "shared", "typed", "page", "first"})
+_SERVERLESS = frozenset({"queue", "sync", "memory", "shared", "typed", "page", "first", "steady", "steady-scale"})
 
-_PEERS = (*PEERS, *OPERATORS[1:])
+_PEERS = (*PEERS, *OPERATORS[1:], CREATE_OR_UPDATE)
 
 _LIBRARIES = ("opkit", "kopf", "aiohttp", "uvloop")
 

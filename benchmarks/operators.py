@@ -1,5 +1,5 @@
 """
-Build the operators of the `work` benchmark, each written idiomatically for its framework.
+Build the operators of the `work` and `steady` benchmarks, each written idiomatically for its framework.
 
 Each command takes one more argument, the namespace to watch. `BENCHMARK_PARALLEL` sets its concurrency.
 """
@@ -9,8 +9,10 @@ from __future__ import annotations
 import asyncio
 import shutil
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Iterable
 from pathlib import Path
+
+from benchmarks.measures import Row
 
 _PEERS = Path(__file__).parent / "peers"
 
@@ -18,6 +20,11 @@ _PEERS = Path(__file__).parent / "peers"
 _TIMEOUT = 1800.0
 
 Command = tuple[str, ...]
+
+OPERATORS = ("opkit", "kopf", "controller-runtime", "JOSDK")
+
+# Only `steady` has this peer. "controller-runtime" uses server-side apply.
+CREATE_OR_UPDATE = "controller-runtime CreateOrUpdate"
 
 
 class NotBuilt(Exception):
@@ -63,18 +70,23 @@ def reason(output: str) -> str:
     return next((line for line in lines if "error" in line.lower()), lines[-1] if lines else "it does not say why")
 
 
-def _python(framework: str) -> Callable[[Path], Awaitable[Command]]:
-    async def command(_folder: Path) -> Command:
-        return (sys.executable, "-m", framework, "run", "-q", str(_PEERS / f"{framework}_work.py"), "-n")
+async def made(peer: str, folder: Path, row: str = "work") -> Command:
+    """Build a peer into the directory, and return the command of its operator for a benchmark. Raises `NotBuilt`."""
+    if peer == "controller-runtime":
+        return (*await _go(folder), row)
+    if peer == CREATE_OR_UPDATE:
+        return (*await _go(folder), f"{row}-create-or-update")
+    if peer == "JOSDK":
+        return (*await _java(folder), row)
+    return (sys.executable, "-m", peer, "run", "-q", str(_PEERS / f"{peer}_{row}.py"), "-n")
 
-    return command
 
-
-_MADE = {"opkit": _python("opkit"), "kopf": _python("kopf"), "controller-runtime": _go, "JOSDK": _java}
-
-OPERATORS = tuple(_MADE)
-
-
-async def made(peer: str, folder: Path) -> Command:
-    """Build a peer into the directory, and return its command. Raises `NotBuilt`."""
-    return await _MADE[peer](folder)
+async def commands_of(peers: Iterable[str], folder: Path, row: Row) -> dict[str, Command]:
+    """Return the command of each peer that can be built, and add a note to the row for the others."""
+    commands = {}
+    for peer in peers:
+        try:
+            commands[peer] = await made(peer, folder, row.name)
+        except NotBuilt as error:
+            row.notes.append(f"without {peer}: {error}")
+    return commands

@@ -26,6 +26,8 @@ _CONCURRENT = 16
 
 _DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
+_APIS = {"widgets": "/apis/example.com/v1", "deployments": "/apis/apps/v1"}
+
 
 def widget(name: str) -> dict[str, Any]:
     """Return an object that has 0.7 KB once it is stored."""
@@ -47,20 +49,34 @@ class Server:
     """Write and watch the benchmark's objects in one namespace."""
 
     def __init__(
-        self, kubeconfig: Path, url: str, session: aiohttp.ClientSession, kind: str, namespace: str = "default"
+        self,
+        kubeconfig: Path,
+        url: str,
+        session: aiohttp.ClientSession,
+        kind: str,
+        pids: tuple[int, ...],
+        namespace: str = "default",
     ) -> None:
         self.kubeconfig = kubeconfig
         self.kind = kind
+        self.pids = pids
+        """The processes of kube-apiserver and etcd. The embedded server has none."""
         self.namespace = namespace
-        self._path = f"/apis/example.com/v1/namespaces/{namespace}/widgets"
+        self._path = self._path_of("widgets")
         self._url = url
         self._session = session
         self.count = 0
         """The number of numbered objects."""
+        self.sent = 0
+        """The number of requests that this client has sent, except watches and requests for metrics."""
         self._extra: set[str] = set()
         self._touched = 0
 
+    def _path_of(self, plural: str) -> str:
+        return f"{_APIS.get(plural, '/api/v1')}/namespaces/{self.namespace}/{plural}"
+
     async def _send(self, method: str, path: str, body: Any = None, media_type: str = "application/json") -> Any:
+        self.sent += 1
         async with self._session.request(
             method, self._url + path, json=body, headers={"Content-Type": media_type}
         ) as response:
@@ -83,7 +99,7 @@ class Server:
         """Return a client for a new, empty namespace."""
         body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"generateName": "benchmark-"}}
         made = await self._send("POST", "/api/v1/namespaces", body)
-        return Server(self.kubeconfig, self._url, self._session, self.kind, made["metadata"]["name"])
+        return Server(self.kubeconfig, self._url, self._session, self.kind, self.pids, made["metadata"]["name"])
 
     async def grow(self, count: int) -> None:
         """Create the objects `w0`, `w1` and so on, until there are `count`."""
@@ -114,6 +130,21 @@ class Server:
         """Change the spec of the next object in turn."""
         await self._patch(f"w{number % self.count}", {"spec": {"n": number}})
 
+    async def roll_out(self, number: int) -> None:
+        """Change the status of the next object's Deployment in turn."""
+        condition = {
+            "type": "Progressing",
+            "status": "True",
+            "reason": "ReplicaSetUpdated",
+            "message": f"Step {number}",
+        }
+        status = {"observedGeneration": 1, "replicas": 2, "updatedReplicas": 2, "conditions": [condition]}
+        path = f"{self._path_of('deployments')}/w{number % self.count}/status"
+        await self._send("PATCH", path, {"status": status}, "application/merge-patch+json")
+
+    async def delete(self, plural: str, name: str) -> None:
+        await self._send("DELETE", f"{self._path_of(plural)}/{name}")
+
     async def touch(self, name: str) -> None:
         """Change one object's spec."""
         self._touched += 1
@@ -136,10 +167,15 @@ class Server:
                     yield event["object"]
             await asyncio.sleep(0.1)
 
-    async def children(self) -> dict[str, dict[str, str]]:
-        """Return the data of all ConfigMaps, by name."""
-        answer = await self._send("GET", f"/api/v1/namespaces/{self.namespace}/configmaps")
-        return {item["metadata"]["name"]: item.get("data", {}) for item in answer["items"]}
+    async def objects(self, plural: str) -> dict[str, dict[str, Any]]:
+        """Return all objects of a resource, by name."""
+        answer = await self._send("GET", self._path_of(plural))
+        return {item["metadata"]["name"]: item for item in answer["items"]}
+
+    async def metrics(self) -> str:
+        """Return kube-apiserver's metrics in the Prometheus text format."""
+        async with self._session.get(f"{self._url}/metrics", raise_for_status=True) as response:
+            return await response.text()
 
     async def apply_secrets(self, values: Mapping[str, str]) -> None:
         """Create or update Secrets, each with one base64-encoded value, by name."""
@@ -168,24 +204,25 @@ async def _all(items: list[Any], write: Callable[[Any], Awaitable[None]]) -> Non
 
 
 @contextlib.contextmanager
-def _started() -> Iterator[tuple[Path, str, str, ssl.SSLContext | None, str]]:
+def _started() -> Iterator[tuple[Path, str, str, ssl.SSLContext | None, str, tuple[int, ...]]]:
     assets = assets_from_environment()
     if assets is not None:
         with KubeServer(assets) as kube:
             context = ssl.create_default_context(cafile=kube.certificate)
-            yield kube.kubeconfig, kube.url, kube.token, context, "kube-apiserver"
+            pids = tuple(process._popen.pid for process in (kube._apiserver, kube._etcd) if process is not None)
+            yield kube.kubeconfig, kube.url, kube.token, context, "kube-apiserver", pids
     else:
         with EmbeddedCluster() as embedded:
-            yield embedded.kubeconfig, embedded.url, embedded.token, None, "opkit's embedded API server"
+            yield embedded.kubeconfig, embedded.url, embedded.token, None, "opkit's embedded API server", ()
 
 
 @contextlib.asynccontextmanager
 async def serving() -> AsyncIterator[Server]:
     """Start a server with the CRD and no objects."""
-    with _started() as (kubeconfig, url, token, context, kind):
+    with _started() as (kubeconfig, url, token, context, kind, pids):
         connector = aiohttp.TCPConnector(ssl=context if context is not None else True, limit=_CONCURRENT)
         headers = {"Authorization": f"Bearer {token}"}
         async with aiohttp.ClientSession(connector=connector, headers=headers) as session:
-            server = Server(kubeconfig, url, session, kind)
+            server = Server(kubeconfig, url, session, kind, pids)
             await server.define()
             yield server

@@ -27,6 +27,8 @@ ROWS = {
     "start": _of("start"),
     "first": _of("first"),
     "work": _of("work"),
+    "steady": _of("steady"),
+    "steady-scale": _of("steady_scale"),
     "live-refused": _of("live", "measure_refused"),
     "live-reconciled": _of("live", "measure_reconciled"),
     "latency": _of("latency"),

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.measures import Goal, Row
-from benchmarks.operators import OPERATORS, Command, NotBuilt, made
+from benchmarks.operators import OPERATORS, Command, commands_of
 from benchmarks.options import Options
 from benchmarks.process import PeerFailed, running
 from benchmarks.server import Server
@@ -41,22 +41,11 @@ async def measure(options: Options) -> Row:
     objects = options.size(200, 1_000, options.objects)
     row = Row("work", f"{objects:,} objects, each with a ConfigMap and a status to write", _GOALS)
     with tempfile.TemporaryDirectory(prefix="opkit-benchmarks-") as folder:
-        commands = await _commands(options, row, Path(folder))
+        commands = await commands_of(options.chosen(*OPERATORS[1:]), Path(folder), row)
         for _ in range(options.size(2, 3, options.rounds)):
             for peer, command in commands.items():
                 await _measure_one(options, row, peer, command, objects)
     return row
-
-
-async def _commands(options: Options, row: Row, folder: Path) -> dict[str, Command]:
-    """Return the command of each peer that can be built, and add a note for the others."""
-    commands = {}
-    for peer in options.chosen(*OPERATORS[1:]):
-        try:
-            commands[peer] = await made(peer, folder)
-        except NotBuilt as error:
-            row.notes.append(f"without {peer}: {error}")
-    return commands
 
 
 async def _measure_one(options: Options, row: Row, peer: str, command: Command, objects: int) -> None:
@@ -102,7 +91,7 @@ async def finished(bodies: AsyncGenerator[dict[str, Any]], objects: int, generat
 
 async def _check(server: Server, peer: str, specs: dict[int, int]) -> None:
     """Raise `PeerFailed` unless each object's ConfigMap matches its spec."""
-    children = await server.children()
-    wrong = [number for number, n in specs.items() if children.get(f"w{number}", {}).get("n") != str(n)]
+    children = await server.objects("configmaps")
+    wrong = [number for number, n in specs.items() if children.get(f"w{number}", {}).get("data", {}).get("n") != str(n)]
     if wrong:
         raise PeerFailed(f"{peer} left {len(wrong)} objects without the right ConfigMap")

@@ -1,0 +1,71 @@
+"""
+Check that the cost of restarting opkit grows no faster than the number of converged objects.
+
+The operator and the restart are those of `steady`. The sizes are one object, a tenth of the objects, and all of them.
+"Per object" divides the whole cost by the objects, so the fixed cost of a process can hide growth. "Marginal" compares
+the cost of one more object above the middle size with that below it. Both use the medians of the rounds.
+"""
+
+from __future__ import annotations
+
+import statistics
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+from benchmarks.converging import NEEDS_SERVER, check, converge, operating, settled
+from benchmarks.measures import Goal, Row
+from benchmarks.operators import made
+from benchmarks.options import Options
+from benchmarks.server import serving
+from opkit.testing._kube import assets_from_environment
+
+_GOALS = (Goal("wall per object, growth", 1.25), Goal("memory per object, growth", 1.25))
+
+# Each quantity's unit, and the unit of a thousandth of it.
+_UNITS = {"wall": ("s", "ms"), "cpu": ("s", "ms"), "memory": ("MB", "KB")}
+
+
+async def measure(options: Options) -> Row:
+    largest = max(3, options.size(1_000, 20_000, options.objects))
+    sizes = (1, max(2, largest // 10), largest)
+    row = Row("steady-scale", f"a restart with {sizes[1]:,} and {largest:,} converged objects", _GOALS)
+    if assets_from_environment() is None:
+        row.notes.append(NEEDS_SERVER)
+        return row
+    command = await made("opkit", Path(), "steady")
+    medians: dict[str, list[float]] = {quantity: [] for quantity in _UNITS}
+    setup = 0.0
+    async with serving() as root:
+        server = await root.apart()
+        for size in sizes:
+            began = time.monotonic()
+            await converge("opkit", command, server, size)
+            setup += time.monotonic() - began
+            rounds = []
+            for _ in range(options.size(2, 3, options.rounds)):
+                async with operating(
+                    "opkit", command, server, profile=options.profile_of(row.name, "opkit")
+                ) as process:
+                    wall = max(await settled(process, size)) - process.started
+                    rounds.append({"wall": wall, "cpu": process.cpu(), "memory": process.memory()})
+            await check("opkit", server)
+            for quantity, (unit, _) in _UNITS.items():
+                for figures in rounds:
+                    row.add("opkit", f"{quantity} at {size:,}", unit, figures[quantity])
+                medians[quantity].append(statistics.median(figures[quantity] for figures in rounds))
+    for quantity, costs in medians.items():
+        add_growth(row, quantity, sizes, costs)
+    row.notes.append(f"set-up took {setup:.0f} s")
+    return row
+
+
+def add_growth(row: Row, quantity: str, sizes: Sequence[int], costs: Sequence[float]) -> None:
+    """Add the average and the marginal cost of an object at the last two of three sizes, and the growth of each."""
+    average = [costs[index] / sizes[index] for index in (1, 2)]
+    marginal = [(costs[index] - costs[index - 1]) / (sizes[index] - sizes[index - 1]) for index in (1, 2)]
+    for name, (before, after) in ((f"{quantity} per object", average), (f"marginal {quantity}", marginal)):
+        for size, cost in zip(sizes[1:], (before, after), strict=True):
+            row.add("opkit", f"{name} at {size:,}", _UNITS[quantity][1], cost * 1000)
+        if before > 0:  # at small sizes, noise can exceed the marginal cost
+            row.add("opkit", f"{name}, growth", "", after / before)
