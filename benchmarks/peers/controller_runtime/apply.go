@@ -24,7 +24,7 @@ func applyChildren(ctx context.Context, c client.Client, widget *Widget) error {
 				WithPort(80).WithTargetPort(intstr.FromString("http"))))
 	container := corev1ac.Container().WithName("web").WithImage(widget.Spec.Image).
 		WithPorts(corev1ac.ContainerPort().WithName("http").WithProtocol(corev1.ProtocolTCP).WithContainerPort(8080)).
-		WithResources(corev1ac.ResourceRequirements().WithRequests(requests).WithLimits(limits)).
+		WithResources(corev1ac.ResourceRequirements().WithRequests(requests()).WithLimits(limits())).
 		WithReadinessProbe(corev1ac.Probe().WithPeriodSeconds(5).
 			WithHTTPGet(corev1ac.HTTPGetAction().WithPath("/healthz").WithPort(intstr.FromString("http"))))
 	for _, variable := range widget.Spec.Env {

@@ -7,12 +7,15 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// The values that the operators write to a widget's children.
+// The values of a widget's children. Each call returns a new map, because the client decodes responses into it.
 
-var (
-	requests = corev1.ResourceList{"cpu": resource.MustParse("100m"), "memory": resource.MustParse("128Mi")}
-	limits   = corev1.ResourceList{"memory": resource.MustParse("256Mi")}
-)
+func requests() corev1.ResourceList {
+	return corev1.ResourceList{"cpu": resource.MustParse("100m"), "memory": resource.MustParse("128Mi")}
+}
+
+func limits() corev1.ResourceList {
+	return corev1.ResourceList{"memory": resource.MustParse("256Mi")}
+}
 
 func labelsOf(widget *Widget) map[string]string {
 	return map[string]string{"app.kubernetes.io/name": "widget", "app.kubernetes.io/instance": widget.Name}

@@ -59,8 +59,7 @@ func mutateContainer(container *corev1.Container, widget *Widget) {
 	for _, variable := range widget.Spec.Env {
 		container.Env = append(container.Env, corev1.EnvVar{Name: variable.Name, Value: variable.Value})
 	}
-	// Copies, because the response is decoded into the child.
-	container.Resources.Requests, container.Resources.Limits = requests.DeepCopy(), limits.DeepCopy()
+	container.Resources.Requests, container.Resources.Limits = requests(), limits()
 	if container.ReadinessProbe == nil {
 		container.ReadinessProbe = &corev1.Probe{}
 	}
