@@ -7,7 +7,7 @@ import contextlib
 from pathlib import Path
 from typing import Any
 
-from benchmarks.operators import Command
+from benchmarks.operators import IDLE, Command
 from benchmarks.peers.children import RESOURCES, children_of
 from benchmarks.process import PeerFailed, Process, running
 from benchmarks.server import Server
@@ -18,9 +18,6 @@ NEEDS_SERVER = "not measured: set KUBEBUILDER_ASSETS to a folder with etcd and k
 
 # Enough concurrent runs to keep the server busy during set-up.
 _SETUP_PARALLEL = 32
-
-# CPU seconds: an idle JVM uses more than `Process.at_rest` allows by default.
-_IDLE = 0.05
 
 
 def operating(
@@ -68,7 +65,7 @@ async def settled(process: Process, objects: int) -> list[float]:
         await read()
     duplicates = asyncio.create_task(read_duplicates())
     try:
-        await process.until(process.at_rest(_IDLE))
+        await process.until(process.at_rest(IDLE))
     finally:
         duplicates.cancel()
     return times

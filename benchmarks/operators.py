@@ -19,6 +19,9 @@ _PEERS = Path(__file__).parent / "peers"
 # Seconds for a build that has to download and compile everything.
 _TIMEOUT = 1800.0
 
+# CPU seconds: an idle JVM uses more than `Process.at_rest` allows by default.
+IDLE = 0.05
+
 Command = tuple[str, ...]
 
 OPERATORS = ("opkit", "kopf", "controller-runtime", "JOSDK")

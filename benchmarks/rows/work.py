@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.measures import Goal, Row
-from benchmarks.operators import OPERATORS, Command, commands_of
+from benchmarks.operators import IDLE, OPERATORS, Command, commands_of
 from benchmarks.options import Options
 from benchmarks.process import PeerFailed, running
 from benchmarks.server import Server
@@ -67,7 +67,7 @@ async def _measure_one(options: Options, row: Row, peer: str, command: Command, 
         # Start watching first, so that the initial list is not part of the measurement.
         last = asyncio.create_task(finished(server.watch(), objects, generation=2))
         await asyncio.sleep(_REST)
-        before, began = await process.at_rest(), time.monotonic()
+        before, began = await process.at_rest(IDLE), time.monotonic()
         changes = range(objects, 2 * objects)
         await server.change(changes, server.respecify)
         ended = await process.until(last)
