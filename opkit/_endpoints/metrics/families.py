@@ -85,7 +85,7 @@ ALL = (
     Family(
         "workqueue_depth",
         "gauge",
-        "Number of reconcile requests in the work queue that are due but have not started.",
+        "Number of reconcile requests in the work queue that are due but have not started, of both priorities.",
         (*_QUEUE, "priority"),
     ),
     Family(

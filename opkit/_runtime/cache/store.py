@@ -274,11 +274,6 @@ class Store:
     def __contains__(self, uid: object) -> bool:
         return uid in self._seen
 
-    @property
-    def is_listing(self) -> bool:
-        """Return whether the cache is being filled by a list request that has not finished."""
-        return bool(self._listing)
-
     def statistics(self) -> StoreStatistics:
         return StoreStatistics(
             objects=len(self._seen),

@@ -107,7 +107,7 @@ def _ownable(resource: Resource, manifest: Raw, live: Raw, own: Raw) -> Raw:
 
 
 def _matches(own: Raw, others: list[Raw], sent: Any, stored: Any, live: Any, rules: MergeRules) -> bool:
-    """Return whether the fields in `own` are exactly those of `sent`, and have the same values in `stored` as in `live`."""
+    """Return whether `own` lists exactly the fields of `sent`, and they have equal values in `stored` and `live`."""
     unmatched = len(own) - ("." in own)
     if not unmatched:
         # The server looks for conflicts before it normalizes, so `0.5` takes a shared `500m` from its other owners.

@@ -595,7 +595,7 @@ def test_list_completes_while_a_write_is_in_flight(store):
     store.begin_write("a", "default")
     listed(store, body())
     store.end_write("a", "default", None)
-    assert not store.is_listing and store.statistics().members == 1
+    assert store.statistics().members == 1
 
 
 def test_object_listed_and_removed_during_a_write_is_never_reported(store):
