@@ -26,7 +26,9 @@ from benchmarks.server import serving
 from benchmarks.table import render
 
 # Benchmarks that need no shared server.
-_SERVERLESS = frozenset({"queue", "sync", "memory", "shared", "typed", "page", "first", "steady", "steady-scale"})
+_SERVERLESS = frozenset(
+    {"queue", "sync", "memory", "ownership", "shared", "typed", "page", "first", "steady", "steady-scale"}
+)
 
 _PEERS = (*PEERS, *OPERATORS[1:], CREATE_OR_UPDATE)
 

@@ -38,6 +38,7 @@ ROWS = {
     "sync": _of("sync"),
     "linear": _of("linear"),
     "memory": _of("memory"),
+    "ownership": _of("ownership"),
     "references": _of("secondaries", "measure_references"),
     "unrelated": _of("secondaries", "measure_memory"),
     "runtime": _of("runtime"),

@@ -28,7 +28,7 @@ async def measure(options: Options) -> Row:
     pages = list(_pages(objects))
     row.add("opkit", "on the wire", "bytes", sum(map(len, pages)) / objects)
     for peer, make in (("json.loads alone", _decoded), ("opkit", _stored)):
-        row.add(peer, "in memory", "bytes", _traced(functools.partial(make, pages)) / objects)
+        row.add(peer, "in memory", "bytes", traced(functools.partial(make, pages)) / objects)
     return row
 
 
@@ -45,7 +45,7 @@ def _stored(pages: list[bytes]) -> Store:
     return store
 
 
-def _traced(make: Any) -> float:
+def traced(make: Any) -> float:
     """Return the bytes that the function's result keeps allocated."""
     gc.collect()
     tracemalloc.start()
