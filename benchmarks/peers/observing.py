@@ -17,7 +17,7 @@ from typing import Any
 
 
 def _report(name: str) -> None:
-    print("seen", name, time.monotonic(), flush=True)
+    print(f"seen {name} {time.monotonic()}\n", end="", flush=True)  # one write, even if the output is unbuffered
 
 
 def _counting(target: int) -> Callable[[Any], None]:

@@ -189,10 +189,13 @@ class ResourceSelector:
 
     def matches(self, resource: Resource) -> bool:
         """Return whether this selector matches a resource. Use `select` to resolve multiple matches."""
-        return (
-            (self.group is None or self.group == resource.group)
-            and (resource.preferred if self.version is None else self.version == resource.version)
-            and (self.name in (resource.plural, resource.kind, resource.singular) or self.name in resource.shortcuts)
+        is_version = resource.preferred if self.version is None else self.version == resource.version
+        return is_version and self.matches_kind(resource)
+
+    def matches_kind(self, resource: Resource) -> bool:
+        """Return whether this selector matches a resource in any of its versions."""
+        return (self.group is None or self.group == resource.group) and (
+            self.name in (resource.plural, resource.kind, resource.singular) or self.name in resource.shortcuts
         )
 
     def select(self, resources: Iterable[Resource]) -> list[Resource]:

@@ -145,7 +145,10 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
     if value is None or isinstance(value, (str, int, float)):  # fast path for the most common values
         return value
     if isinstance(value, (dict, Mapping)):  # `dict` first, because the ABC check is slower
-        return {key if type(key) is str else _key(key): as_json(one, nulls=nulls) for key, one in value.items()}
+        copied = {}
+        for key, one in value.items():
+            copied[key if type(key) is str else _key(key)] = one if type(one) is str else as_json(one, nulls=nulls)
+        return copied
     if isinstance(value, (list, tuple)):
         return [as_json(one, nulls=nulls) for one in value]
     if is_library_object(value):  # first, because newer `kubernetes` models are pydantic models too

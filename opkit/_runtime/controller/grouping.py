@@ -7,7 +7,6 @@ Handlers that name a resource the same way, without a version or with the same o
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Sequence
 
 from opkit._core.api.body import Raw
@@ -34,9 +33,7 @@ def refers_to(selector: ResourceSelector, resource_key: ResourceKey, resource: R
     """
     Return whether a decorator's resource selector refers to `resource`, with the group, plural and version given.
     """
-    return resource_key_of(selector, resource) == resource_key and dataclasses.replace(
-        selector, version=resource.version
-    ).matches(resource)
+    return resource_key_of(selector, resource) == resource_key and selector.matches_kind(resource)
 
 
 class WatchedVersions:

@@ -67,15 +67,12 @@ class ManifestWriter(Protocol):
     ) -> Any: ...
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+@dataclasses.dataclass(eq=False, slots=True)
 class _Child:
     resource: Resource
     manifest: Raw
     is_create_only: bool
-
-    @property
-    def key(self) -> _Key:
-        return _key_of(self.resource, self.manifest)
+    key: _Key
 
     def other_owner(self, stored: Raw) -> Raw | None:
         """Return the stored child's controller, unless that is the handled object or a deleted one of its name."""
@@ -144,7 +141,8 @@ class ChildSync:
         if not isinstance(labels := meta.get("labels") or {}, dict):
             raise TypeError(f"cluster.sync(): metadata.labels must be a dict, not a {type(labels).__name__}")
         meta["labels"] = {**labels, GROUP_LABEL: label}
-        child = _Child(await self._cluster._complete(manifest, self._parent.raw), manifest, is_create_only)
+        resource = await self._cluster._complete(manifest, self._parent.raw)
+        child = _Child(resource, manifest, is_create_only, _key_of(resource, manifest))
         if child.key == _key_of(self._parent.resource, self._parent.raw):
             raise ValueError(f"cluster.sync(): {child} is the handled object, which can't own itself")
         self._check_watched(child)
@@ -153,11 +151,7 @@ class ChildSync:
     def _check_watched(self, child: _Child) -> None:
         """Raise `ValueError` unless a watch in `owns=` covers a child. Without one, it could never be pruned."""
         resource = child.resource
-        watches = [
-            one.watch
-            for one in self._parent.owned
-            if dataclasses.replace(one.resource, version=resource.version).matches(resource)
-        ]
+        watches = [one.watch for one in self._parent.owned if one.resource.matches_kind(resource)]
         if not watches:
             raise ValueError(
                 f"cluster.sync(): can't write {child}, because its kind is not in owns=; add {resource.kind_name!r} to "

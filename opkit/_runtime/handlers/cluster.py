@@ -14,7 +14,7 @@ import functools
 import math
 import re
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, get_args, overload
+from typing import Any, Literal, TypeVar, get_args, overload
 
 from opkit._client.transport.retries import own_conflict
 from opkit._core.api.body import Body, Raw, finalizers, identity, is_deleting, metadata, reference
@@ -33,12 +33,10 @@ from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_
 from opkit._runtime.handlers.run import Calls
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.delivery import Delivery
+from opkit._runtime.writer.no_op_applies import CachedApply, OwnedCache
 from opkit._runtime.writer.ownership import ApplyOwnership, controller_of
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, Conflict, NotFound
-
-if TYPE_CHECKING:
-    from opkit._runtime.writer.no_op_applies import CachedApply, OwnedCache
 
 T = TypeVar("T")
 
@@ -487,8 +485,6 @@ class Cluster:
     def _comparison(self, target: Resource, prepared: Raw, manager: str) -> CachedApply | None:
         if self._handled is None or self._owned_caches is None or not (caches := self._owned_caches(target)):
             return None
-        from opkit._runtime.writer.no_op_applies import CachedApply  # lazily, as for `OwnedCache`
-
         meta = metadata(prepared)
         return CachedApply(
             resource=target,
@@ -736,13 +732,18 @@ class Cluster:
 
     async def _complete(self, prepared: Raw, owner: AnyBody | None) -> Resource:
         """Add the namespace and the owner to a manifest, and return its resource."""
-        group, _, version = prepared["apiVersion"].rpartition("/")
-        # Resolve by kind, because a manifest does not contain the plural.
-        target = await self._server.resolve(ResourceSelector(name=prepared["kind"], group=group, version=version))
+        target = await self._server.resolve(_selector_of_kind(prepared["apiVersion"], prepared["kind"]))
         self._place(target, prepared["metadata"])
         if owner is not None:
             add_owner(prepared, body_of(owner))
         return target
+
+
+@functools.lru_cache(maxsize=256)
+def _selector_of_kind(api_version: str, kind: str) -> ResourceSelector:
+    """Return the selector for a manifest, which names its kind but not its plural."""
+    group, _, version = api_version.rpartition("/")
+    return ResourceSelector(name=kind, group=group, version=version)
 
 
 def _selector(resource: str | Sequence[str] | type[Object] | Watch) -> ResourceSelector:

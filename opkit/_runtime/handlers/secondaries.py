@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Collection, Iterable
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from typing import Any, Protocol, cast
 
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.protocol import Topology
@@ -24,10 +24,8 @@ from opkit._runtime.cache.store import Origin, Store
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Secondary
 from opkit._runtime.observers.observer import Write
+from opkit._runtime.writer.no_op_applies import OwnedCache
 from opkit.errors import ApiError, NotSynced
-
-if TYPE_CHECKING:
-    from opkit._runtime.writer.no_op_applies import OwnedCache
 
 # Seconds until a failed refresh is repeated, for handlers that catch NotSynced and so are not retried.
 _REFRESH_RETRY = 10.0

@@ -21,6 +21,7 @@ from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.sources.reader import SecondaryReader
 from opkit._runtime.sources.references import Referenced, ReferenceIndex
 from opkit._runtime.sources.secondary import Dependents, Name, named, owners
+from opkit._runtime.writer.no_op_applies import OwnedCache
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -41,9 +42,6 @@ class Link:
         reader = SecondaryReader(dependents, watch, runtime, secondaries.wake)
         secondaries.attach(reader)
         if self._can_skip_applies(runtime.settings):
-            # Imported lazily, because it imports the merge rules of the simulated server.
-            from opkit._runtime.writer.no_op_applies import OwnedCache
-
             cache = OwnedCache(watch.store, watch.progress, dependents.related, runtime.cluster)
             secondaries.owned_caches.append((reader, cache))
         if secondaries.is_used:

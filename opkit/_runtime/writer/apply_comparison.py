@@ -14,7 +14,7 @@ import functools
 import hashlib
 import json
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import Any
 
 from opkit._apiserver.builtins import decoding, types
 from opkit._apiserver.errors import DecodeError
@@ -25,73 +25,59 @@ from opkit._core.api.patches import same
 from opkit._core.api.resource import Resource
 
 _MISSING: Any = object()
+_LEAF: Raw = {}
+_SCALARS = (str, int, bool)
 
 # Malformed data from a handler, a schema or the cache must lead to a request, which the server then judges.
 _MALFORMED = (AttributeError, LookupError, TypeError, ValueError, RecursionError, DecodeError)
 
 
-class Fields(NamedTuple):
-    """Pair the FieldsV1 tree of an apply's field manager with those of the object's other managers."""
+class KindModel:
+    """Compare applies with the objects of one kind, as the API server would merge and store them."""
 
-    own: Raw
-    others: list[Raw]
+    def __init__(self, resource: Resource, schema: Raw | None = None) -> None:
+        """Create the model from the kind's Go type, or else from its OpenAPI v3 schema."""
+        self._resource = resource
+        self._rules: MergeRules = SchemaRules(schema or {}, is_root=True)
+        self._normalize: Callable[[Raw, list[str]], Raw] | None = None
+        """A function that returns a manifest as it would be stored, and adds the fields that it drops to the list."""
+        if (builtin := types.kind_type(resource.api_version, resource.kind)) is not None:
+            self._rules, self._normalize = type_rules(builtin.name), functools.partial(decoding.decode, builtin.name)
+        elif schema is not None:
+            self._normalize = lambda body, dropped: SchemaNode(schema, is_root=True).complete(body, dropped)
 
+    @property
+    def needs_schema(self) -> bool:
+        """Return whether the kind's defaults and atomic maps are unknown."""
+        return self._normalize is None
 
-class KindModel(NamedTuple):
-    """Describe how the API server merges and stores the objects of one kind."""
+    def is_no_op(self, manifest: Raw, live: Raw, own: Raw, others: list[Raw]) -> bool:
+        """
+        Return whether an apply certainly changes neither the values of `live` nor their ownership.
 
-    rules: MergeRules
-    normalize: Callable[[Raw, list[str]], Raw] | None = None
-    """A function that returns a manifest as it would be stored, and adds the fields that it drops to the list."""
-
-
-UNKNOWN_KIND = KindModel(SchemaRules({}, is_root=True))
-
-
-@functools.cache
-def builtin_model(api_version: str, kind: str) -> KindModel | None:
-    """Return the model of a built-in kind, or `None` if opkit does not know its Go type."""
-    if (found := types.kind_type(api_version, kind)) is None:
-        return None
-    return KindModel(type_rules(found.name), functools.partial(decoding.decode, found.name))
-
-
-def schema_model(schema: Raw) -> KindModel:
-    """Return the model of a kind with this OpenAPI v3 schema."""
-    return KindModel(SchemaRules(schema, is_root=True), SchemaNode(schema, is_root=True).complete)
-
-
-def is_no_op(resource: Resource, manifest: Raw, live: Raw, fields: Fields, model: KindModel) -> bool:
-    """Return whether an apply certainly changes neither the values of `live` nor their ownership."""
-    try:
-        sent = _ownable(resource, manifest, live, fields.own)
-        if _matches(*fields, sent, sent, live, model.rules):
-            return True
-        if model.normalize is None:
+        `own` is the FieldsV1 tree of the apply's field manager, and `others` are those of the other managers.
+        """
+        try:
+            sent = _ownable(self._resource, manifest, live, own)
+            if _matches(own, others, sent, sent, live, self._rules):
+                return True
+            if self._normalize is None:
+                return False
+            dropped = decoding.DroppedFields()
+            stored = self._normalize(sent, dropped)
+            # The server may know a field that the model does not.
+            return not dropped and _matches(own, others, sent, stored, live, self._rules)
+        except _MALFORMED:
             return False
-        dropped = decoding.DroppedFields()
-        stored = model.normalize(sent, dropped)
-        # The server may know a field that the model does not.
-        return not dropped and _matches(*fields, sent, stored, live, model.rules)
-    except _MALFORMED:
-        return False
 
-
-def outcome_digest(resource: Resource, manifest: Raw, live: Raw, fields: Fields) -> bytes | None:
-    """Return a digest of a manifest and of all that its apply depends on, or `None` if something is malformed."""
-    try:
-        sent = _ownable(resource, manifest, live, fields.own)
-        state = json.dumps([fields.own, _extract(*fields, sent, live)], sort_keys=True)
-        return hashlib.sha256(serialize(manifest) + state.encode()).digest()
-    except _MALFORMED:
-        return None
-
-
-def has_empty_value(value: Any) -> bool:
-    """Return whether a manifest contains a null, an empty map or an empty list."""
-    if isinstance(value, (dict, list)):
-        return not value or any(map(has_empty_value, value.values() if isinstance(value, dict) else value))
-    return value is None
+    def digest(self, manifest: Raw, live: Raw, own: Raw, others: list[Raw]) -> bytes | None:
+        """Return a digest of a manifest and of all that its apply depends on, or `None` if something is malformed."""
+        try:
+            sent = _ownable(self._resource, manifest, live, own)
+            state = json.dumps([own, _extract(own, others, sent, live)], sort_keys=True)
+            return hashlib.sha256(serialize(manifest) + state.encode()).digest()
+        except _MALFORMED:
+            return None
 
 
 def _ownable(resource: Resource, manifest: Raw, live: Raw, own: Raw) -> Raw:
@@ -118,15 +104,17 @@ def _matches(own: Raw, others: list[Raw], sent: Any, stored: Any, live: Any, rul
         return False
     for name, value in sent.items():
         step = "f:" + name
-        below, shared = own.get(step), others and _below(others, step)
-        normal, found = stored.get(name, _MISSING), live.get(name, _MISSING)
+        below, found = own.get(step), live.get(name, _MISSING)
+        if below == _LEAF and type(value) is type(found) in _SCALARS and value == found:  # the most common case
+            unmatched -= 1
+            continue
+        shared, normal = others and _below(others, step), stored.get(name, _MISSING)
         if below is None:
             if not _is_ignored(value, value if shared else normal, found, rules.field(name)):
                 return False
-            continue
-        unmatched -= 1
-        is_same_string = type(value) is str and value == found and not below  # the most common case
-        if not is_same_string and not _matches(below, shared, value, normal, found, rules.field(name)):
+        elif _matches(below, shared, value, normal, found, rules.field(name)):
+            unmatched -= 1
+        else:
             return False
     return not unmatched
 
@@ -155,35 +143,35 @@ def _leaf_matches(sent: Any, stored: Any, live: Any, rules: MergeRules) -> bool:
 def _items_match(own: Raw, others: list[Raw], sent: list[Any], stored: Any, live: Any, rules: MergeRules) -> bool:
     """Compare a keyed list or a set. An apply also restores the order of its items, but ignores other items."""
     found = _owned_items(own, live)
-    if found is None or len(found) != len(sent):
+    if found is None or not len(found) == len(sent) == len(stored):
         return False
     # The keys need no comparison of their own: each is either an owned field, or a default as in the last apply.
-    return all(
-        _matches(own[step], others and _below(others, step), one, normal, item, rules)
-        for (step, item), one, normal in zip(found, sent, stored, strict=True)
-    )
+    for index, (step, item) in enumerate(found):
+        if not _matches(own[step], others and _below(others, step), sent[index], stored[index], item, rules):
+            return False
+    return True
 
 
 def _owned_items(own: Raw, live: Any) -> list[tuple[str, Any]] | None:
     """Return the step and the value of each owned list item, or `None` unless the list has each exactly once."""
-    steps = {_identity(step): step for step in own if step != "."}
-    names, *other_names = {names for names, _ in steps}
-    if other_names or type(live) is not list:
+    if type(live) is not list:
         return None
-    keys = [(names, tuple(map(item.get, names)) if names else item) for item in live]
-    found = [(steps[key], item) for key, item in zip(keys, live, strict=True) if key in steps]
-    return found if len(found) == len(dict(found)) == len(steps) else None
+    names, steps = _parse_items(tuple(own))
+    found = []
+    for item in live:
+        if (step := steps.get(tuple(map(item.get, names)) if names else item)) is not None:
+            found.append((step, item))
+    return found if len(found) == len(dict(found)) == len(own) - ("." in own) else None
 
 
 @functools.lru_cache(maxsize=1024)
-def _identity(step: str) -> tuple[tuple[str, ...], Any]:
-    """Return the names and values of the keys in a `k:` step, or no names and the value of a `v:` step."""
-    if step.startswith("k:"):
-        key = json.loads(step[2:])
-        return tuple(key), tuple(key.values())
-    if step.startswith("v:"):
-        return (), json.loads(step[2:])
-    raise ValueError(f"{step} is not a list item")
+def _parse_items(steps: tuple[str, ...]) -> tuple[tuple[str, ...], dict[Any, str]]:
+    """Return the names of a list's keys (none for a set), and each item's step by its key values or its value."""
+    items = {step: json.loads(step[2:]) for step in steps if step != "."}
+    if all(step.startswith("v:") for step in items):
+        return (), {value: step for step, value in items.items()}
+    (names,) = {tuple(key) for key in items.values()}  # raises if an item lacks an optional key
+    return names, {tuple(key.values()): step for step, key in items.items()}
 
 
 def _extract(own: Raw, others: list[Raw], sent: Any, live: Any) -> Any:

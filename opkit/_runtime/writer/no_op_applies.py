@@ -13,6 +13,7 @@ import dataclasses
 import logging
 import math
 from collections.abc import Callable, Collection, Sequence
+from typing import TYPE_CHECKING, NamedTuple
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.protocol import ClusterApi
@@ -20,22 +21,22 @@ from opkit._core.api.resource import Resource
 from opkit._runtime.cache.applied_fields import relevant_entries
 from opkit._runtime.cache.progress import WatchProgress, version_number
 from opkit._runtime.cache.store import Store
-from opkit._runtime.writer.apply_comparison import (
-    UNKNOWN_KIND,
-    Fields,
-    KindModel,
-    builtin_model,
-    has_empty_value,
-    is_no_op,
-    outcome_digest,
-    schema_model,
-)
 from opkit.errors import ApiError
+
+if TYPE_CHECKING:
+    from opkit._runtime.writer.apply_comparison import KindModel
 
 logger = logging.getLogger("opkit.objects")
 
 # Seconds until a missing schema is requested again. The server publishes that of a new CRD with a delay.
 _SCHEMA_RETRY = 300.0
+
+
+class _Fields(NamedTuple):
+    """Pair the FieldsV1 tree of an apply's field manager with those of the object's other managers."""
+
+    own: Raw
+    others: list[Raw]
 
 
 class OwnedCache:
@@ -49,25 +50,27 @@ class OwnedCache:
         self.progress = progress
         self.owners = owners
         self._cluster = cluster
-        self._fetched: dict[Resource, KindModel] = {}
+        self._models: dict[Resource, KindModel] = {}
         self._tried = -math.inf
         self._fetching = asyncio.Lock()
         store.keeps_applied_fields = True
 
     def model(self, resource: Resource) -> KindModel:
         """Return the merge rules and defaults of the kind, as far as they are known."""
-        return builtin_model(resource.api_version, resource.kind) or self._fetched.get(resource, UNKNOWN_KIND)
+        if (model := self._models.get(resource)) is None:
+            model = self._models[resource] = _model(resource)
+        return model
 
     async def fetch_model(self, resource: Resource) -> None:
         """Request the OpenAPI schema of the kind, unless it is known or was requested recently."""
         async with self._fetching:
             now = asyncio.get_running_loop().time()
-            if resource in self._fetched or now < self._tried + _SCHEMA_RETRY:
+            if not self.model(resource).needs_schema or now < self._tried + _SCHEMA_RETRY:
                 return
             self._tried = now
             try:
                 if (schema := await self._cluster.schema(resource)) is not None:
-                    self._fetched[resource] = schema_model(schema)
+                    self._models[resource] = _model(resource, schema)
             except ApiError as error:
                 logger.debug("Can't read the OpenAPI schema of %s, so fewer applies are skipped: %s", resource, error)
 
@@ -97,7 +100,7 @@ class CachedApply:
         self._owned_before = fields.own
         if self._is_no_op(cache, child, fields):
             return child
-        if cache.model(self.resource) is not UNKNOWN_KIND:
+        if not cache.model(self.resource).needs_schema:
             return None
         await cache.fetch_model(self.resource)
         found = self._find(has_former_manager)  # the cache may have changed in the meantime
@@ -108,14 +111,14 @@ class CachedApply:
         if (fields := self._fields(relevant_entries(managed_fields))) is None:
             return
         # With a map's last field, the server removes the map itself. Only the next apply adds it back as an empty one.
-        is_final = is_new or fields.own == self._owned_before or not has_empty_value(self.manifest)
+        is_final = is_new or fields.own == self._owned_before or not _has_empty_value(self.manifest)
         for cache in self.caches:
-            digest = None
-            if is_final and not is_no_op(self.resource, self.manifest, response, fields, cache.model(self.resource)):
-                digest = outcome_digest(self.resource, self.manifest, response, fields)
+            model, digest = cache.model(self.resource), None
+            if is_final and not model.is_no_op(self.manifest, response, *fields):
+                digest = model.digest(self.manifest, response, *fields)
             cache.store.remember_outcome(identity(response), self.manager, digest)
 
-    def _find(self, has_former_manager: Callable[[list[Raw]], bool]) -> tuple[OwnedCache, Raw, Fields] | None:
+    def _find(self, has_former_manager: Callable[[list[Raw]], bool]) -> tuple[OwnedCache, Raw, _Fields] | None:
         """Return the cache, the body and the managed fields of the child, if they can be trusted."""
         meta = metadata(self.manifest)
         for cache in self.caches:
@@ -133,16 +136,30 @@ class CachedApply:
                     return cache, child, fields
         return None
 
-    def _fields(self, entries: list[Raw]) -> Fields | None:
+    def _fields(self, entries: list[Raw]) -> _Fields | None:
         """Split `managedFields` into those of this apply's manager and the others. Return `None` if it has none."""
         wanted = {"manager": self.manager, "operation": "Apply", "apiVersion": self.resource.api_version}
         for entry in entries:
             if wanted.items() <= entry.items() and "subresource" not in entry:
-                return Fields(entry["fieldsV1"], [other["fieldsV1"] for other in entries if other is not entry])
+                return _Fields(entry["fieldsV1"], [other["fieldsV1"] for other in entries if other is not entry])
         return None
 
-    def _is_no_op(self, cache: OwnedCache, child: Raw, fields: Fields) -> bool:
-        outcome = cache.store.outcome(identity(child), self.manager)
-        if outcome is not None and outcome == outcome_digest(self.resource, self.manifest, child, fields):
+    def _is_no_op(self, cache: OwnedCache, child: Raw, fields: _Fields) -> bool:
+        model, outcome = cache.model(self.resource), cache.store.outcome(identity(child), self.manager)
+        if outcome is not None and outcome == model.digest(self.manifest, child, *fields):
             return True
-        return is_no_op(self.resource, self.manifest, child, fields, cache.model(self.resource))
+        return model.is_no_op(self.manifest, child, *fields)
+
+
+def _model(resource: Resource, schema: Raw | None = None) -> KindModel:
+    # Imported lazily, because it imports parts of the simulated server, which most operators never need.
+    from opkit._runtime.writer.apply_comparison import KindModel
+
+    return KindModel(resource, schema)
+
+
+def _has_empty_value(value: object) -> bool:
+    """Return whether a manifest contains a null, an empty map or an empty list."""
+    if isinstance(value, (dict, list)):
+        return not value or any(map(_has_empty_value, value.values() if isinstance(value, dict) else value))
+    return value is None

@@ -15,6 +15,7 @@ import dataclasses
 import functools
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import cast
 
 from opkit._client.transport.retries import is_version_on_create, own_conflict
 from opkit._core.api.body import Raw, metadata, reference
@@ -62,7 +63,10 @@ class ApplyOwnership:
 
 def controller_of(raw: Raw) -> Raw | None:
     """Return the owner reference of an object's controller."""
-    return next((one for one in metadata(raw).get("ownerReferences") or () if one.get("controller")), None)
+    for one in metadata(raw).get("ownerReferences") or ():
+        if one.get("controller"):
+            return cast(Raw, one)
+    return None
 
 
 def already_owned(child: Raw, controller: Raw, cls: type[AlreadyOwned] = AlreadyOwned) -> AlreadyOwned:
@@ -76,6 +80,8 @@ def already_owned(child: Raw, controller: Raw, cls: type[AlreadyOwned] = Already
 
 def has_same_name(one: Raw, other: Raw) -> bool:
     """Return whether two owner references have the same API group, kind and name."""
+    if one == other:
+        return True
     keys = {(str(ref.get("apiVersion")).rpartition("/")[0], ref.get("kind"), ref.get("name")) for ref in (one, other)}
     return len(keys) == 1
 

@@ -28,12 +28,12 @@ from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, Origin
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.writer.field_managers import is_last_writer
+from opkit._runtime.writer.no_op_applies import CachedApply
 from opkit._runtime.writer.ownership import ApplyOwnership, ChildWriter
 from opkit.errors import ApiError, NotFound, not_leading
 
 if TYPE_CHECKING:
     from opkit._client.injected.writes import ClientWrite
-    from opkit._runtime.writer.no_op_applies import CachedApply
 
 
 def version_of(raw: Raw) -> object:
