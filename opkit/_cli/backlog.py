@@ -166,7 +166,7 @@ def _entry_row(one: Waiting) -> Sequence[str]:
     else:
         state = f"in {duration(request.due)}" if request.due > 0 else f"due for {duration(-request.due)}"
     why = ", ".join(sorted(request.triggers))
-    if entry.priority == 1:  # a resync is always low
+    if entry.priority == 1:  # priority 2 is a resync, which the triggers already show
         why += "; low priority"
     if entry.returns:
         why += f"; {entry.returns} {'claim' if entry.returns == 1 else 'claims'} expired"

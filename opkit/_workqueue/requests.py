@@ -22,6 +22,8 @@ memory.
 """
 
 _RETRY = Trigger.RETRY
+_FOLLOW_UPS = frozenset({Trigger.RETRY, Trigger.REQUEUE})
+_LISTS = frozenset({Trigger.ADDED, Trigger.SECONDARY})
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -98,7 +100,7 @@ def merge(waiting: Request, arriving: Request) -> bool:
     cause an early reconcile; the attempt number and the time of the retry are kept.
 
     A high-priority request that is due raises a low-priority one (see `Request.listed`), and the result is ordered by
-    its due time. One that is scheduled for later does not.
+    its due time. A manual trigger for later does not, and a list lowers a waiting retry or requeue.
 
     ```python
     from opkit.queue import Request, merge
@@ -147,12 +149,17 @@ def merge(waiting: Request, arriving: Request) -> bool:
 
 def _merge_priorities(waiting: Request, arriving: Request, before: float) -> None:
     """Set the priority of `waiting` after merging requests of both priorities. `before` is its previous due time."""
-    due, triggers = (arriving.due, arriving.triggers) if waiting.listed else (before, waiting.triggers)
+    high, low, due = (arriving, waiting, arriving.due) if waiting.listed else (waiting, arriving, before)
     now = waiting.requested = max(waiting.requested, arriving.requested)
+    is_follow_up = high.triggers <= _FOLLOW_UPS
+    if is_follow_up and not low.triggers.isdisjoint(_LISTS):
+        # A restart lowers the retries and requeues in a shared queue, as it discards those in memory.
+        waiting.listed = True
+        return
     if waiting.due < due <= now:
         waiting.due = due  # the time spent at low priority must not put it ahead of earlier changes
-    # Otherwise a restart would give high priority to every object that has a requeue stored in a shared queue.
-    waiting.listed = waiting.due < due and triggers.isdisjoint(CHANGES)
+    # A manual trigger for later does not raise a run that is due now.
+    waiting.listed = waiting.due < due and not is_follow_up and high.triggers.isdisjoint(CHANGES)
 
 
 def _resets_backoff(one: Request, other: Request) -> bool:

@@ -24,6 +24,10 @@ class LowPriorityRuns:
             if len(self._origins) > _RECENT_RUNS:
                 self._origins.popitem(last=False)
 
+    def forget(self, origin: Origin) -> None:
+        """Give high priority to whatever later writes with this origin trigger."""
+        self._origins.pop(origin, None)
+
     def caused(self, change: Change) -> bool:
         """Return whether a low-priority run wrote a change. A deletion always has high priority."""
         if change.origin not in self._origins or change.type is ChangeType.DELETED:

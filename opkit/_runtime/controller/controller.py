@@ -168,7 +168,7 @@ _FINALIZER = frozenset({Trigger.FINALIZER})
 class Polls(Protocol):
     """Tell a poller (the timer that calls an `@opkit.poll` handler) when an object is first seen or was reconciled."""
 
-    def note_first_seen(self, uid: str) -> None: ...
+    def note_first_seen(self, uid: str, *, is_listed: bool) -> None: ...
 
     def note_run(self, uid: str) -> None: ...
 
@@ -313,7 +313,7 @@ class Controller:
                 return
             change = seen
         if change.type is ChangeType.ADDED and (self._deletions is not None or self._shared.polls):
-            self._on_added(change.uid)
+            self._on_added(change.uid, is_listed=change.listed)
         errors = self._errors
         if errors.group.by_type and change.type is ChangeType.UPDATED and errors.is_echo(change.body, change.old):
             if change.origin is None and self._is_late_error(change):
@@ -362,12 +362,12 @@ class Controller:
     def _selects(self, raw: Raw) -> bool:
         return (self._fields is None or self._fields.matches(raw)) and self.view.selects(raw)
 
-    def _on_added(self, uid: str) -> None:
+    def _on_added(self, uid: str, *, is_listed: bool) -> None:
         """Cancel any pending delete handler call for an added object, and notify the poll handlers."""
         if self._deletions is not None:
             self._deletions.cancel(uid)
         for poll in self._shared.polls:
-            poll.note_first_seen(uid)
+            poll.note_first_seen(uid, is_listed=is_listed)
 
     def retry_dropped_changes(self) -> None:
         """
@@ -427,10 +427,9 @@ class Controller:
             return False  # in the low-priority share, a recreated object could overtake its predecessor's handler
         return self._listed.can_wait(change.uid, change.body) if change.listed else self._low_runs.caused(change)
 
-    def is_low_priority(self, uid: str) -> bool:
-        """Return whether an object's active run, or else its queued one, has low priority. It has if there is none."""
-        request = self._coordinator.running_request(uid) or self.controller_queue.queue.get(uid)
-        return request is None or request.listed
+    def _runs_at_low_priority(self, uid: str) -> bool:
+        """Return whether an object is being reconciled at low priority."""
+        return (request := self._coordinator.running_request(uid)) is not None and request.listed
 
     def add(self, request: Request, now: float) -> bool:
         """Add a reconcile request to this controller's work queue, and return whether the queue accepted it."""
@@ -472,7 +471,7 @@ class Controller:
         """Take over an object whose shard moved to this replica, and reconcile it as if it were new."""
         self._decision_log.open(uid)
         if self.schedule(uid, 0.0, Trigger.ADDED):
-            self._on_added(uid)
+            self._on_added(uid, is_listed=True)
 
     def _end(self, change: Change) -> None:
         """
@@ -485,6 +484,7 @@ class Controller:
         self.results.forget(uid)
         self.predicates.forget(uid)
         self._loops.forget(uid)
+        self._low_runs.forget((self.full_name, uid))  # a delete handler's writes have the same origin
         self.secondaries.forget(uid)
 
     def has_pending_delete(self, uid: str) -> bool:
@@ -620,7 +620,7 @@ class Controller:
         Queue a reconcile of a cached object, and return whether it was queued. `afresh` bypasses the retry backoff.
 
         Unless `low` sets the priority, a manual trigger is high, `ADDED` counts as listed, and any other trigger
-        continues the object's work at the same priority.
+        continues the object's work at the same priority. A requeue after the run has ended is high.
         """
         raw = self.store.get(uid)
         if raw is None or not self.view.matches(raw) or not self.is_ours(raw):
@@ -631,8 +631,11 @@ class Controller:
             request.listed = low
         elif trigger is Trigger.ADDED:  # part of a bulk add: a failover or a shard handover
             request.listed = self._listed.can_wait(uid, raw)
+        elif trigger is Trigger.REQUEUE:
+            request.listed = self._runs_at_low_priority(uid)
         elif trigger is not Trigger.MANUAL:
-            request.listed = self.is_low_priority(uid)
+            work = self._coordinator.running_request(uid) or self.controller_queue.queue.get(uid)
+            request.listed = work is None or work.listed
         return self.add(request, now)
 
     def schedule_for_secondary(
@@ -655,7 +658,7 @@ class Controller:
 
         `by` is the UID of the object whose run requests this, and passes on its priority.
         """
-        low = by is not None and self.is_low_priority(by)
+        low = by is not None and self._runs_at_low_priority(by)
         return (uid := self.uid_of(name, namespace)) is not None and self.schedule(uid, after, trigger, low=low)
 
     def uid_of(self, name: str, namespace: str | None) -> str | None:

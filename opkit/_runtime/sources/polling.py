@@ -61,6 +61,8 @@ class PolledValues:
     """
     failed: bool = False
     """Whether the poll handler has failed, or was in backoff, since the object's last reconcile."""
+    is_listed: bool = False
+    """Whether the object existed before this process handled it, so that its first value is not known to be new."""
 
     def note_run(self, now: Moment, *, is_in_backoff: bool = False) -> None:
         """
@@ -174,7 +176,7 @@ class Poller:
         """Call the poll handler whenever it is due, until cancelled."""
         for controller in self._served.controllers:
             for uid in controller.store:
-                self.note_first_seen(uid)
+                self.note_first_seen(uid, is_listed=True)
         if not self._poll.each:
             self._request_poll(_ALL)
         try:
@@ -198,10 +200,10 @@ class Poller:
                 await self._end_calls()
                 raise
 
-    def note_first_seen(self, uid: str) -> None:
+    def note_first_seen(self, uid: str, *, is_listed: bool) -> None:
         """Schedule an immediate poll handler call for an object that is seen for the first time."""
         if uid not in self._polled:
-            self._polled[uid] = PolledValues()
+            self._polled[uid] = PolledValues(is_listed=is_listed)
             self._request_poll(uid if self._poll.each else _ALL)
 
     def note_run(self, uid: str) -> None:
@@ -350,14 +352,14 @@ class Poller:
 
     def _take(self, uid: str, value: Any, begun: Moment) -> None:
         try:
-            is_first = self._polled[uid].polled is _UNKNOWN  # then no change is known, and the reconcile can wait
+            can_wait = self._polled[uid].is_listed and self._polled[uid].polled is _UNKNOWN
             is_changed = self._polled[uid].take(None if value is _MISSING else (value,), begun)
         except Exception as error:  # a value that can't be copied
             logger.error("The value that the poll %s returned can't be stored: %s", self.name, describe(error))
             return
         if is_changed:
             for controller in self._served.controllers:
-                if controller.schedule(uid, 0.0, Trigger.POLL, low=is_first) and self._runtime.queue_client is not None:
+                if controller.schedule(uid, 0.0, Trigger.POLL, low=can_wait) and self._runtime.queue_client is not None:
                     self._polled[uid].note_queued()
 
     def _body(self, uid: str) -> Raw | None:

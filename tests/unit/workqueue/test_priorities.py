@@ -264,6 +264,83 @@ def test_runs_that_a_low_priority_run_causes_are_low(app, event_injector, how):
     assert app.ahead_of("new", op) == 0
 
 
+@pytest.mark.rule("4.12")
+@pytest.mark.parametrize("how", ["retry meets a low requeue", "requeue after the run"])
+def test_follow_up_of_a_new_object_stays_high(app, start, how):
+    failed = []
+
+    @opkit.reconcile(*WEBAPPS, registry=app.registry)
+    async def reconcile(name, requeue):
+        if name != "new" and failed == ["new"] and how == "retry meets a low requeue":
+            failed.append(requeue(name="new"))
+        await app.run(name)
+        if name == "new" and not failed:
+            failed.append(name)
+            if how == "retry meets a low requeue":
+                raise opkit.TemporaryError("not yet", delay=5)
+            asyncio.get_running_loop().call_later(3, requeue)
+
+    op = start()
+    populate(op)
+    op.advance(2.5)
+    op.add("webapps", "new")
+    assert app.ahead_of("new", op) <= 2
+    assert app.ahead_of("new", op) <= 8
+
+
+@pytest.mark.rule("4.10")
+def test_first_polled_value_of_a_new_object_is_high(app, event_injector):
+    app.handle()
+    reconciled = set()
+    app.result = reconciled.add
+
+    @opkit.poll(of=WEBAPPS, each=True, interval=5, registry=app.registry)
+    async def poll(name):
+        if name == "new" and name not in reconciled:
+            raise RuntimeError("not created yet")
+        return 1
+
+    op = event_injector(app.registry, settings(parallel__limit=1))
+    populate(op)
+    op.advance(2.5)
+    op.add("webapps", "new")
+    assert app.ahead_of("new", op) <= 2
+    assert app.ahead_of("new", op) <= 20
+
+
+@pytest.mark.rule("4.12")
+def test_write_of_a_delete_handler_triggers_a_high_priority_run(app, event_injector):
+    app.handle()
+
+    @opkit.delete(*WEBAPPS, registry=app.registry)
+    async def deleted(cluster):
+        await cluster.patch("webapps", OLD[-1], "default", {"spec": {"n": 1}})
+
+    op = event_injector(app.registry, settings(parallel__limit=1))
+    old = populate(op)
+    op.advance(3.5)
+    op.delete(old[OLD[0]])
+    assert app.ahead_of(OLD[-1], op) <= 3
+
+
+@pytest.mark.rule("4.13", "19.10")
+def test_overdue_requeues_in_a_shared_queue_have_low_priority_after_a_restart(app):
+    app.handle(owns=["configmaps"])
+    app.seconds, app.result = lambda name: 0.01, lambda name: opkit.success(requeue_after=100)
+    chosen = settings(parallel__limit=1)
+    with Group(app.registry, chosen, role=chosen.queue.role) as op:
+        op.advance(1)
+        populate(op, owned=["configmaps"])
+        op.advance(10)
+        for entry in op.data.waiting.values():
+            entry.request.due -= 120  # as after two minutes of downtime
+        app.seconds = lambda name: 1.0
+        op.restart(kill=True)
+        op.advance(2.5)
+        op.add("webapps", "new")
+        assert app.ahead_of("new", op) <= 2
+
+
 @pytest.mark.rule("4.13")
 def test_raised_object_is_ordered_by_the_time_of_its_change(app, start):
     app.handle()
