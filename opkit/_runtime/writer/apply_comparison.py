@@ -26,6 +26,7 @@ from opkit._core.api.resource import Resource
 
 _MISSING: Any = object()
 _LEAF: Raw = {}
+_UNOWNED: Raw = {}
 _SCALARS = (str, int, bool)
 
 # Malformed data from a handler, a schema or the cache must lead to a request, which the server then judges.
@@ -71,7 +72,7 @@ class KindModel:
             return False
 
     def digest(self, manifest: Raw, live: Raw, own: Raw, others: list[Raw]) -> bytes | None:
-        """Return a digest of a manifest and of all that its apply depends on, or `None` if something is malformed."""
+        """Return a digest of a manifest and all that its apply depends on, or `None` if it is not repeatable."""
         try:
             sent = _ownable(self._resource, manifest, live, own)
             state = json.dumps([own, _extract(own, others, sent, live)], sort_keys=True)
@@ -130,11 +131,11 @@ def _is_ignored(sent: Any, stored: Any, live: Any, rules: MergeRules) -> bool:
 
 def _leaf_matches(sent: Any, stored: Any, live: Any, rules: MergeRules) -> bool:
     """Compare a field that is owned as a whole: a scalar, an atomic value, or one that was empty or null."""
-    if type(sent) is dict and not rules.is_atomic:
+    if (sent is None or type(sent) is dict) and not rules.is_atomic:
         if sent:
             return False  # the manager would gain the fields inside, even if they have these values
-        if rules.expects == "map" and type(live) is dict:
-            return True  # an empty map is merged, and leaves defaults and other managers' fields alone
+        if rules.expects == "map" and type(live) is dict and (live or sent is not None):
+            return True  # an empty map or a null is merged, and leaves defaults and other managers' fields alone
     elif type(sent) is list and (rules.keys or rules.is_set):
         return False  # the manager would own the items, and no longer the list
     return same(stored, live)
@@ -177,10 +178,13 @@ def _parse_items(steps: tuple[str, ...]) -> tuple[tuple[str, ...], dict[Any, str
 def _extract(own: Raw, others: list[Raw], sent: Any, live: Any) -> Any:
     """Return the parts of a live value that correspond to `sent`, each with whether another manager shares it."""
     if not own.keys() - {"."}:
+        is_merged = not sent and isinstance(live, (dict, list))
+        if own is not _UNOWNED and others and not is_merged and not same(sent, live):
+            raise ValueError("the next apply would take this rewritten field from its other owners")
         return live, bool(others)
     if type(sent) is dict and type(live) is dict:
         return {
-            name: (name in live, _extract(own.get(step, {}), _below(others, step), value, live.get(name)))
+            name: (name in live, _extract(own.get(step, _UNOWNED), _below(others, step), value, live.get(name)))
             for name, value in sent.items()
             for step in ["f:" + name]
         }

@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import logging
-import math
 from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -28,8 +27,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("opkit.objects")
 
-# Seconds until a missing schema is requested again. The server publishes that of a new CRD with a delay.
-_SCHEMA_RETRY = 300.0
+# Seconds until a schema is requested again, because a CRD's defaults can change.
+_SCHEMA_LIFETIME = 300.0
 
 
 class _Fields(NamedTuple):
@@ -51,12 +50,14 @@ class OwnedCache:
         self.owners = owners
         self._cluster = cluster
         self._models: dict[Resource, KindModel] = {}
-        self._tried = -math.inf
+        self._expires: float | None = None
         self._fetching = asyncio.Lock()
         store.keeps_applied_fields = True
 
     def model(self, resource: Resource) -> KindModel:
         """Return the merge rules and defaults of the kind, as far as they are known."""
+        if self._expires is not None and self._expires < asyncio.get_running_loop().time():
+            self._models, self._expires = {}, None
         if (model := self._models.get(resource)) is None:
             model = self._models[resource] = _model(resource)
         return model
@@ -64,10 +65,9 @@ class OwnedCache:
     async def fetch_model(self, resource: Resource) -> None:
         """Request the OpenAPI schema of the kind, unless it is known or was requested recently."""
         async with self._fetching:
-            now = asyncio.get_running_loop().time()
-            if not self.model(resource).needs_schema or now < self._tried + _SCHEMA_RETRY:
+            if not self.model(resource).needs_schema or self._expires is not None:
                 return
-            self._tried = now
+            self._expires = asyncio.get_running_loop().time() + _SCHEMA_LIFETIME
             try:
                 if (schema := await self._cluster.schema(resource)) is not None:
                     self._models[resource] = _model(resource, schema)
@@ -92,12 +92,12 @@ class CachedApply:
 
     async def unchanged_child(self, has_former_manager: Callable[[list[Raw]], bool]) -> Raw | None:
         """Return the cached child if the apply would change nothing, and `None` if it must be sent."""
-        if not self.may_skip or "resourceVersion" in metadata(self.manifest):  # the server checks preconditions
-            return None
         if (found := self._find(has_former_manager)) is None:
             return None
         cache, child, fields = found
         self._owned_before = fields.own
+        if not self.may_skip or "resourceVersion" in metadata(self.manifest):  # the server checks preconditions
+            return None
         if self._is_no_op(cache, child, fields):
             return child
         if not cache.model(self.resource).needs_schema:
@@ -105,6 +105,11 @@ class CachedApply:
         await cache.fetch_model(self.resource)
         found = self._find(has_former_manager)  # the cache may have changed in the meantime
         return found[1] if found is not None and self._is_no_op(*found) else None
+
+    def holds_for(self, response: Raw) -> bool:
+        """Return whether the apply would also change nothing in the child as a later write has returned it."""
+        fields = self._fields(relevant_entries(metadata(response).get("managedFields")))
+        return fields is not None and any(self._is_no_op(cache, response, fields) for cache in self.caches)
 
     def remember(self, response: Raw, managed_fields: object, *, is_new: bool) -> None:
         """Record the outcome of the sent apply if the server or a webhook has rewritten a value."""

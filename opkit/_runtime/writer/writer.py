@@ -182,6 +182,8 @@ class Writer:
         """
         self.skip_listeners: list[Callable[[Write, Origin | None], None]] = []
         """The callbacks to call for each skipped apply."""
+        self._skips: dict[tuple[Resource, str | None, str | None], dict[str, CachedApply]] = {}
+        """The applies that one handler call has skipped, by resource, namespace and name, and then by field manager."""
         self._epoch: int | None = None
         self._in_flight: set[asyncio.Task[Any]] = set()
         self._watched: Callable[[Resource], WatchedResource | None] = lambda resource: None
@@ -208,10 +210,10 @@ class Writer:
         Return a `Writer` for one handler call. Once leadership is lost it rejects all writes, even if leadership is
         regained.
         """
-        if not self._lead.is_elected:
-            return self
         writer = copy.copy(self)
-        writer._epoch = self._lead.epoch
+        writer._skips = {}
+        if self._lead.is_elected:
+            writer._epoch = self._lead.epoch
         return writer
 
     def abandon(self) -> None:
@@ -373,9 +375,11 @@ class Writer:
             if (child := await comparison.unchanged_child(has_former_manager)) is not None:
                 self._lead.check(self._epoch)
                 self._skipped(self._watched(resource), write, child)
+                self._skips.setdefault((resource, namespace, name), {})[manager] = comparison
                 for listener in self.skip_listeners:
                     listener(write, origin)
                 return child
+            self._skips.get((resource, namespace, name), {}).pop(manager, None)
         watched = self._watched(resource)
         cached = self.cached(resource, name, namespace)
         # The response does not say whether the object is new. Assume so if it is not cached.
@@ -498,7 +502,10 @@ class Writer:
             settled = await self._request(write, request, origin)
             sent = write.body if aimed is None else aimed.patch
             known = watched.bodies(write.name, write.namespace)
-            if not created and not is_ours(sent, write.subresource, known, settled):
+            skips = self._skips.get((write.resource, write.namespace, write.name), {}).values()
+            if not all(skip.holds_for(settled) for skip in skips):
+                origin = None  # the skip was based on a stale cache, and this event may be the only sign of that
+            elif not created and not is_ours(sent, write.subresource, known, settled):
                 origin = None
             elif not created and not known and (partial := watched.partial_bodies(write.name, write.namespace)):
                 # Without the old content, only managedFields can show that another client did not change it.

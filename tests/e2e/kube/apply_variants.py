@@ -26,7 +26,7 @@ def below(prefix, variants):
 
 METADATA = {
     "metadata.labels": [{}, None, {"a": "1"}, {"a": "2"}, {"a": "1", "b": ""}],
-    "metadata.annotations": [{}, {"x": "0.5"}, {"x": "500m"}, {"x": "0.5", "example.com/y": 'f:"k"'}],
+    "metadata.annotations": [{}, None, {"x": "0.5"}, {"x": "500m"}, {"x": "0.5", "example.com/y": 'f:"k"'}],
     "metadata.finalizers": [[], ["a.io/a"], ["a.io/a", "a.io/b"], ["a.io/b", "a.io/a"]],
     "metadata.creationTimestamp": [None],
 }
@@ -78,6 +78,7 @@ POD = {
     "spec.hostNetwork": [False, None],
     "spec.securityContext": [{}, {"fsGroup": 0}],
     "spec.serviceAccountName": ["", "a", "b"],
+    "spec.serviceAccount": ["a", "b"],
     "spec.volumes": [
         [],
         [{"name": "v"}],
@@ -195,7 +196,7 @@ BUILT_IN = [
             **below("spec.template", POD),
             "spec.replicas": [0, 1, 2, None],
             "spec.paused": [True, False],
-            "spec.strategy": [{}, ROLLING, {"type": "RollingUpdate"}, {"rollingUpdate": {"maxSurge": 1}}],
+            "spec.strategy": [{}, None, ROLLING, {"type": "RollingUpdate"}, {"rollingUpdate": {"maxSurge": 1}}],
             "status": [{}, {"replicas": 3}],
         },
     ),

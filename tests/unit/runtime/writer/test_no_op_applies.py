@@ -265,6 +265,24 @@ def test_a_custom_child_is_compared_by_its_schema_or_else_sent_once(scene, monke
 
 
 @pytest.mark.rule("7.25")
+def test_a_changed_default_of_a_crd_is_noticed(scene):
+    crd, port = ("customresourcedefinitions", "parts.example.com"), {"port": 80}
+    op = scene.start(config(), owns=["configmaps", ("example.com", "v1", "parts")])
+    op.modify(crd, {"spec": {"versions": part_versions()}})
+    scene.desired = {
+        "apiVersion": "example.com/v1",
+        "kind": "Part",
+        "metadata": {"name": "c"},
+        "spec": {"ports": [port]},
+    }
+    op.drain()
+    assert (scene.applies(), scene.applies(op.restart)) == (1, 0)
+    op.modify(crd, {"spec": {"versions": json.loads(json.dumps(part_versions()).replace("TCP", "UDP"))}})
+    op.advance(301)
+    assert scene.applies() == 1 and op.get("parts", "c").spec["ports"] == [{"port": 80, "via": "UDP"}]
+
+
+@pytest.mark.rule("7.25")
 def test_the_setting_turns_skipping_off(scene):
     settings = opkit.Settings()
     settings.reconcile.skip_no_op_applies = False
@@ -354,6 +372,40 @@ def test_an_event_that_the_cache_lacked_corrects_a_skip(scene, lag):
     assert scene.applies() == 0
     assert scene.applies(op.watch("configmaps").release) == 1
     assert op.get(*CONFIG)["data"] == {"key": "1"}
+
+
+@pytest.mark.rule("7.26")
+@pytest.mark.parametrize("how", ["patch", "apply, then relist"])
+def test_a_later_write_does_not_hide_the_event_that_corrects_a_skip(registry, event_injector, lag, how):
+    child = ("deployments", "c")
+
+    @opkit.reconcile(*APPS, owns=["deployments"], registry=registry)
+    async def reconcile(body, spec, cluster):
+        await cluster.apply(deployment(), owner=body, force=True)
+        sidecar = {"spec": {"template": {"spec": {"containers": [{"name": "side", "image": spec["sidecar"]}]}}}}
+        if how == "patch":
+            await cluster.patch(*child, None, sidecar, type="strategic")
+        else:
+            await cluster.apply({**deployment(), **sidecar}, manager="sidecar", force=True)
+
+    def images():
+        return {one["name"]: one["image"] for one in op.get(child).spec["template"]["spec"]["containers"]}
+
+    op = event_injector(registry)
+    op.add(*APP, spec={"sidecar": "side:1"})
+    op.drain()
+    runs = len(op.calls())
+    op.modify(APP, {"spec": {"sidecar": "side:2"}})
+    op.drain()
+    assert len(op.calls()) == runs + 1, "without drift, the write does not trigger its own run"
+    op.watch("deployments").hold() if how == "patch" else op.watch("deployments").silence()
+    containers = [{"name": name, "image": image.replace("web:1", "drift")} for name, image in images().items()]
+    op.modify(child, {"spec": {"template": {"spec": {"containers": containers}}}})
+    op.trigger(APP) if how == "patch" else op.modify(APP, {"spec": {"sidecar": "side:3"}})
+    op.drain()
+    op.watch("deployments").release() if how == "patch" else op.watch("deployments").expire()
+    op.settle()
+    assert images()["web"] == "web:1"
 
 
 async def patch_it(scene, cluster):
@@ -492,6 +544,12 @@ def test_an_apply_that_a_webhook_rewrites_is_sent_once_per_process(scene, webhoo
     drift = {"spec": {"template": {"spec": {"containers": [{"name": "web", "image": "other"}]}}}}
     assert scene.applies(lambda: op.modify(child, drift)) == 1
     assert op.get(*child).spec["template"]["spec"]["containers"][0]["image"] == "mirror/web:2"
+
+
+@pytest.mark.rule("7.27")
+def test_a_resync_keeps_the_outcome(scene, webhook):
+    op = scene.start(deployment(resources={}), resync=100)
+    assert (scene.applies(lambda: op.advance(115)), scene.applies()) == (1, 0)
 
 
 @pytest.mark.rule("7.27")
