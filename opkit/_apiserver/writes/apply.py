@@ -76,6 +76,9 @@ def _config(endpoint: Endpoint, body: Raw, meta: Raw, options: Options) -> Raw:
     if options.subresource:
         return {"metadata": {}, **{key: value for key, value in body.items() if key == options.subresource}}
     dropped = ("metadata", "status") if endpoint.version.has_status else ("metadata",)
+    sent = body.get("metadata") or {}
     # Reading the metadata has turned null items into empty ones, but the merge rejects them.
-    nulls = {key: one for key, one in (body.get("metadata") or {}).items() if isinstance(one, list) and None in one}
-    return {"metadata": {**meta, **nulls}, **{key: value for key, value in body.items() if key not in dropped}}
+    nulls = {key: one for key, one in sent.items() if isinstance(one, list) and None in one}
+    # It has also dropped empty maps, which the manager owns.
+    empty = {key: sent[key] for key in ("labels", "annotations") if key in sent and not sent[key]}
+    return {"metadata": {**meta, **nulls, **empty}, **{key: value for key, value in body.items() if key not in dropped}}

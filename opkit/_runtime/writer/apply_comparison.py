@@ -45,7 +45,7 @@ class KindModel:
         if (builtin := types.kind_type(resource.api_version, resource.kind)) is not None:
             self._rules, self._normalize = type_rules(builtin.name), functools.partial(decoding.decode, builtin.name)
         elif schema is not None:
-            self._normalize = lambda body, dropped: SchemaNode(schema, is_root=True).complete(body, dropped)
+            self._normalize = functools.partial(_normalize_custom, schema)
 
     @property
     def needs_schema(self) -> bool:
@@ -79,6 +79,12 @@ class KindModel:
             return hashlib.sha256(serialize(manifest) + state.encode()).digest()
         except _MALFORMED:
             return None
+
+
+def _normalize_custom(schema: Raw, manifest: Raw, dropped: list[str]) -> Raw:
+    """Return a custom object with its schema's defaults, and its metadata in normal form."""
+    stored = SchemaNode(schema, is_root=True).complete(manifest, dropped)
+    return {**stored, "metadata": decoding.decode("meta.v1.ObjectMeta", manifest.get("metadata", {}), dropped)}
 
 
 def _ownable(resource: Resource, manifest: Raw, live: Raw, own: Raw) -> Raw:

@@ -183,15 +183,18 @@ def children(name, spec):
     }
     template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
     workload = {"selector": {"matchLabels": labels}, "template": template, "strategy": {}}
+    meta = {"name": name, "annotations": {}, "finalizers": []}
     contents = [
         ("v1", "ConfigMap", {"data": {"n": spec["n"]}}),
         ("v1", "Service", {"spec": {"selector": labels, "ports": [{"port": 80, "protocol": "TCP"}]}}),
         ("apps/v1", "Deployment", {"spec": workload, "status": {}}),
-        (f"{GROUP}/v1", "Part", {"spec": {"atomic": labels, "list": [{"port": 80}], "keyed": [{"port": 80}]}}),
+        (
+            f"{GROUP}/v1",
+            "Part",
+            {"spec": {"atomic": labels, "list": [{"port": 80}], "keyed": [{"port": 80}], "set": [], "keyedAtomic": []}},
+        ),
     ]
-    return [
-        {"apiVersion": version, "kind": kind, "metadata": {"name": name}, **rest} for version, kind, rest in contents
-    ]
+    return [{"apiVersion": version, "kind": kind, "metadata": meta, **rest} for version, kind, rest in contents]
 
 
 @pytest.mark.rule("7.25")

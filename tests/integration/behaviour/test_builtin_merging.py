@@ -248,3 +248,15 @@ def test_an_apply_owns_an_empty_list_only_if_it_is_atomic(deployments):
     (entry,) = deployments.apply(deployment({"ports": [], "args": []})).ok(201)["metadata"]["managedFields"]
     (container,) = entry["fieldsV1"]["f:spec"]["f:template"]["f:spec"]["f:containers"].values()
     assert "f:args" in container and "f:ports" not in container
+
+
+@pytest.mark.parametrize("empty", [{}, None])
+def test_an_apply_owns_empty_annotations_and_keeps_those_of_others(deployments, empty):
+    plain = deployment()
+    manifest = {**plain, "metadata": {**plain["metadata"], "annotations": empty}}
+    created = deployments.apply(manifest).ok(201)["metadata"]
+    assert "annotations" not in created
+    assert created["managedFields"][0]["fieldsV1"]["f:metadata"]["f:annotations"] == {}
+    deployments.patch({"metadata": {"annotations": {"a": "1"}}})
+    for body in (manifest, plain):
+        assert deployments.apply(body).ok(200)["metadata"]["annotations"] == {"a": "1"}

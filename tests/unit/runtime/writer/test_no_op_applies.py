@@ -139,8 +139,17 @@ def test_a_skipped_apply_returns_a_copy_of_the_cached_child(scene):
         deployment(env=[{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]),
         {**deployment({"strategy": {}}, resources={}), "status": {}},
         {**config(), "metadata": {"name": "c", "creationTimestamp": None, "finalizers": ["a.io/b", "a.io/a"]}},
+        {**config(), "metadata": {"name": "c", "annotations": {}, "labels": None, "finalizers": []}},
     ],
-    ids=["quantities", "list keys", "omitted values", "defaults in atomic field", "empty maps", "set"],
+    ids=[
+        "quantities",
+        "list keys",
+        "omitted values",
+        "defaults in atomic field",
+        "empty maps",
+        "set",
+        "empty metadata",
+    ],
 )
 def test_the_servers_normal_forms_need_no_apply_after_a_restart(scene, manifest):
     assert scene.applies(scene.start(manifest).restart) == 0
@@ -258,6 +267,7 @@ def test_a_custom_child_is_compared_by_its_schema_or_else_sent_once(scene, monke
     op.modify(("customresourcedefinitions", "parts.example.com"), {"spec": {"versions": part_versions()}})
     spec = {"selector": {"a": "1"}, "ports": [{"port": 80}]}
     scene.desired = {"apiVersion": "example.com/v1", "kind": "Part", "metadata": {"name": "c"}, "spec": spec}
+    scene.desired["metadata"]["annotations"] = {}
     op.drain()
     assert (scene.applies(), scene.applies(op.restart), scene.applies()) == (1, 0 if has_schema else 1, 0)
     spec["selector"] = {}
