@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Mapping
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from opkit._apiserver.builtins import types
 from opkit._apiserver.builtins.types import Field
-from opkit._apiserver.kinds.kind import Endpoint
 from opkit._core.api.body import Raw
+
+if TYPE_CHECKING:  # an operator imports this module, and needs none of the validation that kinds import
+    from opkit._apiserver.kinds.kind import Endpoint
 
 
 class MergeRules(Protocol):
