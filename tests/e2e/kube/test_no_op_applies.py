@@ -152,6 +152,8 @@ class Experiment:
             assert after.status == 200 and state_of(after.body) == state_of(before.body), details
 
 
+# At any write, Kubernetes 1.20 gives the owner of an empty map the keys that others have added, so no apply is neutral.
+@pytest.mark.kube_version(">=1.27")
 @pytest.mark.rule("7.25", "7.27")
 @pytest.mark.parametrize("kind", BUILT_IN + CUSTOM, ids=lambda kind: kind.kind)
 def test_a_skipped_apply_would_have_changed_nothing(api, things, registry, running, custom_kinds, kind):

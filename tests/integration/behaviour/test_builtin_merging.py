@@ -258,5 +258,5 @@ def test_an_apply_owns_empty_annotations_and_keeps_those_of_others(deployments, 
     assert "annotations" not in created
     assert created["managedFields"][0]["fieldsV1"]["f:metadata"]["f:annotations"] == {}
     deployments.patch({"metadata": {"annotations": {"a": "1"}}})
-    for body in (manifest, plain):
-        assert deployments.apply(body).ok(200)["metadata"]["annotations"] == {"a": "1"}
+    for applied in (manifest, plain):
+        assert deployments.apply(applied).ok(200)["metadata"]["annotations"] == {"a": "1"}

@@ -498,6 +498,26 @@ def test_a_change_that_is_undone_before_its_event_arrives_is_applied(scene, lag)
 
 
 @pytest.mark.rule("7.26")
+def test_an_apply_to_a_terminating_child_is_sent(scene):
+    op = scene.start({**config(), "metadata": {"name": "c", "finalizers": ["a.io/a"]}})
+    assert scene.applies(lambda: op.delete(CONFIG)) == 1
+
+
+@pytest.mark.rule("11.3")
+def test_a_former_leader_gets_an_error_instead_of_a_skip(scene):
+    async def survive_the_cancellation(cluster):
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(10)
+
+    op = scene.start(config())
+    scene.before, scene.returned = survive_the_cancellation, None
+    op.trigger(APP)
+    op.lose_leadership()
+    op.drain()
+    assert scene.returned is None and op.skipped_writes() == []
+
+
+@pytest.mark.rule("7.26")
 def test_a_precondition_is_checked_by_the_server(scene):
     op = scene.start(config())
     scene.desired["metadata"]["resourceVersion"] = op.get(*CONFIG).meta["resourceVersion"]
