@@ -7,18 +7,15 @@ kind have nearly the same entries, so the first child's serve as the compression
 
 from __future__ import annotations
 
-import marshal
 import zlib
 from typing import Any
 
-from opkit._core.api.body import Raw
+from opkit._client.decoding import TooDeep, decode
+from opkit._core.api.body import Raw, serialize
 
 # A 4 KiB window and little working memory, because setting up larger ones takes longer than the compression.
 _WINDOW_BITS = 12
 _MEMORY_LEVEL = 3
-
-# Later versions encode equal values differently, depending on their reference counts.
-_MARSHAL_VERSION = 2
 
 
 def relevant_entries(managed_fields: Any) -> list[Raw]:
@@ -48,8 +45,8 @@ class AppliedFields:
         if not (entries := relevant_entries(managed_fields)):
             return
         try:
-            data = marshal.dumps(entries, _MARSHAL_VERSION)
-        except ValueError:
+            data = serialize(entries)
+        except RecursionError:
             return  # nested too deeply
         self._dictionary = self._dictionary or data[: 2**_WINDOW_BITS]
         compressor = zlib.compressobj(wbits=-_WINDOW_BITS, memLevel=_MEMORY_LEVEL, zdict=self._dictionary)
@@ -59,7 +56,10 @@ class AppliedFields:
         """Return the `managedFields` entries of a child, or none if they may be outdated."""
         if uid in self.stale or (compressed := self._compressed.get(uid)) is None:
             return []
-        entries: list[Raw] = marshal.loads(zlib.decompressobj(-_WINDOW_BITS, self._dictionary).decompress(compressed))
+        try:
+            entries: list[Raw] = decode(zlib.decompressobj(-_WINDOW_BITS, self._dictionary).decompress(compressed))
+        except TooDeep:
+            return []
         return entries
 
     def forget(self, uid: str) -> None:
