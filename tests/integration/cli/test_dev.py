@@ -89,7 +89,7 @@ class Developing:
 
 
 @pytest.fixture
-def develop(tmp_path):
+def develop(tmp_path, default_page_port):
     """Return a function that writes files and starts `opkit dev` on them."""
     with contextlib.ExitStack() as stack:
 

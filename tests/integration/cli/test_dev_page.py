@@ -76,7 +76,7 @@ def test_browser_opens_once_the_port_is_listening(monkeypatch):
     ],
     ids=str,
 )
-def test_options_control_whether_a_browser_opens(opkit_command, monkeypatch, options, scheme):
+def test_options_control_whether_a_browser_opens(opkit_command, monkeypatch, default_page_port, options, scheme):
     """`--page` suppresses the browser, and browser options are not passed on to the operator."""
     urls, commands = [], []
 

@@ -69,7 +69,7 @@ def test_project_reconciles_its_sample_on_the_embedded_server(project):
     assert re.search(r"default/first +reconcile +1 +success", found)
 
 
-def test_project_runs_with_opkit_dev_without_options(project):
+def test_project_runs_with_opkit_dev_without_options(project, default_page_port):
     developing = Developing(project)
     with contextlib.closing(developing):
         developing.said("reconcile succeeded")
