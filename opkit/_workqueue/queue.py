@@ -225,7 +225,7 @@ class InMemoryQueue:
         self._high_line, self._low_line = _Line(), _Line()
         self._chosen_line: _Line | None = None
         self._held: set[str] = set()
-        self._sequence = itertools.count()
+        self._sequence = 0  # not `itertools.count`, which newer Pythons can't copy with a test's settings
         self._closed = False
 
     def add(self, request: Request) -> Added:
@@ -250,7 +250,8 @@ class InMemoryQueue:
         """Push a reconcile request onto the heap. If its key is blocked, do nothing: `release` pushes it later."""
         if request.key in self._held:
             return
-        entry = request.entry = (request.due, next(self._sequence), request)
+        self._sequence += 1
+        entry = request.entry = (request.due, self._sequence, request)
         line = self._low_line if request.listed else self._high_line
         heapq.heappush(line.heap, entry)
         if len(line.heap) + len(line.sorted) > 2 * len(self._requests) + _SMALL:
