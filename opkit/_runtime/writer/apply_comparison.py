@@ -38,7 +38,7 @@ class KindModel:
 
     def __init__(self, resource: Resource, schema: Raw | None = None) -> None:
         """Create the model from the kind's Go type, or else from its OpenAPI v3 schema."""
-        self._resource = resource
+        self.resource = resource
         self._rules: MergeRules = SchemaRules(schema or {}, is_root=True)
         self._normalize: Callable[[Raw, list[str]], Raw] | None = None
         """A function that returns a manifest as it would be stored, and adds the fields that it drops to the list."""
@@ -59,7 +59,7 @@ class KindModel:
         `own` is the FieldsV1 tree of the apply's field manager, and `others` are those of the other managers.
         """
         try:
-            sent = _ownable(self._resource, manifest, live, own)
+            sent = _ownable(self.resource, manifest, live, own)
             if _matches(own, others, sent, sent, live, self._rules):
                 return True
             if self._normalize is None:
@@ -74,7 +74,7 @@ class KindModel:
     def digest(self, manifest: Raw, live: Raw, own: Raw, others: list[Raw]) -> bytes | None:
         """Return a digest of a manifest and all that its apply depends on, or `None` if it is not repeatable."""
         try:
-            sent = _ownable(self._resource, manifest, live, own)
+            sent = _ownable(self.resource, manifest, live, own)
             state = json.dumps([own, _extract(own, others, sent, live)], sort_keys=True)
             return hashlib.sha256(serialize(manifest) + state.encode()).digest()
         except _MALFORMED:

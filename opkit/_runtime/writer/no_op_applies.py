@@ -58,7 +58,8 @@ class OwnedCache:
         """Return the merge rules and defaults of the kind, as far as they are known."""
         if self._expires is not None and self._expires < asyncio.get_running_loop().time():
             self._models, self._expires = {}, None
-        if (model := self._models.get(resource)) is None:
+        # Resources are equal even if their CRD has gained or lost the status subresource.
+        if (model := self._models.get(resource)) is None or model.resource.subresources != resource.subresources:
             model = self._models[resource] = _model(resource)
         return model
 

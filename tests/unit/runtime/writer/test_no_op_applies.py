@@ -590,3 +590,46 @@ def test_a_deleted_child_leaves_no_data_behind(scene, webhook):
     op.delete(APP)
     op.drain()
     assert [one.statistics().applied_fields for one in store.values()] == [0]
+
+
+@pytest.mark.rule("7.25")
+def test_a_child_in_a_watch_with_a_selector_is_skipped_and_repaired_when_it_leaves(scene):
+    labeled = {**config(), "metadata": {"name": "c", "labels": {"a": "b"}}}
+    op = scene.start(labeled, owns=[opkit.watch("configmaps", label_selector="a=b")])
+    assert scene.applies(op.restart) == 0
+    op.modify(CONFIG, {"metadata": {"labels": None}})
+    op.drain()
+    assert op.get(*CONFIG).labels == {"a": "b"}
+
+
+@pytest.mark.rule("7.25")
+def test_a_cluster_scoped_child_is_skipped_and_repaired(registry, event_injector):
+    rules = [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]
+
+    @opkit.reconcile("namespaces", label_selector="team", owns=["clusterroles"], registry=registry)
+    async def reconcile(name, cluster):
+        head = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole"}
+        await cluster.sync([{**head, "metadata": {"name": name}, "rules": rules}])
+
+    op = event_injector(registry)
+    op.add("namespaces", "a", labels={"team": "a"})
+    op.drain()
+    op.restart()
+    op.drain()
+    assert (len(op.writes()), len(op.skipped_writes())) == (1, 1)
+    op.modify(("clusterroles", "a"), {"rules": []})
+    op.drain()
+    assert op.get("clusterroles", "a")["rules"] == rules
+
+
+@pytest.mark.rule("7.25")
+def test_a_status_is_applied_once_its_crd_has_no_status_subresource(scene):
+    crd = ("customresourcedefinitions", "parts.example.com")
+    op = scene.start(config(), owns=["configmaps", ("example.com", "v1", "parts")])
+    scene.desired = {"apiVersion": "example.com/v1", "kind": "Part", "metadata": {"name": "c"}, "status": {"a": "1"}}
+    assert (scene.applies(), scene.applies()) == (1, 0)
+    versions = [{**one, "subresources": {}} for one in op.get(*crd).spec["versions"]]
+    op.modify(crd, {"spec": {"versions": versions}})
+    op.drain()
+    scene.applies()
+    assert op.get("parts", "c").status == {"a": "1"}
