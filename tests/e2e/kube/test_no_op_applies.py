@@ -12,7 +12,7 @@ import random
 import pytest
 
 import opkit
-from tests.support.client import APPLY, eventually
+from tests.support.client import APPLY, JSON_PATCH, eventually
 
 from .apply_variants import ABSENT, BUILT_IN, CUSTOM, METADATA, PART_SCHEMA
 from .conftest import CRDS, GROUP, definition
@@ -62,6 +62,10 @@ def changed(body, path, value):
     return body
 
 
+def has_version(child, version):
+    return child is not None and child.meta["resourceVersion"] == version
+
+
 def state_of(body):
     """Return an object's values, and which manager owns which fields."""
     # The server increments the generation of a NetworkPolicy at each apply of an empty list, which it never stores.
@@ -92,8 +96,9 @@ class Experiment:
                 return
             manifest, force, version = self._requests.pop()
             # A lagging cache is corrected by the next event, which is not the subject here.
-            while version and secondary(resource, self.name).meta["resourceVersion"] != version:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
+            async with asyncio.timeout(20):
+                while version and not has_version(secondary(resource, self.name), version):  # noqa: ASYNC110
+                    await asyncio.sleep(0.001)
             try:
                 await cluster.apply(manifest, owner=body, force=force)
             except opkit.ApiError as error:
@@ -224,6 +229,5 @@ def test_a_converged_operator_sends_only_the_applies_that_change_something(
         assert applies_after(second, lambda: api.patch(f"{deployment}/status", {"status": {"replicas": 1}}).ok()) == []
         assert applies_after(second, lambda: things.patch("a", {"spec": {"n": "2"}})) == ["ConfigMap"]
         drift = [{"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": "web:2"}]
-        edit = lambda: api.patch(deployment, drift, type="application/json-patch+json").ok()  # noqa: E731
-        assert applies_after(second, edit) == ["Deployment"]
+        assert applies_after(second, lambda: api.patch(deployment, drift, type=JSON_PATCH).ok()) == ["Deployment"]
     assert api.get(deployment).ok()["spec"]["template"]["spec"]["containers"][0]["image"] == "web:1"
