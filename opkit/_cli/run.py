@@ -481,19 +481,20 @@ async def _embedded(
     kubeconfig: Path | None,
     idle: IdleWatch | None = None,
 ) -> AsyncIterator[None]:
-    """Run an API server in this process. The operator connects to it over HTTP."""
+    """Run an API server in a thread of this process. The operator connects to it over HTTP."""
     # Imported lazily, because an operator on a real cluster does not need it.
     from opkit._apiserver.http.embedded import embedded_server
+    from opkit._apiserver.http.server_thread import in_own_thread
     from opkit._cli.embedded import CreatedObjects, written_kubeconfig
 
-    async with embedded_server(
-        objects=objects, data=data, definitions=plan.definitions, reservation=reservation
-    ) as embedded:
+    server = embedded_server(objects=objects, data=data, definitions=plan.definitions, reservation=reservation)
+    async with in_own_thread(server, _loop_factory()) as embedded:
         # Again, because a handler module may have changed the environment when it was imported.
         with embedded_environment(embedded.kubeconfig), written_kubeconfig(embedded.kubeconfig, kubeconfig) as file:
             click.echo(f"The embedded API server is running. To use it: export KUBECONFIG={file}", err=True)
-            created = CreatedObjects(embedded.server.store, plan) if idle is not None else None
+            created = await embedded.call(lambda store: CreatedObjects(store, plan)) if idle is not None else None
             yield
             if idle is not None and created is not None:
-                idle.created = str(created)
-                idle.hint = created.hint(click.get_current_context().meta[__name__], kubeconfig)
+                arguments = click.get_current_context().meta[__name__]
+                idle.created = await embedded.call(lambda _: str(created))
+                idle.hint = await embedded.call(lambda _: created.hint(arguments, kubeconfig))

@@ -1,0 +1,43 @@
+"""Test that the embedded API server keeps answering while a handler blocks the operator's event loop."""
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.integration.cli.test_embedded_isolation import COMMANDS
+from tests.support.client import eventually
+
+HANDLERS = """
+import pathlib, opkit, pykube
+
+@opkit.reconcile("v1", "namespaces", field_selector="metadata.name=default")
+async def reconcile(api: pykube.HTTPClient):
+    if not pykube.ConfigMap.objects(api).get_or_none(name="blocking"):
+        pykube.ConfigMap(api, {"metadata": {"name": "blocking"}}).create()
+    pathlib.Path("reconciled").touch()
+"""
+
+
+def command(*arguments):
+    return [sys.executable, "-m", "opkit", *arguments, "handlers.py", "--data", "state"]
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_an_async_handler_may_use_a_blocking_client(tmp_path, request, name):
+    if name == "dev":
+        request.getfixturevalue("default_page_port")
+    (tmp_path / "handlers.py").write_text(HANDLERS)
+    with subprocess.Popen(command(*COMMANDS[name]), cwd=tmp_path) as process:
+        try:
+            eventually(lambda: (tmp_path / "reconciled").exists() or process.poll() is not None, 60)
+        finally:
+            process.terminate()
+    assert process.returncode == 0 and '"blocking"' in (tmp_path / "state").read_text()
+
+
+def test_until_idle_lists_what_a_blocking_client_created(tmp_path):
+    (tmp_path / "handlers.py").write_text(HANDLERS)
+    arguments = command("run", "--embedded", "--until-idle", "--timeout", "30")
+    done = subprocess.run(arguments, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert done.returncode == 0 and "default/blocking" in done.stdout + done.stderr
