@@ -10,7 +10,7 @@ import click
 
 from opkit._cli.failure import report_errors, with_relative_paths
 from opkit._cli.output import echo
-from opkit._registry.loader import LoadError, checked_plan, left_to_kopf, load
+from opkit._registry.loader import LoadError, checked_plan, load
 from opkit.errors import Problem, RegistrationError
 
 
@@ -44,13 +44,10 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bo
             if form == "json" and not error.is_usage and not debug:
                 return _print_problems([error.problem], form)
             raise
-    notes = [note for note in [left_to_kopf()] if note]
     if form == "json":
-        echo(json.dumps({"plan": plan.as_dict(), "problems": [], "notes": notes}, indent=2))
+        echo(json.dumps({"plan": plan.as_dict(), "problems": [], "notes": []}, indent=2))
     else:
         echo(str(plan))
-        for note in notes:
-            echo(f"Note: {note}", err=True)
     return 0
 
 

@@ -152,6 +152,11 @@ def configure(
     logging.getLogger("asyncio").setLevel(logging.NOTSET if debug else logging.ERROR)
 
 
+def show_kopf_logs() -> None:
+    """Stop suppressing kopf's log records, which include those of hosted kopf handlers."""
+    logging.getLogger("kopf").setLevel(logging.NOTSET)
+
+
 def protect_loggers() -> None:
     """
     Prevent `logging.config` from disabling opkit's loggers.
@@ -212,6 +217,9 @@ def _json_formatter(prefix: bool, reference_key: str, process: int | None) -> Us
 
         def add_fields(self, log_data: dict[str, Any], record: logging.LogRecord, message_dict: dict[str, Any]) -> None:
             super().add_fields(log_data, record, message_dict)
+            if "k8s_skip" in log_data:  # kopf adds these for its own use
+                del log_data["k8s_skip"]
+                log_data.pop("settings", None)
             log_data["severity"] = _severity(record.levelno)
             if process is not None:
                 log_data["process"] = process

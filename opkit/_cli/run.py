@@ -19,7 +19,7 @@ import click
 from opkit._cli.connection_options import chosen_cluster, embedded_environment
 from opkit._cli.endpoints import EndpointOptions, OperatorRoutes, endpoint_options, open_listeners
 from opkit._cli.failure import report_errors
-from opkit._cli.logs import LogFormat, configure, use_log_lock
+from opkit._cli.logs import LogFormat, configure, show_kopf_logs, use_log_lock
 from opkit._cli.namespaces import namespace_list
 from opkit._cli.queue_options import QueueOptions, queue_options
 from opkit._cli.reload.worker import current_dev_child
@@ -244,6 +244,7 @@ class _Run(click.Command):
     metavar="N",
     help="Shard the objects among N processes; use at most one per CPU core. Requires --lease.",
 )
+@click.option("--ignore-kopf-handlers", is_flag=True, help="Run only opkit's handlers, and skip those of kopf.")
 @endpoint_options
 @election_options
 @queue_options
@@ -265,6 +266,7 @@ def run(
     strategy: str | None,
     parallel: int | None,
     processes: int | None,
+    ignore_kopf_handlers: bool,
     endpoints: EndpointOptions,
     election: ElectionOptions,
     queue: QueueOptions,
@@ -309,6 +311,7 @@ def run(
         settings.reconcile.strategy = ReconcileStrategy(strategy)
     if parallel is not None:
         settings.parallel.limit = parallel
+    settings.ignore_kopf_handlers = ignore_kopf_handlers
     election.apply(settings)
     queue.apply(settings)
     summary = None
@@ -332,7 +335,11 @@ def run(
             "A handler module changed KUBECONFIG, so clients that it creates may connect to another cluster; "
             "use os.environ.setdefault instead."
         )
-    if embedded and operator.plan.logins:
+    if operator.plan.kopf_handlers:
+        show_kopf_logs()
+        if embedded or election.mode == LeaderElectionMode.NONE.value:
+            settings.kopf.peering.standalone = True
+    if embedded and (operator.plan.logins or any(one.kind == "login" for one in operator.plan.kopf_handlers)):
         logger.info("Login handlers are skipped: the operator connects only to the embedded API server.")
     listeners = endpoints.listeners(OperatorRoutes(operator))
     idle = None

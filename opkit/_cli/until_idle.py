@@ -100,6 +100,9 @@ class IdleWatch:
             )
         if waiting := [f"the cache of {one} is not synced" for one in self._unsynced_watches(has_failed=False)]:
             return waiting
+        if (kopf := self._operator._internals.kopf) is not None and (waiting := kopf.unsynced(ever=True)):
+            waiting = self._wait_within_timeout(now, f"waiting for {_join_truncated(waiting)}", True, _DISCOVERY)
+            return waiting or self._due()
         self._incomplete_since = None
         return self._due()
 
@@ -119,7 +122,13 @@ class IdleWatch:
         pending = self._operator.pending()
         # An object that keeps failing would keep the command running forever.
         self._failing = self._repeatedly_failing(pending)
-        return [_describe_pending(one) for one in pending if one.key not in self._failing and _is_awaited(one)]
+        due = [_describe_pending(one) for one in pending if one.key not in self._failing and _is_awaited(one)]
+        kopf = self._operator._internals.kopf
+        for one in kopf.pending() if kopf is not None else ():
+            # kopf does not say when a retry is due, so wait for as long as one of opkit's would be awaited.
+            if one.uid not in self._failing and (one.waiting_for or 0) <= _WAIT_FOR_RETRIES + _QUIET:
+                due.append(str(one))
+        return due
 
     def _repeatedly_failing(self, pending: Collection[Pending]) -> set[str]:
         """Return the UIDs of the objects whose reconciles failed too often to wait for, also during a retry."""
@@ -134,6 +143,9 @@ class IdleWatch:
             self.problems.append("API discovery failed: see the log")
         for scope in self._unsynced_watches(has_failed=True):
             self.problems.append(f"cannot list {scope}: see the log for the server's response")
+        if (kopf := self._operator._internals.kopf) is not None and not self.problems:
+            self.problems += [f"{one} has failed: see the log" for one in kopf.unsynced(ever=True)]
+            self.problems += [f"{one}: see the log" for one in kopf.pending() if one.waiting_for is not None]
         for name, why in self._operator.statistics().failing.items():
             self.problems.append(f"{name} is failing: {why}" if why else f"{name} is failing")
 

@@ -193,6 +193,7 @@ class Connection:
         params: Mapping[str, str] | None = None,
         media_type: str = "application/json",
         accept: str | None = None,
+        user_agent: str | None = None,
         backoffs: Sequence[float] | None = None,
         total: float | None = None,
         read_timeout: float | None = None,
@@ -202,14 +203,16 @@ class Connection:
         Send one request; return the response, which the caller must close. Raises `ApiError`.
 
         A 401 is retried with new credentials. A temporary failure is retried after each of the `backoffs`, unless that
-        could apply a write twice. `total` limits the whole response and `read_timeout` each wait for data, in seconds.
-        With `is_list`, the default total timeout is longer, as long as data keeps arriving.
+        could apply a write twice. `total` limits the whole response and `read_timeout` each wait for data, in seconds;
+        0 means no limit. With `is_list`, the default total timeout is longer, as long as data keeps arriving.
         """
         target = f"{path}?{_encode_query(tuple(params.items()))}" if params else path
         body = None if payload is None else serialize(payload)
         headers = {} if body is None else {"Content-Type": media_type}
         if accept:
             headers["Accept"] = accept
+        if user_agent:
+            headers["User-Agent"] = user_agent
         if total is None:
             total = self._total
             if total == _TOTAL:

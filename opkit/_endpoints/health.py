@@ -1,9 +1,10 @@
 """
 Report liveness at /healthz and readiness at /readyz.
 
-Liveness fails only for problems that a restart can fix: a blocked event loop, or an internal task that has crashed. An
-unreachable API server or queue and failing objects appear in the response, but don't fail the probe. Readiness requires
-synced caches, also on a standby replica, so that a ready replica can take over at once.
+Liveness fails only for problems that a restart can fix: a blocked event loop, or an internal task that has crashed. A
+kopf probe handler that raises fails it too, as under `kopf run`. An unreachable API server or queue and failing objects
+appear in the response, but don't fail the probe. Readiness requires synced caches, also on a standby replica, so that a
+ready replica can take over at once.
 """
 
 from __future__ import annotations
@@ -59,6 +60,10 @@ def check(operator: Operator, clock: Clock, lag: float) -> list[LivenessCheck]:
         checks.append(
             LivenessCheck("queue", True, queue_client.error or "reachable")
         )  # a restart would not fix the backend
+    if (manager := operator._internals.manager) is not None:
+        checks += [
+            LivenessCheck(f"kopf probe {name}", False, why) for name, why in manager.failed_kopf_probes().items()
+        ]
     return checks
 
 
@@ -100,7 +105,10 @@ def readiness(operator: Operator) -> Readiness:
         return Readiness(Phase.STARTING, "waiting for the startup handlers to finish and for cluster credentials")
     if operator.unserved() is None:
         return Readiness(Phase.LISTING, "waiting for API discovery")
-    if missing := [str(stream.scope) for stream in operator.streams() if not stream.listed]:
+    missing = [str(stream.scope) for stream in operator.streams() if not stream.listed]
+    if (kopf := operator._internals.kopf) is not None:
+        missing += kopf.unsynced(ever=True)
+    if missing:
         more = f" and {len(missing) - _MAX_NAMES} more" if len(missing) > _MAX_NAMES else ""
         return Readiness(Phase.LISTING, f"waiting for caches to sync: {', '.join(missing[:_MAX_NAMES])}{more}")
     # While one watch works, so does a part of the operator.
@@ -151,14 +159,15 @@ def route_group(operator: Operator, path: str = "/healthz") -> RouteGroup:
     import aiohttp.web
 
     async def answer_health(request: aiohttp.web.Request) -> aiohttp.web.Response:
-        checks = check(operator, LoopClock(), meter.lag())
+        lag, probes = meter.lag(), await operator.probe()
+        checks = check(operator, LoopClock(), lag)
         ok = all(one.ok for one in checks)
         body: dict[str, Any] = {
             "ok": ok,
             "checks": {one.name: {"ok": one.ok, "detail": one.detail} for one in checks},
             "failing": len(operator.statistics().failing),
             "polls": operator.settings.page.shown_polls(operator.polls()),
-            "probes": {name: _as_json(value) for name, value in (await operator.probe()).items()},
+            "probes": {name: _as_json(value) for name, value in probes.items()},
         }
         return aiohttp.web.json_response(body, status=200 if ok else 503)
 

@@ -11,6 +11,7 @@ from opkit._core.crd.objects import resource_args_of
 if TYPE_CHECKING:
     from opkit._core.counters import Counters
     from opkit._runtime.controller.served_resource import ServedResource
+    from opkit._runtime.kopf.host import KopfHost
     from opkit._runtime.manager.manager import Manager
     from opkit._workqueue.queue_client import QueueClient
 
@@ -31,6 +32,11 @@ class Internals:
         """Return the client of the shared queue, if one is configured."""
         runtime = self.manager.runtime if self.manager is not None else None
         return runtime.queue_client if runtime is not None else None
+
+    @property
+    def kopf(self) -> KopfHost | None:
+        """Return the host of the operator's kopf handlers, if it has any and opkit's startup handlers have finished."""
+        return self.manager.kopf if self.manager is not None else None
 
     def resources(self) -> list[ServedResource]:
         """Return the resources that are being watched."""

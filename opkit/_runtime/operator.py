@@ -66,14 +66,15 @@ class Connections:
     """Open an operator's API connections and join its leader election."""
 
     def __init__(
-        self, plan: Plan, given: Overrides, random: random.Random, counters: Counters, on_write: OnWrite
+        self, plan: Plan, given: Overrides, random: random.Random, internals: Internals, on_write: OnWrite
     ) -> None:
         """Store the configuration. `on_write` receives the writes that handlers make through third-party clients."""
         self._on_write = on_write
         self._plan = plan
         self._given = given
         self._random = random
-        self._counters = counters
+        self._internals = internals
+        self._counters = internals.counters
         self._clients = dict(given.clients or {})
 
     @contextlib.asynccontextmanager
@@ -94,7 +95,18 @@ class Connections:
                     library: make_client(library, live, fence, self._on_write, cluster.warnings)
                     for library in libraries
                 }
+            if self._internals.kopf is not None:
+                from opkit._client.injected.defaults import configure_defaults
+
+                is_named = self._given.kubeconfig is not None or self._given.context is not None
+                configure_defaults(cluster.credentials(), replace=is_named or not self._logins())
             yield cluster
+
+    def _logins(self) -> list[Callable[..., Any]]:
+        """Return opkit's login handlers, and those of hosted kopf handlers."""
+        kopf = self._internals.kopf
+        hosted = [login for _, login in kopf.activities("login")] if kopf is not None else []
+        return [*(protect_bound(handler.function) for handler in self._plan.logins), *hosted]
 
     @contextlib.asynccontextmanager
     async def _opened(self, settings: Settings, **options: Any) -> AsyncIterator[RemoteCluster]:
@@ -102,7 +114,7 @@ class Connections:
 
         cluster = RemoteCluster(
             settings=settings.touched_kopf,
-            logins=[protect_bound(handler.function) for handler in self._plan.logins],
+            logins=self._logins(),
             chunk_size=settings.watch.chunk_size,
             server_timeout=settings.watch.server_timeout,
             keep_managed_fields=settings.watch.keep_managed_fields,
@@ -291,7 +303,7 @@ class Operator:
             context=context,
             pod_identity=whereabouts,
         )
-        self._connections = Connections(self.plan, given, self._random, self._internals.counters, self._on_client_write)
+        self._connections = Connections(self.plan, given, self._random, self._internals, self._on_client_write)
         self._give_up = give_up
 
     def _on_client_write(self, write: ClientWrite) -> None:
@@ -388,7 +400,9 @@ class Operator:
     @property
     def is_ready(self) -> bool:
         """Return whether all caches are synced and the operator is not stopping."""
-        return not self._stop_called and self._watches is not None and self._watches.listed
+        if self._stop_called or self._watches is None or not self._watches.listed:
+            return False
+        return (kopf := self._internals.kopf) is None or not kopf.unsynced(ever=True)
 
     def knows(self, resource: ResourceName, name: str, namespace: str | None = None) -> bool:
         """
@@ -507,7 +521,9 @@ class Operator:
         """Return the primary resources that the cluster does not serve, or `None` before API discovery."""
         if self._watches is None or not self._watches.is_known:
             return None
-        return [str(one.resource) for one in self.plan.resources if self._watches.find(one.resource) is None]
+        own = [str(one.resource) for one in self.plan.resources if self._watches.find(one.resource) is None]
+        hosted = self._internals.kopf.unserved() if self._internals.kopf is not None else []
+        return [*own, *(one for one in hosted if one not in own)]
 
     def next_due(self, *, ignoring: frozenset[Trigger]) -> float | None:
         """

@@ -1,5 +1,5 @@
 """
-Run watches, lists and login handlers through kopf.
+Run watches, lists, login handlers and hosted kopf handlers through kopf.
 
 This is the only module that uses kopf's private names; tests/unit/client/test_kopf_contract.py lists them.
 
@@ -10,40 +10,37 @@ and error messages are the same for all requests. `ApiError` passes through kopf
 from __future__ import annotations
 
 import asyncio
-import collections
 import contextlib
+import dataclasses
+import datetime
+import functools
 import logging
 import math
 import urllib.parse
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
-from typing import Any, Self, cast
+from collections.abc import AsyncGenerator, Callable, Collection, Coroutine, Iterable, Iterator, Mapping
+from typing import Any, NamedTuple, cast
 
-import aiohttp
 import kopf
-from kopf._cogs.clients import api, auth, watching
+from kopf._cogs.aiokits import aioenums, aiotoggles
+from kopf._cogs.clients import api, auth, errors, watching
 from kopf._cogs.structs import credentials, ephemera, references
-from kopf._core.actions import lifecycles
-from kopf._core.engines import activities, indexing
-from kopf._core.intents import causes, registries
+from kopf._core.actions import execution, invocation, lifecycles, progression
+from kopf._core.engines import activities, indexing, posting
+from kopf._core.intents import causes, handlers, registries
+from kopf._core.reactor import inventory, orchestration, processing
 
 from opkit._client.transport.http import Response
-from opkit._client.transport.responses import error_message
-from opkit._client.undecodable import with_stubs
+from opkit._client.transport.kopf_watch_session import Send, WatchSession
 from opkit._core.api.protocol import Batch, WatchEvent, WatchScope
-from opkit._core.api.resource import path_segment
+from opkit._core.api.resource import ResourceSelector, path_segment
 from opkit.errors import ApiError, CredentialsError, Unreachable
 
 logger = logging.getLogger("opkit.cluster")
 
-Send = Callable[..., Awaitable[Response]]
-"""A function that sends an HTTP request, with the signature `Connection.request(method, path, params=...)`."""
 
 _EVENT_TYPES = frozenset({"ADDED", "MODIFIED", "DELETED", "BOOKMARK"})
 
 _DEFAULT_SETTINGS = kopf.OperatorSettings()
-
-# kopf yields nothing before the first event. This line makes it return as soon as the response has begun.
-_OPENED = b"null\n"
 
 
 async def list_page(send: Send, path: str, params: Mapping[str, str]) -> Response:
@@ -52,7 +49,7 @@ async def list_page(send: Send, path: str, params: Mapping[str, str]) -> Respons
 
     kopf's `fetch_objs` is not used: it can't stream a page, and treats any JSON object without items as an empty list.
     """
-    session = _Session(send)
+    session = WatchSession(send)
     url = f"{path}?{urllib.parse.urlencode(params)}"
     await api.request("get", url, settings=_DEFAULT_SETTINGS, context=auth.APIContext(session.info()), logger=logger)
     assert session.response is not None
@@ -65,7 +62,7 @@ async def watch(send: Send, scope: WatchScope, since: str | None, server_timeout
 
     Raises `ApiError` unless the server ends the watch cleanly.
     """
-    session = _Session(send)
+    session = WatchSession(send)
     try:
         while True:
             try:
@@ -84,14 +81,14 @@ async def watch(send: Send, scope: WatchScope, since: str | None, server_timeout
             session.response.inner.close()
 
 
-async def _batches(session: _Session, events: AsyncGenerator[Any, None]) -> AsyncGenerator[Batch, None]:
+async def _batches(session: WatchSession, events: AsyncGenerator[Any, None]) -> AsyncGenerator[Batch, None]:
     """Collect kopf's watch events into batches, each holding the events that arrived in one chunk of the response."""
     batch: list[WatchEvent] = []
     try:
         # kopf reads this variable when it sends the request. It must not leak to the consumer across a yield.
         token = auth.vault_var.set(credentials.Vault({"opkit": session.info()}))
         try:
-            await anext(events)  # the result of `_OPENED`
+            await anext(events)  # the line that `WatchSession` adds when the response begins
         finally:
             auth.vault_var.reset(token)
         assert session.response is not None
@@ -140,86 +137,6 @@ def _watch_objs(scope: WatchScope, since: str | None, server_timeout: float) -> 
     return cast(AsyncGenerator[Any, None], events)
 
 
-class _Session:
-    """Provide the part of `aiohttp.ClientSession` that kopf uses, for one request."""
-
-    closed = False
-
-    def __init__(self, send: Send) -> None:
-        self.headers: dict[str, str] = {}
-        self.response: _Response | None = None
-        self._send = send
-
-    def info(self) -> kopf.AiohttpSession:
-        """
-        Wrap this object in a `kopf.AiohttpSession`, so that kopf sends its request through opkit's connection.
-
-        The server URL is empty, because the connection adds it.
-        """
-        return kopf.AiohttpSession(server="", aiohttp_session=cast(aiohttp.ClientSession, self))
-
-    async def request(self, method: str, url: str, **_: object) -> _Response:
-        if self.response is None:
-            path, _separator, query = url.partition("?")
-            params = dict(urllib.parse.parse_qsl(query))
-            self.response = _Response(await self._send(method.upper(), path, params=params))
-        return self.response
-
-
-class _Response(contextlib.nullcontext[None]):
-    """
-    Provide the part of `aiohttp.ClientResponse` that kopf uses.
-
-    With aiohttp's own response, kopf would end a watch silently after a reset or a timeout.
-    """
-
-    def __init__(self, response: Response) -> None:
-        super().__init__()
-        self.status = response.status
-        self.inner = response
-        self.undecoded: collections.deque[bytes] = collections.deque()
-        """The lines of the watch response that were passed to kopf, and that kopf has not yet returned as events."""
-        self._fragments: list[bytes] = []
-
-    @property
-    def content(self) -> Self:
-        return self
-
-    async def iter_chunked(self, _size: int) -> AsyncGenerator[bytes, None]:
-        """
-        Yield the complete, non-blank lines of a watch response.
-
-        kopf would fail on the whitespace that a proxy sends as a keep-alive, and on an incomplete last line.
-        """
-        yield _OPENED + b"\n".join((*self.undecoded, b""))
-        try:
-            async for chunk in self.inner:
-                head, newline, tail = chunk.rpartition(b"\n")
-                if not newline:
-                    self._fragments.append(tail)
-                    continue
-                lines = b"".join((*self._fragments, head)).split(b"\n")
-                self._fragments = [tail]
-                self.undecoded.extend(line for line in lines if line and not line.isspace())
-                yield b"\n".join((*self.undecoded, b""))
-        except TimeoutError as error:
-            raise Unreachable("the watch received no data within its inactivity timeout") from error
-        except OSError as error:
-            raise Unreachable(f"the watch was interrupted: {error_message(error)}") from error
-
-    def replace_undecodable(self) -> bool:
-        """
-        Replace the object in the watch event that kopf could not decode with a stub that holds only its metadata.
-
-        Return whether the event contained such an object.
-        """
-        with contextlib.suppress(ValueError):
-            if self.undecoded and (line := with_stubs(self.undecoded[0], 1)) != self.undecoded[0]:
-                self.undecoded[0] = line
-                return True
-        return False
-
-
 async def authenticate(registry: kopf.OperatorRegistry | None, settings: kopf.OperatorSettings | None) -> list[Any]:
     """
     Run the login handlers of a kopf registry, or kopf's built-in logins, and return their credentials.
@@ -243,3 +160,254 @@ async def authenticate(registry: kopf.OperatorRegistry | None, settings: kopf.Op
     if not all(isinstance(info, credentials.KubeContext) for info in found):
         raise CredentialsError("a login handler has to return kopf.ConnectionInfo or kopf.AiohttpSession, or None")
     return found
+
+
+API_ERRORS = (errors.APIError, watching.WatchingError)
+"""The exceptions with which kopf reports the API server's error responses."""
+
+SubhandlersUnfinished = execution.HandlerChildrenRetry
+"""The exception with which a kopf handler asks to be called again for its remaining subhandlers."""
+
+
+class Registered(NamedTuple):
+    """Pair one of kopf's handler objects with the part of the kopf registry that holds it."""
+
+    part: str
+    handler: Any
+
+    @property
+    def kind(self) -> str:
+        """Return the name of the kopf decorator that registered the handler, such as `create` or `timer`."""
+        handler = self.handler
+        if isinstance(handler, handlers.ActivityHandler):
+            activity = handler.activity.value if handler.activity is not None else ""
+            return "login" if activity == "authentication" else activity
+        if isinstance(handler, handlers.ChangingHandler):
+            return "resume" if handler.initial else "field" if handler.reason is None else handler.reason.value
+        if isinstance(handler, handlers.WebhookHandler):
+            return "mutate" if handler.reason is causes.WebhookType.MUTATING else "validate"
+        if isinstance(handler, handlers.SpawningHandler):
+            return "timer" if isinstance(handler, handlers.TimerHandler) else "daemon"
+        return "index" if isinstance(handler, handlers.IndexingHandler) else "event"
+
+    @property
+    def resource(self) -> ResourceSelector | None:
+        """Return the handler's resource, or `None` unless it names exactly one."""
+        one = getattr(self.handler, "selector", None)
+        if one is None or not one.is_specific:
+            return None
+        name = one.plural or one.kind or one.singular or one.shortcut or one.any_name
+        return ResourceSelector(name, one.group, one.version)
+
+    @property
+    def target(self) -> str:
+        """Describe the handler's resources, or return an empty string if it has none."""
+        one = getattr(self.handler, "selector", None)
+        if one is None or one.is_specific:
+            return str(self.resource or "")
+        which = f"the category {one.category}" if one.category else "selected resources" if one.fn else "all resources"
+        return f"{which} of {one.group}" if one.group else which
+
+
+def registered(registry: kopf.OperatorRegistry) -> list[Registered]:
+    """Return the handlers in a kopf registry, except for kopf's built-in logins."""
+    return [
+        Registered(name, handler)
+        for name, part in vars(registry).items()
+        if isinstance(part, registries.GenericRegistry)
+        for handler in part.get_all_handlers()
+        if not getattr(handler, "_fallback", False)
+    ]
+
+
+def register(registry: kopf.OperatorRegistry, one: Registered, **changes: Any) -> None:
+    """Add a copy of a handler to a kopf registry, with `changes` to its fields."""
+    getattr(registry, one.part).append(dataclasses.replace(one.handler, **changes))
+
+
+async def invoke(function: Callable[..., Any], settings: kopf.OperatorSettings, arguments: dict[str, Any]) -> Any:
+    """From an async wrapper that kopf has called, call the handler's own function and then its subhandlers."""
+    cause = execution.cause_var.get(None)
+    # A synchronous daemon gets another kind of `stopped` than its wrapper did.
+    source = cause if isinstance(cause, causes.DaemonCause) else None
+    result = await invocation.invoke(function, settings=settings, kwargsrc=source, kwargs=arguments)
+    if isinstance(cause, causes.ChangingCause):
+        await kopf.execute()
+    return result
+
+
+class Shared:
+    """Keep the settings, memo and indices that all hosted kopf handlers of a process share."""
+
+    def __init__(self, settings: kopf.OperatorSettings, memo: object) -> None:
+        self.settings = settings
+        self.memo = ephemera.AnyMemo(memo)
+        self.indexers = indexing.OperatorIndexers()
+
+    def add_indices(self, found: Iterable[Registered]) -> None:
+        """Create an empty index for each index handler."""
+        self.indexers.ensure(
+            one.handler for one in found if one.kind == "index" and one.handler.id not in self.indexers
+        )
+
+    def clear_indices(self) -> None:
+        """Empty the indices in place, because startup handlers may have kept references to them."""
+        for indexer in self.indexers.values():
+            vars(indexer.index).update(vars(indexing.Index()))
+
+    async def run_activity(self, kind: str, registry: kopf.OperatorRegistry) -> dict[str, Any]:
+        """Run the `startup` or `cleanup` handlers with kopf's retries, and return their errors by handler ID."""
+        token = posting.settings_var.set(self.settings)
+        try:
+            await activities.run_activity(
+                lifecycle=lifecycles.all_at_once,
+                registry=registry,
+                settings=self.settings,
+                activity=causes.Activity(kind),
+                indices=self.indexers.indices,
+                memo=self.memo,
+            )
+        except activities.ActivityError as error:
+            return {name: one.exception for name, one in error.outcomes.items() if one.exception is not None}
+        finally:
+            posting.settings_var.reset(token)
+        return {}
+
+    def activity_arguments(self, one: Registered) -> dict[str, Any]:
+        """Return the arguments for the first attempt of a login or probe handler."""
+        cause = causes.ActivityCause(
+            logger=logging.getLogger(f"kopf.activities.{one.handler.activity.value}"),
+            activity=one.handler.activity,
+            settings=self.settings,
+            indices=self.indexers.indices,
+            memo=self.memo,
+        )
+        now = datetime.datetime.now(datetime.UTC)
+        return {"param": one.handler.param, "retry": 0, "started": now, "runtime": now - now, **cause.kwargs}
+
+
+Process = Callable[..., Coroutine[Any, Any, str | None]]
+"""kopf's function that handles one watch event. It takes keyword arguments only."""
+
+
+class Engine:
+    """Start kopf's watches, workers and daemons once, and expose their state."""
+
+    def __init__(self, shared: Shared) -> None:
+        self._shared = shared
+        self._insights = references.Insights()
+        self._memories = inventory.ResourceMemories()
+
+    async def spawn(
+        self,
+        registry: kopf.OperatorRegistry,
+        session: kopf.AiohttpSession,
+        namespaces: Collection[str],
+        wrap: Callable[[Process], Process],
+    ) -> list[asyncio.Task[Any]]:
+        """Start kopf and return its root tasks. Every watch event passes through the function that `wrap` returns."""
+        shared, loop = self._shared, asyncio.get_running_loop()
+        events: asyncio.Queue[Any] = asyncio.Queue()
+        paused = aiotoggles.ToggleSet(any)
+        state: dict[str, Any] = {"settings": shared.settings, "indexers": shared.indexers, "memories": self._memories}
+        process = functools.partial(
+            processing.process_resource_event,
+            lifecycle=kopf.get_default_lifecycle(),
+            registry=registry,
+            memobase=shared.memo,
+            event_queue=events,
+            **state,
+        )
+        identity: Any = "opkit"  # used only for peering
+        # kopf has no other way to pass a processor than to replace its orchestrator with a "command".
+        command = orchestration.orchestrator(
+            processor=wrap(process),
+            settings=shared.settings,
+            identity=identity,
+            insights=self._insights,
+            operator_paused=paused,
+        )
+        # kopf would replace the process's signal handlers.
+        vars(loop)["add_signal_handler"] = lambda *_: None
+        try:
+            tasks = await kopf.spawn_tasks(
+                registry=registry,
+                insights=self._insights,
+                identity=identity,
+                standalone=True,
+                clusterwide=not namespaces,
+                namespaces=namespaces,
+                vault=credentials.Vault({"opkit": session}),
+                memo=shared.memo,
+                _command=command,
+                **state,
+            )
+        finally:
+            vars(loop).pop("add_signal_handler", None)
+        poster = posting.poster(settings=shared.settings, backbone=self._insights.backbone, event_queue=events)
+        return [*tasks, loop.create_task(poster, name="poster of events")]
+
+    @property
+    def resources(self) -> Collection[kopf.Resource] | None:
+        """Return the resources that kopf watches, or `None` until its API discovery has finished."""
+        insights = self._insights
+        is_known = insights.ready_resources.is_set() and insights.ready_namespaces.is_set()
+        return insights.watched_resources if is_known else None
+
+    def watches(self) -> dict[str, str]:
+        """Return a description of each watch that kopf needs, by its URL path."""
+        return {
+            resource.get_url(namespace=place): f"{resource}{f' in {place}' if place else ''}"
+            for resource in self.resources or ()
+            for namespace in self._insights.namespaces
+            for place in [namespace if resource.namespaced else None]
+        }
+
+    def stop_daemons(self) -> dict[asyncio.Task[Any], float | None]:
+        """
+        Set `stopped` for all daemons and timers, and return their tasks.
+
+        Each has the seconds after which kopf would cancel it when exiting, or `None` for a timer.
+        """
+        found: dict[asyncio.Task[Any], float | None] = {}
+        for memory in self._memories.iter_all_daemon_memories():
+            for daemon in memory.running_daemons.values():
+                daemon.stopper.set(reason=kopf.DaemonStoppingReason.OPERATOR_EXITING)
+                handler, delay = daemon.handler, None
+                if isinstance(handler, handlers.DaemonHandler):
+                    is_cancelled = handler.cancellation_timeout is not None
+                    delay = (handler.cancellation_backoff or 0) + (0 if is_cancelled else _HUNG_TASK_TIMEOUT)
+                found[daemon.task] = delay
+        return found
+
+
+# Seconds for which `kopf run` waits for abandoned daemons.
+_HUNG_TASK_TIMEOUT = 5.0
+
+
+@contextlib.contextmanager
+def virtual_time(
+    basetime: Callable[[], datetime.datetime], wait: Callable[[Coroutine[Any, Any, None]], object]
+) -> Iterator[None]:
+    """
+    Make kopf's retry delays, and `stopped.wait()` in synchronous daemons, follow a virtual clock within the block.
+
+    `basetime` returns the wall-clock time at which the running loop's time was 0. `wait` blocks a handler's thread
+    until a coroutine has run in the loop.
+    """
+
+    def wait_for_flag(self: Any, timeout: float | None = None) -> Any:
+        async def waiting() -> None:
+            await self._setter.async_waiter.wait(timeout)
+
+        wait(waiting())
+        return self
+
+    times: Any = progression
+    waiter: Any = aioenums.SyncFlagWaiter
+    before = times._get_basetime, waiter.wait
+    times._get_basetime, waiter.wait = basetime, wait_for_flag
+    try:
+        yield
+    finally:
+        times._get_basetime, waiter.wait = before

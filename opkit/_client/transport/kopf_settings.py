@@ -42,8 +42,18 @@ _ADVICE = {
 }
 
 
-def ignored_settings(settings: Any) -> Iterator[str]:
-    """Yield a warning for each changed field of a `kopf.OperatorSettings` that opkit ignores. Accepts `None`."""
+# The fields and groups that have no effect on hosted kopf handlers either.
+_REPLACED = ("peering.", "process.", "queueing.exit_timeout", "watching.connect_timeout")
+
+_SELECTORS = frozenset({"watching.field_selectors", "watching.label_selectors", "watching.shard_selectors"})
+
+
+def ignored_settings(settings: Any, *, hosts: bool = False, has_controllers: bool = True) -> Iterator[str]:
+    """
+    Yield a warning for each changed field of a `kopf.OperatorSettings` that opkit ignores. Accepts `None`.
+
+    `hosts` says whether the operator has hosted kopf handlers, and `has_controllers` whether it has opkit's own.
+    """
     if settings is None:
         return
     defaults = type(settings)()
@@ -56,7 +66,10 @@ def ignored_settings(settings: Any) -> Iterator[str]:
             yield f"settings.kopf.{path} has no effect: kopf has no such setting; check the spelling."
         elif path not in _APPLIED and _comparable(value) != _comparable(known[path]):
             advice = _ADVICE.get(path) or _ADVICE.get(path.partition(".")[0], _NO_EQUIVALENT)
-            yield f"settings.kopf.{path} has no effect: {advice}."
+            if not hosts or (path.startswith(_REPLACED) and path != "peering.standalone"):
+                yield f"settings.kopf.{path} has no effect: {advice}."
+            elif has_controllers and path in _SELECTORS:
+                yield f"settings.kopf.{path} has no effect on opkit's handlers: {advice}."
 
 
 def _fields(settings: Any) -> dict[str, Any]:

@@ -545,6 +545,9 @@ class Settings(Group):
     name: str = "opkit"
     """The operator's name, used as the field manager of its writes and the source of its Events."""
 
+    ignore_kopf_handlers: bool = False
+    """Whether to skip the handlers that the operator's files register with kopf, instead of hosting them."""
+
     def check(self) -> None:
         """Raise `ValueError` for an invalid value or combination of values."""
         if self.parallel.limit < 1 or (self.parallel.threads is not None and self.parallel.threads < 1):
@@ -635,8 +638,8 @@ class Settings(Group):
         """
         Return kopf's settings object, importing kopf on first use.
 
-        opkit uses only its `networking.request_timeout`, `connect_timeout` and `trust_env`. Changing any other field
-        logs a warning at startup.
+        Hosted kopf handlers receive it as `settings`. opkit's own handlers use only its `networking.request_timeout`,
+        `connect_timeout` and `trust_env`. Changing a field that has no effect logs a warning at startup.
         """
         existing = self.__dict__.get("_kopf")
         if existing is None:

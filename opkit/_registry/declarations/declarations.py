@@ -137,6 +137,13 @@ class PermissionDeclaration(Declaration):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
+class KopfDeclaration(Declaration):
+    """Record a handler that a kopf decorator registered. `source` is the adapter's record of it."""
+
+    source: Any
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class Mistake:
     """Record an invalid decorator call, so that it is reported with the other problems at compile time."""
 

@@ -37,13 +37,8 @@ def load(paths: Iterable[str | os.PathLike[str]], modules: Iterable[str] = ()) -
     _last = Load()
     registry, _ = run(sources, _last)
     if not registry.declarations and not registry.mistakes:
-        raise no_handlers_error(sources, left_to_kopf())
+        raise no_handlers_error(sources)
     return registry
-
-
-def left_to_kopf() -> str | None:
-    """Return a one-line hint if the loaded handler files registered kopf handlers, which opkit does not run."""
-    return kopf_handlers.hint(_last.modules.values()) if _last is not None else None
 
 
 def loaded_files() -> list[str]:
@@ -71,7 +66,8 @@ def run(sources: Sequence[Path | str], load: Load) -> tuple[Registry, list[str]]
     try:
         with load.alone(), Registry().as_default() as registry:
             before = dict(sys.modules)
-            names = [_run_file(one, load) if isinstance(one, Path) else _run_module(one, load) for one in sources]
+            with kopf_handlers.collecting(registry):
+                names = [_run_file(one, load) if isinstance(one, Path) else _run_module(one, load) for one in sources]
             load.add_imported_since(before, {declaration.place.file for declaration in registry.declarations})
     except BaseException:
         load.drop()

@@ -32,10 +32,8 @@ class LoadError(OpkitError):
         self.is_usage = is_usage
 
 
-def no_handlers_error(sources: Iterable[object], instead: str | None = None) -> LoadError:
-    """Return the error for files without opkit handlers. `instead` is a hint about their kopf handlers, if any."""
-    if instead is not None:
-        return LoadError(Problem("", 0, f"no opkit handlers: {instead}"))
+def no_handlers_error(sources: Iterable[object]) -> LoadError:
+    """Return the error for files that have neither opkit nor kopf handlers."""
     named = ", ".join(short_path(str(one)) if isinstance(one, Path) else str(one) for one in sources)
     return LoadError(Problem("", 0, f"no handlers in {named}: nothing is decorated with @opkit.reconcile(...)"))
 

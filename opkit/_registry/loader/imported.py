@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Iterator
 from types import ModuleType
 
 from opkit._registry.declarations.declarations import Declaration
+from opkit._registry.loader import kopf_handlers
 from opkit._registry.loader.source_files import file_of, is_user_module, source_of
 from opkit._registry.registry import Registry, default_registry
 
@@ -52,7 +53,8 @@ def _imported(module: ModuleType) -> Iterator[str]:
 def declared_by(modules: Collection[ModuleType]) -> Registry:
     """Return a registry of the handlers that these modules declared. For a reloaded module, the last import counts."""
     registry, files = Registry(), {file_of(module) for module in modules}
-    declarations = [one for one in default_registry().declarations if _is_of(one, modules, files)]
+    everything = (*default_registry().declarations, *kopf_handlers.declarations())
+    declarations = [one for one in everything if _is_of(one, modules, files)]
     latest = {_statement(one): _code(one) for one in declarations}
     for one in declarations:
         if _code(one) is latest[_statement(one)]:

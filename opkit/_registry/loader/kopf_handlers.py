@@ -1,38 +1,65 @@
-"""Detect handlers that were registered with kopf, which opkit does not run. kopf is never imported here."""
+"""Record the handlers in kopf's default registry as declarations. kopf is used only if other code has imported it."""
 
 from __future__ import annotations
 
+import contextlib
 import functools
+import inspect
 import sys
-from collections.abc import Collection, Iterator
-from types import ModuleType
+from collections.abc import Iterator
 from typing import Any
 
-from opkit._registry.loader.source_files import file_of
-from opkit._registry.plan.printing import short_path
-
-_GUIDE = "docs/guides/migrating-from-kopf.md"
+from opkit._registry.declarations.declarations import KopfDeclaration, SourceLocation
+from opkit._registry.registry import Registry
 
 
-def hint(modules: Collection[ModuleType]) -> str | None:
-    """Return a one-line hint about the kopf handlers in these modules, or `None` if there are none."""
-    scopes = {id(vars(module)): module for module in modules}
-    found = [scopes[id(scope)] for scope in _scopes() if id(scope) in scopes]
-    if not found:
-        return None
-    files = sorted({short_path(file_of(module) or module.__name__) for module in found})
-    verb = "registers" if len(files) == 1 else "register"
-    what = "a kopf handler" if len(found) == 1 else f"{len(found)} kopf handlers"
-    return f"{', '.join(files)} {verb} {what}, which opkit does not run; see {_GUIDE}"
+def declarations() -> list[KopfDeclaration]:
+    """Return a declaration for each handler in kopf's default registry."""
+    if (kopf := _kopf()) is None:
+        return []
+    from opkit._client.transport import kopf_adapter
+
+    found = kopf_adapter.registered(kopf.get_default_registry())
+    return [KopfDeclaration(function=one.handler.fn, place=_place(one.handler.fn), source=one) for one in found]
 
 
-def _scopes() -> Iterator[Any]:
-    """Yield the globals of each function in kopf's default registry."""
+@contextlib.contextmanager
+def collecting(registry: Registry) -> Iterator[None]:
+    """Add the kopf handlers that are registered within the block to an opkit registry."""
+    before = {id(one.source.handler): one for one in declarations()}
+    yield
+    for declaration in declarations():
+        if id(declaration.source.handler) not in before:
+            registry.add(declaration)
+
+
+@contextlib.contextmanager
+def isolated() -> Iterator[None]:
+    """Give kopf a temporary default registry, so that the handlers registered within the block don't stay in it."""
+    before = None
+    if (kopf := _kopf()) is not None:
+        before = kopf.get_default_registry()
+        kopf.set_default_registry(type(before)())
+    try:
+        yield
+    finally:
+        if (kopf := _kopf()) is not None:
+            kopf.set_default_registry(before or type(kopf.get_default_registry())())
+
+
+def _kopf() -> Any:
+    """Return kopf if it has been imported. A user's module may have the same name."""
     kopf = sys.modules.get("kopf")
-    registry = kopf.get_default_registry() if kopf is not None else None
-    for part in vars(registry).values() if registry is not None else ():
-        for handler in part.get_all_handlers():
-            function = handler.fn
-            while isinstance(function, functools.partial):
-                function = function.func
-            yield getattr(function, "__globals__", None)
+    return kopf if hasattr(kopf, "get_default_registry") else None
+
+
+def _place(function: Any) -> SourceLocation:
+    """Return where a function is defined, since kopf does not record where its decorators are used."""
+    function = inspect.unwrap(function)
+    while isinstance(function, functools.partial):
+        function = inspect.unwrap(function.func)
+    code = getattr(function, "__code__", None)
+    # The files that declare handlers are executed again for each test, which kopf's own modules must not be.
+    if code is None or (getattr(function, "__module__", None) or "").startswith("kopf."):
+        return SourceLocation("<kopf>", 0)
+    return SourceLocation(code.co_filename, code.co_firstlineno)

@@ -23,6 +23,7 @@ from opkit._registry.declarations.declarations import (
     DeleteDeclaration,
     FilterDeclaration,
     FinalizerDeclaration,
+    KopfDeclaration,
     Mistake,
     PermissionDeclaration,
     PollDeclaration,
@@ -36,7 +37,7 @@ from opkit._registry.plan import options, resources
 from opkit._registry.plan.crds import compile_definitions, declared_classes
 from opkit._registry.plan.functions import compile_handler
 from opkit._registry.plan.group import ResourceGroup
-from opkit._registry.plan.parts import ControllerPlan, Handler, Permission, ResourcePlan
+from opkit._registry.plan.parts import ControllerPlan, Handler, KopfHandler, Permission, ResourcePlan
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.resource_names import group_of
@@ -167,7 +168,7 @@ _NOUNS: dict[type[Declaration], str] = {
 }
 
 # Declarations that do not depend on a reconcile handler.
-_APART = (ReconcileDeclaration, ActivityDeclaration, ClassDeclaration, PermissionDeclaration)
+_APART = (ReconcileDeclaration, ActivityDeclaration, ClassDeclaration, PermissionDeclaration, KopfDeclaration)
 
 
 def compile_plan(
@@ -179,6 +180,8 @@ def compile_plan(
     The handlers are also checked against `settings`: for example, a custom queue supports only one controller. Raises
     `RegistrationError` with all problems.
     """
+    if settings is not None and settings.ignore_kopf_handlers:
+        declarations = tuple(one for one in declarations if not isinstance(one, KopfDeclaration))
     compiler = _Compiler(declarations)
     for mistake in mistakes:
         compiler.problems.add(mistake.place, mistake.message)
@@ -186,7 +189,7 @@ def compile_plan(
     if found := [*compiler.problems, *find_problems(plan.resources, settings or Settings())]:
         raise RegistrationError(found)
     # An operator without handlers would start, do nothing, and look healthy.
-    if not plan.resources:
+    if not plan.resources and not plan.kopf_handlers:
         raise RegistrationError([_nothing_to_reconcile(declarations)])
     return plan
 
@@ -227,6 +230,7 @@ class _Compiler:
             permissions=self._permissions(),
             definitions=definitions.bodies,
             notes=definitions.notes,
+            kopf_handlers=tuple(KopfHandler.of(one) for one in self._declarations if isinstance(one, KopfDeclaration)),
         )
 
     def _name_resources(self) -> None:

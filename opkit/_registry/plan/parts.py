@@ -11,7 +11,7 @@ from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
-from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
+from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings, KopfDeclaration
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.predicates.expressions import Filter
 
@@ -200,6 +200,33 @@ class Permission:
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class KopfHandler:
+    """Describe a handler that was registered with a kopf decorator, and that opkit hosts."""
+
+    kind: str
+    """The decorator's name, such as `create`, `timer` or `startup`."""
+    name: str
+    """kopf's ID of the handler."""
+    function: Callable[..., Any]
+    file: str
+    line: int
+    resource: ResourceSelector | None
+    """The handler's resource, or `None` unless it names exactly one."""
+    target: str
+    """A description of the handler's resources, which is empty for startup, cleanup, login and probe handlers."""
+    source: Any
+    """The kopf adapter's record of the handler."""
+
+    @classmethod
+    def of(cls, declaration: KopfDeclaration) -> KopfHandler:
+        source, place = declaration.source, declaration.place
+        name = source.handler.id
+        return cls(
+            source.kind, name, declaration.function, place.file, place.line, source.resource, source.target, source
+        )
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Parts:
     """Define the fields of `Plan`, in a base class that the printing code can import without a cycle."""
 
@@ -213,6 +240,8 @@ class Parts:
     """The CRD manifests generated from typed classes."""
     notes: tuple[str, ...] = ()
     """Warnings for the user about the generated CRDs."""
+    kopf_handlers: tuple[KopfHandler, ...] = ()
+    """The hosted kopf handlers."""
 
     def named_resources(self) -> Iterator[ResourceSelector]:
         """Yield all watched resources, primary and secondary."""

@@ -43,6 +43,7 @@ def as_text(plan: Parts) -> str:
     lines: list[str] = []
     for resource in plan.resources:
         lines += [f"resource {resource.resource}", *_indented(_resource_lines(resource)), ""]
+    lines += _kopf_lines(plan)
     lines += _activity_lines(plan)
     lines += _definition_lines(plan)
     lines.append(_summary(plan))
@@ -123,6 +124,14 @@ def _finalizer_lines(finalizers: tuple[Finalizer, ...]) -> Iterator[str]:
         yield f"{number}. {finalizer.name}: {_handler(finalizer.handler)}{when}"
 
 
+def _kopf_lines(plan: Parts) -> list[str]:
+    rows = (
+        _row(one.kind, f"{one.name} ({short_path(one.file)}:{one.line}){f' for {one.target}' if one.target else ''}")
+        for one in plan.kopf_handlers
+    )
+    return ["hosted kopf handlers", *_indented(rows), ""] if plan.kopf_handlers else []
+
+
 def _activity_lines(plan: Parts) -> list[str]:
     named = [
         *(("startup", handler) for handler in plan.startup),
@@ -155,7 +164,11 @@ def _summary(plan: Parts) -> str:
         _count(finalizers, "finalizer"),
         f"{_count(each, 'watch', 'watches')} (cluster-wide or in each namespace)",
     ]
-    return ", ".join(counts) + (f"; {shared} if watches are shared" if shared != each else "")
+    own = ", ".join(counts) + (f"; {shared} if watches are shared" if shared != each else "")
+    if not plan.kopf_handlers:
+        return own
+    hosted = _count(len(plan.kopf_handlers), "kopf handler")
+    return f"{own}; {hosted}" if plan.resources else hosted
 
 
 def watches(plan: Parts, strategy: WatchStrategy = WatchStrategy.PER_CONTROLLER) -> list[tuple[str, WatchOptions]]:
@@ -193,6 +206,16 @@ def as_dict(plan: Parts) -> dict[str, Any]:
         "definitions": [body["metadata"]["name"] for body in plan.definitions],
         "notes": list(plan.notes),
         "watches": [{"resource": resource, **options._asdict()} for resource, options in watches(plan)],
+        "kopf_handlers": [
+            {
+                "kind": one.kind,
+                "id": one.name,
+                "resource": one.target or None,
+                "file": short_path(one.file),
+                "line": one.line,
+            }
+            for one in plan.kopf_handlers
+        ],
     }
 
 

@@ -21,7 +21,7 @@ import re
 import sys
 import traceback
 import types
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar, cast
 
 from opkit._registry.declarations.binding import PreservedArguments, preserved_arguments
@@ -213,6 +213,10 @@ class Invoker:
             if os.getpid() != process:
                 exit_if_forked(process)
             self._runs.discard(source)
+
+    async def call_hosted(self, name: str, call: Callable[[], Awaitable[T]]) -> T:
+        """Make one call of the hosted kopf handler `name`. Tests override this to pause the call."""
+        return await call()
 
     def call_now(self, handler: Handler, source: Source) -> Any:
         """

@@ -27,6 +27,7 @@ from opkit._runtime.writer.writer import Writer
 if TYPE_CHECKING:
     from opkit._client.injected.writes import ClientWrite
     from opkit._runtime.cache.store import Origin
+    from opkit._runtime.kopf.host import KopfHost
     from opkit._workqueue.queue_client import QueueClient
 
 T = TypeVar("T")
@@ -54,6 +55,8 @@ class Runtime:
     """The counter that gives each handler call a number, which identifies it in logs and in `opkit explain`."""
     queue_client: QueueClient | None = None
     """The client of the shared queue, if one is configured."""
+    kopf: KopfHost | None = None
+    """The host of the operator's kopf handlers, if it has any."""
     low_runs: LowPriorityRuns = dataclasses.field(default_factory=LowPriorityRuns)
     _client_writes: collections.deque[tuple[ClientWrite, Origin | None]] = dataclasses.field(
         default_factory=collections.deque

@@ -182,9 +182,10 @@ class LeadershipManager:
         Return "<handler> on <object>" for each active reconcile. This works from any thread, even if the event loop is
         blocked.
         """
+        kopf = self._runtime.kopf if self._runtime is not None else None
         while True:
             try:
-                return [
+                return (kopf.active() if kopf is not None else []) + [
                     f"{handler} on {served.name_of(uid)}"
                     for served in self._watches or ()
                     for handler, uid in served.coordinator.running()
@@ -276,6 +277,8 @@ class LeadershipManager:
         if self._runtime is not None:
             self._runtime.writer.abandon()
             self._runtime.invoker.stop_runs()
+            if self._runtime.kopf is not None:
+                self._runtime.kopf.interrupt()
 
 
 def _significant_fields(status: ElectionStatus) -> tuple[object, ...]:

@@ -15,10 +15,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
+import functools
 import itertools
 import logging
 import random
-from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._client.transport.kopf_settings import ignored_settings
@@ -45,6 +46,7 @@ from opkit.errors import RegistrationError, StartupError, describe, is_temporary
 
 if TYPE_CHECKING:
     from opkit._leaderelection.election import Election
+    from opkit._runtime.kopf.host import KopfHost
     from opkit._workqueue.queue_client import QueueClient
 
 _activity_logger = logging.getLogger("opkit.activities")
@@ -87,20 +89,29 @@ class Probes:
     """Call the user's `@opkit.probe` handlers concurrently, with at most one call of each in progress."""
 
     def __init__(self, probes: Iterable[tuple[str, Handler]], arguments: Mapping[str, Any], invoker: Invoker) -> None:
-        self._probes = dict(probes)
-        self._arguments = arguments
-        self._invoker = invoker
+        def call(name: str, handler: Handler) -> Awaitable[Any]:
+            return invoker.call(handler, Source(f"probe {name}", **arguments))
+
+        self._probes: dict[str, Callable[[], Awaitable[Any]]] = {
+            name: functools.partial(call, name, handler) for name, handler in probes
+        }
+        self.errors: dict[str, str] = {}
+        """The error of each probe handler whose last call raised one."""
         self._calls: dict[str, asyncio.Task[Any]] = {}
         """The tasks of the probe handler calls whose results have not been returned yet, by probe name."""
+
+    def add(self, name: str, call: Callable[[], Awaitable[Any]]) -> None:
+        """Add a probe that is not an `@opkit.probe` handler."""
+        self._probes[name] = call
 
     async def results(self) -> dict[str, Any]:
         """
         Call the probe handlers and return their results by name. One that raises or is too slow gives a message
         instead.
         """
-        for name, handler in self._probes.items():
+        for name, probe in self._probes.items():
             if name not in self._calls:
-                self._calls[name] = asyncio.create_task(self._call(name, handler), name=f"probe {name}")
+                self._calls[name] = asyncio.create_task(self._call(name, probe), name=f"probe {name}")
         calls = {name: self._calls[name] for name in self._probes}
         if calls:
             await asyncio.wait(calls.values(), timeout=_PROBE_TIMEOUT)
@@ -110,11 +121,14 @@ class Probes:
             for name, call in calls.items()
         }
 
-    async def _call(self, name: str, handler: Handler) -> Any:
+    async def _call(self, name: str, probe: Callable[[], Awaitable[Any]]) -> Any:
         try:
-            return await self._invoker.call(handler, Source(f"probe {name}", **self._arguments))
+            result = await probe()
         except (Exception, SystemExit, asyncio.CancelledError) as error:  # nothing waits for a cancelled call
-            return describe(error)
+            self.errors[name] = describe(error)
+            return self.errors[name]
+        self.errors.pop(name, None)
+        return result
 
     def cancel(self) -> None:
         """Cancel the probe handler calls in progress."""
@@ -287,6 +301,7 @@ class Manager:
         self._probes = Probes(plan.probes, self._arguments, self._invoker)
         self.watches: Watches | None = None
         self.runtime: Runtime | None = None
+        self.kopf: KopfHost | None = None
 
     async def run(self) -> None:
         """
@@ -306,6 +321,8 @@ class Manager:
     async def _run(self) -> None:
         stop = self._stop
         await stop.bound(start_up(self.plan.startup, self._arguments, self._invoker, stop), "A startup handler")
+        if self.plan.kopf_handlers and not stop.is_requested:
+            await stop.bound(self._start_up_kopf(), "A kopf startup handler")
         if stop.is_requested:
             return
         try:
@@ -317,7 +334,8 @@ class Manager:
         if self.settings.queue.role is Role.WORK:
             self.settings.leader_election.mode = LeaderElectionMode.NONE  # all workers must run
         self.settings.freeze()
-        for warning in ignored_settings(self.settings.touched_kopf):
+        hosts, has_controllers = self.kopf is not None, bool(self.plan.resources)
+        for warning in ignored_settings(self.settings.touched_kopf, hosts=hosts, has_controllers=has_controllers):
             logger.warning("%s", warning)
         if self.settings.leader_election.mode is not LeaderElectionMode.NONE:
             self._lead.is_elected = True
@@ -336,6 +354,23 @@ class Manager:
             finally:
                 # Concurrently, so that a hanging server can't use up the pod's termination grace period.
                 await asyncio.gather(self._finish_writes(), self._shut_down())
+
+    async def _start_up_kopf(self) -> None:
+        """Create the host of the kopf handlers and call their startup handlers. Raises `StartupError`."""
+        if self.settings.ignore_kopf_handlers:  # set by a startup handler
+            if not self.plan.resources:
+                raise StartupError(
+                    "no handlers: settings.ignore_kopf_handlers is set, and there are only kopf handlers"
+                )
+            return
+        from opkit._runtime.kopf.calls import Calls
+        from opkit._runtime.kopf.host import KopfHost
+
+        calls = Calls(self.settings.kopf, self._invoker.call_hosted, self._lead, self._observer, self.clock)
+        self.kopf = KopfHost(self.plan.kopf_handlers, self.settings, self._memo, calls, self._lead)
+        await self.kopf.start_up()
+        for handler, probe in self.kopf.activities("probe"):
+            self._probes.add(handler.name, probe)
 
     def _set_up_sharding(self) -> None:
         """Set up sharding, so that this replica handles only its part of the objects."""
@@ -369,9 +404,13 @@ class Manager:
             await self._election.end(is_at_rest=not (self.leading.active_runs() or self._pool.handlers.working()))
 
     async def _shut_down(self) -> None:
-        shutting_down = shut_down(self.plan.shutdown, self._arguments, self._invoker)
+        async def call_handlers() -> None:
+            if self.kopf is not None:
+                await self.kopf.clean_up()
+            await shut_down(self.plan.shutdown, self._arguments, self._invoker)
+
         with contextlib.suppress(Stopped):
-            await self._stop.bound(shutting_down, "A shutdown handler", at_least=_MIN_SHUTDOWN_TIME)
+            await self._stop.bound(call_handlers(), "A shutdown handler", at_least=_MIN_SHUTDOWN_TIME)
 
     async def _finish_writes(self) -> None:
         """Wait for the finalizer removals and Events that the last reconciles caused."""
@@ -385,11 +424,21 @@ class Manager:
         """Call the user's `@opkit.probe` handlers, and return their results by name."""
         return await self._probes.results()
 
+    def failed_kopf_probes(self) -> dict[str, str]:
+        """Return the errors of the kopf probe handlers whose last call failed, by name."""
+        names = self.kopf.liveness_probes() if self.kopf is not None else ()
+        return {name: error for name, error in self._probes.errors.items() if name in names}
+
     async def _serve(self, cluster: ClusterApi) -> None:
         async with self._components(cluster) as watches:
             serving = asyncio.create_task(watches.run(), name="watches")
             stopping = asyncio.create_task(self._stop.wait(), name="stop signal")
-            ends = {serving, stopping, self.leading.failure}
+            tasks = {serving, stopping}
+            if self.kopf is not None:
+                namespaces = () if self._clusterwide else self._namespaces
+                hosting = self.kopf.run(cluster, namespaces, self.clock, self._random.random)
+                tasks.add(asyncio.create_task(hosting, name="kopf"))
+            ends = {*tasks, self.leading.failure}
             if self._queue_task is not None:
                 ends.add(self._queue_task)
             if self.settings.leader_election.mode is not LeaderElectionMode.NONE and self._elect is not None:
@@ -402,9 +451,9 @@ class Manager:
                 self._stop.request()
                 if self._election is not None:
                     self._election.leave()
-                for task in (serving, stopping):
+                for task in tasks:
                     task.cancel()
-                await asyncio.wait({serving, stopping})
+                await asyncio.wait(tasks)
             for end in ends:
                 if end.done() and not end.cancelled() and (error := end.exception()) is not None:
                     raise error
@@ -435,6 +484,7 @@ class Manager:
             counters=self._counters,
             run_numbers=itertools.count(_first_number(self._random)),
             queue_client=self._make_queue_client() if settings.queue.is_shared else None,
+            kopf=self.kopf,
         )
         self.watches = watches = Watches(
             self.plan,
@@ -488,7 +538,10 @@ class Manager:
         # Handlers that check `stopping` end early, and the others are cancelled after the grace period. Don't wait for
         # reconciles that outlived leadership: the caller must learn of them at once.
         is_lost = self.leading.failure.done()
-        await asyncio.gather(*([] if is_lost else [self._drain(watches)]), self._stop.end(ending))
+        draining = [] if is_lost else [self._drain(watches)]
+        if self.kopf is not None:
+            draining.append(self.kopf.stop(0 if is_lost else self._stop.remaining))
+        await asyncio.gather(*draining, self._stop.end(ending))
         # Shutdown handlers still need the other threads.
         self._pool.handlers.close()
 
@@ -515,7 +568,7 @@ class Manager:
 
     def stuck(self) -> list[str]:
         """Return the names of the functions that still run in threads. Only exiting the process stops them."""
-        return self._pool.working()
+        return self._pool.working() + [str(one) for one in (self.kopf.calls.running() if self.kopf else ())]
 
 
 def _first_number(rng: random.Random) -> int:

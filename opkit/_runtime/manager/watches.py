@@ -309,7 +309,7 @@ class Watches:
         if not self.listed:
             return
         self._on_listed(self.kinds())
-        if self._announced:
+        if self._announced or not self._plan.resources:  # there may be only kopf handlers
             return
         self._announced = True
         if self._is_worker:

@@ -1,6 +1,7 @@
 """Test the output and exit status of `opkit check`."""
 
 import json
+import re
 import subprocess
 import sys
 import textwrap
@@ -144,20 +145,58 @@ def web(**_): ...
 """
 
 
-def test_kopf_handlers_beside_opkit_handlers_produce_a_note(write, opkit_command):
+def test_kopf_handlers_are_listed_beside_opkit_handlers(write, opkit_command):
     write(handlers=GOOD + KOPF)
-    note = "handlers.py registers 3 kopf handlers, which opkit does not run; see docs/guides/migrating-from-kopf.md"
     result = opkit_command("check", "handlers.py")
-    assert (result.exit_code, result.stderr) == (0, f"Note: {note}\n")
-    assert json.loads(opkit_command("check", "handlers.py", "--format", "json").stdout)["notes"] == [note]
+    assert (result.exit_code, result.stderr) == (0, "")
+    assert re.search(r"create +web \(handlers.py:\d+\) for webapps.v1.example.com", result.stdout)
+    assert result.stdout.endswith("; 3 kopf handlers\n")
+    found = json.loads(opkit_command("check", "handlers.py", "--format", "json").stdout)["plan"]["kopf_handlers"]
+    assert [(one["kind"], one["id"], one["resource"]) for one in found] == [
+        ("startup", "begin", None),
+        ("update", "web", "webapps.v1.example.com"),
+        ("create", "web", "webapps.v1.example.com"),
+    ]
 
 
-@pytest.mark.parametrize("command", ["check", "run"])
-def test_only_kopf_handlers_is_an_error_that_links_the_migration_guide(command, write, opkit_command):
-    write(a=KOPF + "import functools\nkopf.on.event('pods')(functools.partial(web))\n", b=KOPF)
-    result = opkit_command(command, "a.py", "b.py")
-    assert result.exit_code == 1
-    assert result.output.splitlines()[0].removeprefix("Error: ") == (
-        "no opkit handlers: a.py, b.py register 7 kopf handlers, which opkit does not run; "
-        "see docs/guides/migrating-from-kopf.md"
+def test_every_kind_of_kopf_handler_and_selector_is_listed(write, opkit_command):
+    write(
+        handlers="""
+        import functools, kopf
+        def one(**_): ...
+        kopf.on.login()(kopf.login_with_kubeconfig)
+        kopf.on.probe()(one)
+        kopf.on.cleanup()(one)
+        kopf.index(kind="Pod")(functools.partial(one))
+        kopf.on.event(kopf.EVERYTHING)(one)
+        kopf.daemon(category="all")(one)
+        kopf.timer("example.com", kopf.EVERYTHING, interval=1)(one)
+        kopf.on.field("apps/v1", "deployments", field="spec")(one)
+        kopf.on.resume(lambda resource: True)(one)
+        kopf.on.delete("v1", "pods")(one)
+        kopf.on.validate("pods")(one)
+        kopf.on.mutate("pods")(one)
+        """
     )
+    found = json.loads(opkit_command("check", "handlers.py", "--format", "json").stdout)["plan"]["kopf_handlers"]
+    assert {one["kind"]: one["resource"] for one in found} == {
+        "login": None,
+        "probe": None,
+        "cleanup": None,
+        "index": "Pod",
+        "event": "all resources",
+        "daemon": "the category all",
+        "timer": "all resources of example.com",
+        "field": "deployments.v1.apps",
+        "resume": "selected resources",
+        "delete": "pods.v1",
+        "validate": "pods",
+        "mutate": "pods",
+    }
+    assert opkit_command("check", "handlers.py").stdout.endswith("\n12 kopf handlers\n")
+
+
+def test_a_load_has_only_the_kopf_handlers_of_its_own_files(write, opkit_command):
+    write(a=KOPF, b=GOOD)
+    assert "kopf" in opkit_command("check", "a.py").stdout
+    assert "kopf" not in opkit_command("check", "b.py").stdout

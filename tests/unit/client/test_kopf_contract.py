@@ -21,17 +21,36 @@ from opkit._client.transport import kopf_adapter
 from opkit._core.api import namespace_patterns
 
 USED = {
+    "kopf._cogs.aiokits.aioenums": ["SyncFlagWaiter"],
+    "kopf._cogs.aiokits.aiotoggles": ["ToggleSet"],
     "kopf._cogs.clients.api": ["request"],
+    "kopf._cogs.clients.errors": ["APIError"],
     "kopf._cogs.clients.auth": ["APIContext", "vault_var"],
-    "kopf._cogs.clients.watching": ["watch_objs"],
+    "kopf._cogs.clients.watching": ["watch_objs", "WatchingError"],
     "kopf._cogs.structs.credentials": ["KubeContext", "Vault"],
-    "kopf._cogs.structs.references": ["NamespaceName"],
+    "kopf._cogs.structs.references": ["NamespaceName", "Insights"],
     "kopf._cogs.structs.ephemera": ["AnyMemo", "Memo"],
+    "kopf._core.actions.execution": ["HandlerChildrenRetry", "cause_var"],
+    "kopf._core.actions.invocation": ["invoke"],
     "kopf._core.actions.lifecycles": ["all_at_once"],
+    "kopf._core.actions.progression": ["_get_basetime"],
     "kopf._core.engines.activities": ["run_activity", "ActivityError"],
-    "kopf._core.engines.indexing": ["OperatorIndexers"],
-    "kopf._core.intents.causes": ["Activity"],
-    "kopf._core.intents.registries": ["SmartOperatorRegistry"],
+    "kopf._core.engines.indexing": ["OperatorIndexers", "Index"],
+    "kopf._core.engines.posting": ["poster", "settings_var"],
+    "kopf._core.intents.causes": ["Activity", "ActivityCause", "ChangingCause", "DaemonCause", "WebhookType"],
+    "kopf._core.intents.handlers": [
+        "ActivityHandler",
+        "ChangingHandler",
+        "DaemonHandler",
+        "IndexingHandler",
+        "SpawningHandler",
+        "TimerHandler",
+        "WebhookHandler",
+    ],
+    "kopf._core.intents.registries": ["SmartOperatorRegistry", "GenericRegistry"],
+    "kopf._core.reactor.inventory": ["ResourceMemories"],
+    "kopf._core.reactor.orchestration": ["orchestrator"],
+    "kopf._core.reactor.processing": ["process_resource_event"],
 }
 
 
@@ -83,6 +102,17 @@ def test_contract_lists_every_private_kopf_import():
             "kopf._core.engines.activities.run_activity",
             {"lifecycle", "registry", "settings", "activity", "indices", "memo"},
         ),
+        ("kopf.spawn_tasks", {"_command", "indexers", "insights", "memories", "vault"}),
+        ("kopf._core.actions.invocation.invoke", {"settings", "kwargsrc", "kwargs"}),
+        ("kopf._core.engines.posting.poster", {"settings", "backbone", "event_queue"}),
+        (
+            "kopf._core.reactor.orchestration.orchestrator",
+            {"processor", "settings", "identity", "insights", "operator_paused"},
+        ),
+        (
+            "kopf._core.reactor.processing.process_resource_event",
+            {"lifecycle", "registry", "memobase", "event_queue", "raw_event", "stream_pressure", "operator_indexed"},
+        ),
     ],
 )
 def test_kopf_functions_accept_the_keywords_that_opkit_passes(path, wanted):
@@ -96,6 +126,37 @@ def test_kopf_credentials_have_the_common_fields(name):
     from kopf._cogs.structs.credentials import KubeContext
 
     assert name in {field.name for field in dataclasses.fields(KubeContext)}, changed(f"credentials have no {name}")
+
+
+@pytest.mark.parametrize(
+    "path, wanted",
+    [
+        ("kopf._core.intents.handlers.ActivityHandler", {"id", "fn", "param", "errors", "activity", "_fallback"}),
+        ("kopf._core.intents.handlers.ChangingHandler", {"selector", "reason", "initial"}),
+        ("kopf._core.intents.handlers.DaemonHandler", {"cancellation_backoff", "cancellation_timeout"}),
+        ("kopf._core.engines.daemons.Daemon", {"task", "handler", "stopper"}),
+        ("kopf._core.engines.daemons.DaemonsMemory", {"running_daemons"}),
+        (
+            "kopf._cogs.structs.references.Insights",
+            {"watched_resources", "namespaces", "backbone", "ready_resources", "ready_namespaces"},
+        ),
+        (
+            "kopf._cogs.structs.references.Selector",
+            {"group", "version", "plural", "kind", "singular", "shortcut", "any_name", "category", "fn"},
+        ),
+    ],
+)
+def test_kopf_records_have_the_fields_that_opkit_reads(path, wanted):
+    module, _, name = path.rpartition(".")
+    fields = {field.name for field in dataclasses.fields(getattr(importlib.import_module(module), name))}
+    assert wanted <= fields, changed(f"{path} has no {sorted(wanted - fields)}")
+
+
+def test_kopfs_synchronous_stop_flag_leads_to_its_async_one():
+    from kopf._cogs.aiokits.aioenums import FlagSetter
+
+    setter = FlagSetter()
+    assert setter.sync_waiter._setter.async_waiter is setter.async_waiter, changed("the stop flags of daemons")
 
 
 def test_connection_info_matches_kopfs():

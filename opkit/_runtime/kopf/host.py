@@ -1,0 +1,244 @@
+"""
+Run an operator's kopf handlers from its startup to its shutdown.
+
+Startup, cleanup, login and probe handlers belong to the process, and run on every replica. All other handlers run in a
+`Reactor`, which exists only while this replica is the leader. See section 22 of docs/reference/guarantees.md.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import logging
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from typing import Any, NamedTuple
+
+import aiohttp
+import kopf
+
+from opkit._client.transport import kopf_adapter
+from opkit._core.api.body import identity, reference
+from opkit._core.api.protocol import ClusterApi
+from opkit._core.config.settings import LeaderElectionMode, Settings
+from opkit._core.timing.backoff import Backoff
+from opkit._core.timing.clock import Clock
+from opkit._leaderelection.leader_state import LeaderState
+from opkit._registry.declarations.declarations import KopfDeclaration
+from opkit._registry.loader import kopf_handlers
+from opkit._registry.plan.parts import KopfHandler
+from opkit._registry.registry import Registry
+from opkit._runtime.kopf import conflicts
+from opkit._runtime.kopf.calls import Calls, CancellingExecutor
+from opkit._runtime.kopf.reactor import Reactor
+from opkit._runtime.kopf.tasks import install_task_factory
+from opkit.errors import StartupError, describe
+
+logger = logging.getLogger("opkit.operator")
+
+_WEBHOOKS = ("validate", "mutate")
+
+# After these errors, `kopf run` exits and relies on the kubelet to restart it.
+_API_ERRORS = (*kopf_adapter.API_ERRORS, aiohttp.ClientError, TimeoutError)
+
+# The first delay in seconds before kopf is restarted after an API error.
+_RESTART_DELAY = 1.0
+
+# Seconds for cancelled handlers and tasks to end.
+_CANCEL_TIMEOUT = 3.0
+
+
+class Pending(NamedTuple):
+    """Describe an object that kopf is working on."""
+
+    uid: str
+    name: str
+    waiting_for: float | None
+    """The seconds since kopf began to handle the object's last event, or `None` while a handler is running."""
+
+    def __str__(self) -> str:
+        return f"kopf is {'handling' if self.waiting_for is None else 'waiting to retry'} {self.name}"
+
+
+class KopfHost:
+    """Run the kopf handlers of one operator. Create it in the event loop that it will run in."""
+
+    def __init__(
+        self, handlers: Sequence[KopfHandler], settings: Settings, memo: object, calls: Calls, lead: LeaderState
+    ) -> None:
+        self.handlers = list(handlers)
+        self.settings: kopf.OperatorSettings = settings.kopf
+        self.registry = kopf.OperatorRegistry()
+        """The handlers of objects, which every reactor uses."""
+        self.calls = calls
+        self._own_settings = settings
+        self._lead = lead
+        self._loop = asyncio.get_running_loop()
+        self._shared = kopf_adapter.Shared(self.settings, memo)
+        self._reactor: Reactor | None = None
+        self._listed: set[str] = set()
+        """The URL paths of the watches that kopf has ever opened, which it does after listing their objects."""
+
+    async def start_up(self) -> None:
+        """Check the settings and call the startup handlers. Raises `StartupError`."""
+        conflicts.check_modes(self._own_settings)
+        install_task_factory()
+        self._shared.add_indices(one.source for one in self.handlers)
+        # Startup handlers may register more handlers.
+        with kopf_handlers.collecting(added := Registry()):
+            errors = await self._shared.run_activity("startup", self._registry_of(self._of_kind("startup")))
+        for one in self._of_kind("startup"):
+            if (error := errors.get(one.name)) is not None:
+                message = f"the kopf startup handler {one.name} ({one.file}:{one.line}) failed: {describe(error)}"
+                raise StartupError(message) from error
+        self.handlers += [KopfHandler.of(one) for one in added.declarations if isinstance(one, KopfDeclaration)]
+        self._shared.add_indices(one.source for one in self.handlers)
+        self.registry = self._registry_of(one for one in self.handlers if one.target)
+        if conflicts.relies_on_peering(self._own_settings):
+            conflicts.check_peering_settings(self.settings.peering)
+        self._announce()
+
+    def _of_kind(self, *kinds: str) -> list[KopfHandler]:
+        return [one for one in self.handlers if one.kind in kinds]
+
+    def _registry_of(self, handlers: Iterable[KopfHandler]) -> kopf.OperatorRegistry:
+        registry = kopf.OperatorRegistry()
+        for one in handlers:
+            changes: dict[str, Any] = {"fn": self.calls.wrap(one)}
+            if one.kind == "cleanup" and one.source.handler.errors is None:
+                changes["errors"] = kopf.ErrorsMode.PERMANENT  # a retry would come after the grace period
+            kopf_adapter.register(registry, one.source, **changes)
+        return registry
+
+    def _announce(self) -> None:
+        names = [f"{one.name} ({one.kind})" for one in self.handlers]
+        logger.info("Hosting %d kopf handler%s: %s.", len(names), "" if len(names) == 1 else "s", ", ".join(names))
+        if self._of_kind(*_WEBHOOKS) and self._own_settings.leader_election.mode is not LeaderElectionMode.NONE:
+            logger.warning(
+                "Only the leader serves kopf's admission webhooks, so requests that reach a standby replica fail; "
+                "run one replica, or move the webhooks to a separate deployment."
+            )
+
+    def activities(self, kind: str) -> list[tuple[KopfHandler, Callable[..., Awaitable[Any]]]]:
+        """Return the `login` or `probe` handlers, each with a function that calls it once and takes any arguments."""
+
+        async def call(one: KopfHandler, /, **_: Any) -> Any:
+            return await self.calls.wrap(one)(**self._shared.activity_arguments(one.source))
+
+        return [(one, functools.partial(call, one)) for one in self._of_kind(kind)]
+
+    def liveness_probes(self) -> list[str]:
+        """Return the names of the probe handlers whose errors fail the liveness probe, as under `kopf run`."""
+        return [one.name for one in self._of_kind("probe") if one.source.handler.errors is not kopf.ErrorsMode.IGNORED]
+
+    async def run(
+        self, cluster: ClusterApi, namespaces: Collection[str], clock: Clock, spread: Callable[[], float]
+    ) -> None:
+        """Run a reactor whenever this replica is the leader, until cancelled. Call `stop` afterwards."""
+        if not hasattr(cluster, "request"):
+            raise StartupError("kopf handlers need an HTTP connection, which the given cluster does not have")
+        if conflicts.relies_on_peering(self._own_settings):
+            await conflicts.check_default_peering(cluster, namespaces)
+        self.settings.peering.mandatory = False  # kopf would pause until it finds a peering object
+        self.settings.process.ultimate_exiting_timeout = None  # kopf would schedule a SIGKILL whenever it stops
+        self.settings.execution.executor = executor = CancellingExecutor(self.settings.execution.executor)
+        backoff = Backoff(_RESTART_DELAY, spread)
+        while True:
+            await self._lead.wait()
+            self._shared.clear_indices()
+            began = clock.now()
+            self._reactor = reactor = Reactor(self._shared, self.calls, executor, self._lead, cluster, self._listed.add)
+            error = await reactor.run(self.registry, namespaces)
+            if error is not None and not isinstance(error, _API_ERRORS):
+                raise StartupError(f"kopf has stopped: {describe(error)}") from error
+            if error is not None:
+                logger.warning("kopf has stopped after an API error, and will be restarted: %s", _message(error))
+                await reactor.drain(self._own_settings.shutdown.grace)
+            await self._wait_for_end(reactor, clock)
+            if error is not None:
+                await clock.sleep(backoff.failed(clock.now() - began))
+
+    async def _wait_for_end(self, reactor: Reactor, clock: Clock) -> None:
+        """Stop a reactor and wait for its handlers, so that the next one can't work on the same objects."""
+
+        def warn() -> None:
+            names = ", ".join(self.active()) or "a task that a kopf handler started"
+            logger.warning("The kopf handlers can't start again until this has ended: %s.", names)
+
+        warning = clock.call_at(clock.now() + _CANCEL_TIMEOUT, warn)
+        try:
+            await reactor.stop()
+        finally:
+            warning.cancel()
+
+    def interrupt(self) -> None:
+        """Cancel all handlers of objects, because this replica has lost its leadership or can't renew its Lease."""
+        if self._reactor is not None:
+            self._reactor.interrupt()
+
+    async def stop(self, grace: float) -> None:
+        """Let the running handlers finish for up to `grace` seconds, and then cancel them and stop kopf."""
+        if (reactor := self._reactor) is None:
+            return
+        await reactor.drain(grace)
+        for name in self.active() if grace else ():
+            logger.warning("The grace period has ended; cancelling %s.", name)
+        try:
+            async with asyncio.timeout(_CANCEL_TIMEOUT):
+                await reactor.stop()
+        except TimeoutError:
+            pass  # the caller reports the handlers that are still running
+
+    async def clean_up(self) -> None:
+        """Call the cleanup handlers, whose errors kopf logs, and then cancel the tasks that startup handlers began."""
+        try:
+            await self._shared.run_activity("cleanup", self._registry_of(self._of_kind("cleanup")))
+        finally:
+            self.calls.process_tasks.cancel()
+        await self.calls.process_tasks.wait(_CANCEL_TIMEOUT)
+
+    def active(self) -> list[str]:
+        """Describe the running calls for objects, including daemons. This is thread-safe."""
+        return [str(one) for one in self.calls.running() if one.call is not None]
+
+    def serves(self, resource: kopf.Resource) -> bool:
+        """Return whether kopf watches a resource for one of the handlers."""
+        return any(one.source.handler.selector.check(resource) for one in self._watching())
+
+    def _watching(self) -> list[KopfHandler]:
+        return [one for one in self.handlers if one.target and one.kind not in _WEBHOOKS]
+
+    def unserved(self) -> list[str]:
+        """Return the resources that handlers name, but that kopf's API discovery has not found."""
+        found = self._reactor.engine.resources if self._reactor is not None else None
+        if found is None:
+            return []
+        named = [one for one in self._watching() if one.resource is not None]
+        return list(dict.fromkeys(one.target for one in named if not one.source.handler.selector.select(found)))
+
+    def unsynced(self, *, ever: bool = False) -> list[str]:
+        """Describe kopf's watches that are not open now, or with `ever`, that never were. A standby has none."""
+        if not self._lead.is_held:
+            return []
+        reactor = self._reactor
+        if reactor is None or reactor.is_closed or reactor.engine.resources is None:
+            return ["kopf's API discovery"]
+        opened = self._listed if ever else set(reactor.session.watching)
+        return [f"kopf's watch of {name}" for path, name in reactor.engine.watches().items() if path not in opened]
+
+    def pending(self) -> list[Pending]:
+        """Return the objects that kopf is handling or will retry. Daemons, and timers between calls, don't count."""
+        now = self._loop.time()
+        processing = self._reactor.processing.values() if self._reactor is not None else ()
+        found = {
+            identity(one.body): Pending(identity(one.body), reference(one.body), now - one.since) for one in processing
+        }
+        for handler, call in self.calls.running():
+            if call is not None and handler.kind != "daemon":
+                name = f"{call.namespace}/{call.name}" if call.namespace else str(call.name)
+                found[call.uid] = Pending(call.uid, name, None)
+        return list(found.values())
+
+
+def _message(error: BaseException) -> str:
+    """Return an API error's message without kopf's copy of the whole Status."""
+    return str(getattr(error, "message", None) or describe(error))

@@ -1,0 +1,176 @@
+"""
+Run kopf's watches, workers and daemons for one period of leadership.
+
+kopf's own shutdown gives handlers a fixed time, spends it on objects that only wait for a retry, and then cancels every
+task of the loop. Here, no new event is processed after a stop, waiting workers are woken, and running handlers may
+finish and store their progress, so that they are not called again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+from collections.abc import Callable, Collection
+from typing import Any
+
+import kopf
+
+from opkit._client.transport import kopf_adapter
+from opkit._client.transport.kopf_hosted_session import HostedSession
+from opkit._core.api.body import Raw
+from opkit._leaderelection.leader_state import LeaderState
+from opkit._runtime.kopf.calls import Calls, CancellingExecutor
+from opkit._runtime.kopf.tasks import Tasks, adopting
+
+# Seconds for cancelled tasks to end, before they are cancelled again.
+_CANCEL_TIMEOUT = 1.0
+
+# kopf shields its cleanup from one cancellation at each of these levels: watcher, queue depletion and scheduler.
+_CANCEL_ROUNDS = 3
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Processing:
+    """Describe an object whose watch event kopf is handling. That includes waiting for the next retry of a handler."""
+
+    body: Raw
+    since: float
+    wake: asyncio.Event
+    """The event that ends kopf's wait for a retry."""
+    indexed: Any
+    """kopf's flag that is on once all indices are filled, or `None` if they already were."""
+
+
+class Reactor:
+    """Start kopf once, and stop it either gracefully or at once."""
+
+    def __init__(
+        self,
+        shared: kopf_adapter.Shared,
+        calls: Calls,
+        executor: CancellingExecutor,
+        lead: LeaderState,
+        cluster: Any,
+        on_watch: Callable[[str], None],
+    ) -> None:
+        self.engine = kopf_adapter.Engine(shared)
+        self.session = HostedSession(self._send, self._check_write, on_watch)
+        self.processing: dict[asyncio.Task[Any], Processing] = {}
+        self.is_closed = False
+        """Whether a stop has begun, so that no more watch events are processed."""
+        self._calls = calls
+        self._executor = executor
+        self._lead = lead
+        self._cluster = cluster
+        self._loop = asyncio.get_running_loop()
+        self._tasks = Tasks()
+        self._roots: list[asyncio.Task[Any]] = []
+        self._starting: asyncio.Task[None] | None = None
+        self._drained = asyncio.Event()
+        self._interrupted: asyncio.Future[None] = self._loop.create_future()
+        self._cancelled: set[asyncio.Future[Any]] = set()
+
+    async def run(self, registry: kopf.OperatorRegistry, namespaces: Collection[str]) -> BaseException | None:
+        """Start kopf, and wait until it fails or `interrupt` is called. Return its error. Call `stop` afterwards."""
+
+        async def start() -> None:
+            info = self.session.info(getattr(self._cluster, "default_namespace", None))
+            self._roots = await self.engine.spawn(registry, info, namespaces, self._wrap)
+
+        # In a task, because kopf sets context variables.
+        with adopting(self._tasks):
+            self._starting = self._loop.create_task(start(), name="start of kopf")
+        await asyncio.shield(self._starting)
+        await asyncio.wait([*self._roots, self._interrupted], return_when=asyncio.FIRST_COMPLETED)
+        if self._interrupted.done():
+            return None
+        ended = [task for task in self._roots if task.done()]
+        errors = [error for task in ended if not task.cancelled() and (error := task.exception()) is not None]
+        return errors[0] if errors else RuntimeError(f"its task {ended[0].get_name()!r} has ended")
+
+    async def _send(self, *args: Any, **options: Any) -> Any:
+        with adopting(None):  # the connection's tasks may also serve opkit's requests
+            return await self._cluster.request(*args, **options)
+
+    def _check_write(self) -> None:
+        if self._interrupted.done():
+            raise asyncio.CancelledError  # kopf would retry after any other error
+        self._lead.check()
+
+    def _wrap(self, process: kopf_adapter.Process) -> kopf_adapter.Process:
+        async def processor(**options: Any) -> str | None:
+            if self.is_closed or self._lead.is_leaving:
+                return None
+            task = asyncio.current_task()
+            assert task is not None
+            self.processing[task] = Processing(
+                options["raw_event"]["object"],
+                self._loop.time(),
+                options["stream_pressure"],
+                options["operator_indexed"],
+            )
+            try:
+                return await process(**options)
+            finally:
+                del self.processing[task]
+                if self.is_closed and not self.processing:
+                    self._drained.set()
+
+        return processor
+
+    def interrupt(self) -> None:
+        """Cancel all handlers and reject kopf's writes, because this replica is no longer the leader."""
+        if not self._interrupted.done():
+            self._interrupted.set_result(None)
+            self._cancel_handlers()
+
+    async def drain(self, grace: float) -> None:
+        """Let the running handlers and daemons finish for up to `grace` seconds, and start no new ones."""
+        self._close()
+        with contextlib.ExitStack() as stack, contextlib.suppress(TimeoutError):
+            for task, delay in self.engine.stop_daemons().items():
+                if delay is not None:
+                    stack.callback(self._loop.call_later(delay, self._cancel, task).cancel)
+            async with asyncio.timeout(grace):
+                if self.processing:
+                    await self._drained.wait()
+                # Again, because the last workers may have started daemons.
+                if daemons := self.engine.stop_daemons():
+                    await asyncio.wait(daemons)
+
+    async def stop(self) -> None:
+        """Cancel the remaining handlers and kopf's own tasks, and wait for them and for the handlers' threads."""
+        if self._starting is not None:
+            await asyncio.wait([self._starting])
+        self._cancel_handlers()
+        for task in self._roots:
+            self._cancel(task)
+        if self._cancelled:
+            await asyncio.wait(self._cancelled)
+        for task in self._roots:
+            if not task.cancelled():
+                task.exception()  # mark it as retrieved: kopf has logged it
+        # If one of kopf's watches fails, it leaves the others running.
+        for _ in range(_CANCEL_ROUNDS):
+            self._tasks.cancel()
+            await self._tasks.wait(_CANCEL_TIMEOUT)
+
+    def _close(self) -> None:
+        self.is_closed = True
+        self._executor.cancel_waiting()
+        for task, one in self.processing.items():
+            one.wake.set()
+            if one.indexed is not None and not one.indexed.is_on():  # the indices can't be completed any more
+                self._cancel(task)
+
+    def _cancel_handlers(self) -> None:
+        self._close()
+        for task in (*self.processing, *self.engine.stop_daemons(), *self._calls.object_tasks.unfinished()):
+            self._cancel(task)
+
+    def _cancel(self, task: asyncio.Future[Any]) -> None:
+        """Cancel a task only once, so that its own cleanup can finish."""
+        if task not in self._cancelled:
+            self._cancelled.add(task)
+            task.cancel()
