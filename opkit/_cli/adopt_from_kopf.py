@@ -15,10 +15,11 @@ from opkit._cli.output import echo, echo_lines
 from opkit._cli.status_client import NotFoundFailure
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata, reference
+from opkit._core.api.cleanups import KOPF_FINALIZER, KOPF_MANAGER, is_cleaned_up
 from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._runtime.writer.field_managers import managers_of_finalizer
 from opkit.errors import ApiError, NotFound
 
-FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
 PREFIXES = ("kopf.zalando.org", "kopf.dev")
 
 # kopf adds an annotation with this name to mark its prefix as kopf's own.
@@ -31,7 +32,7 @@ Patch = list[Raw]
 class KopfNames:
     """Store the finalizer names and annotation prefixes that a kopf operator uses."""
 
-    finalizers: Collection[str] = (FINALIZER,)
+    finalizers: Collection[str] = (KOPF_FINALIZER,)
     prefixes: Collection[str] = PREFIXES
 
     def owns(self, annotation: str) -> bool:
@@ -101,6 +102,17 @@ def unknown_prefixes(raw: Raw, names: KopfNames) -> set[str]:
     return {prefix for prefix, _, name in parts if name == _MARKER}
 
 
+def unknown_finalizers(raw: Raw, names: KopfNames) -> set[str]:
+    """Return the finalizers that kopf's field manager added to an object, but that are not in `names`."""
+    others = set(finalizers(raw)).difference(names.finalizers)
+    return {name for name in others if KOPF_MANAGER in managers_of_finalizer(raw, name)}
+
+
+def _has_opkit_finalizer(raw: Raw) -> bool:
+    # opkit's managers are `<operator>/<controller>`. One that is derived from a user agent has no slash.
+    return any("/" in manager for name in finalizers(raw) for manager in managers_of_finalizer(raw, name))
+
+
 def _annotations(raw: Raw) -> dict[str, str]:
     return metadata(raw).get("annotations") or {}
 
@@ -127,6 +139,12 @@ _TRIES = 10
 @click.option("-A", "--all-namespaces", "everywhere", is_flag=True, help="Process objects in all namespaces.")
 @click.option("--yes", is_flag=True, help="Remove kopf's metadata. Without this flag, only list it.")
 @click.option(
+    "--skip-cleanup",
+    is_flag=True,
+    help="Also release terminating objects for which opkit has not recorded a completed cleanup. Use this if the "
+    "operator has no finalizer for them.",
+)
+@click.option(
     "--finalizer",
     "finalizers",
     multiple=True,
@@ -141,22 +159,27 @@ def adopt_from_kopf(
     namespaces: tuple[str, ...],
     everywhere: bool,
     yes: bool,
+    skip_cleanup: bool,
     finalizers: tuple[str, ...],
     prefixes: tuple[str, ...],
     kubeconfig: str | None,
     context: str | None,
 ) -> int:
     """
-    Remove kopf's finalizer, annotations and status.kopf from objects, so that opkit can take over.
+    Remove kopf's finalizer, annotations and status.kopf from objects, after their last kopf handler has moved to opkit.
 
-    Stop the kopf operator first, or it will add them back. Nothing is changed without --yes. The exit status is 1 if an
-    object could not be updated, and 3 if a NAME does not exist.
+    Run it while the migrated operator runs, so that opkit's finalizers protect the objects. A terminating object keeps
+    kopf's finalizer until opkit has cleaned it up. Do not run it while kopf handlers remain for RESOURCE: without
+    kopf's annotations, every object counts as new, and the create handlers run again.
+
+    Nothing is changed without --yes. The exit status is 1 if an object could not be updated or still awaits its
+    cleanup, and 3 if a NAME does not exist.
 
     Example: opkit adopt-from-kopf webapps -A --yes
     """
     if namespaces and everywhere:
         raise click.UsageError("either --namespace or --all-namespaces can be used, not both")
-    known = KopfNames((FINALIZER, *finalizers), (*PREFIXES, *prefixes))
+    known = KopfNames((KOPF_FINALIZER, *finalizers), (*PREFIXES, *prefixes))
 
     async def adopt() -> int:
         cluster = RemoteCluster(kubeconfig=kubeconfig, context=context)
@@ -164,7 +187,7 @@ def adopt_from_kopf(
             await cluster.open()
             kind = await _resolve_resource(cluster, resource)
             found = [one async for one in _selected_objects(cluster, kind, names, namespaces, everywhere)]
-            return await _Adoption(cluster, kind, known).run(found, yes)
+            return await _Adoption(cluster, kind, known, skip_cleanup).run(found, yes)
         finally:
             await cluster.close()
 
@@ -203,13 +226,18 @@ def _describe_namespaces(places: Collection[str | None]) -> str:
     return f"the namespace{'s' if len(named) > 1 else ''} {', '.join(named)}" if named else "the cluster"
 
 
+class _CleanupPending(Exception):
+    """Report that a terminating object needs kopf's finalizer until its cleanup has run."""
+
+
 class _Adoption:
     """Remove kopf's metadata from the objects of one resource."""
 
-    def __init__(self, cluster: RemoteCluster, kind: Resource, names: KopfNames) -> None:
+    def __init__(self, cluster: RemoteCluster, kind: Resource, names: KopfNames, skip_cleanup: bool) -> None:
         self._cluster = cluster
         self._kind = kind
         self._names = names
+        self._skip_cleanup = skip_cleanup
 
     async def run(self, objects: Sequence[Raw], is_confirmed: bool) -> int:
         """Print each object's kopf metadata, remove that metadata if `--yes` was given, and return the exit status."""
@@ -218,22 +246,45 @@ class _Adoption:
             if not (kopf_metadata := KopfMetadata.of(raw, self._names)):
                 continue
             count += 1
-            ends = " The object is being deleted, and kopf's delete handlers will not run." if is_deleting(raw) else ""
             try:
+                self._check_cleanup(raw)
                 if is_confirmed:
                     await self._remove(raw)
-            except ApiError as error:
+            except (ApiError, _CleanupPending) as error:
                 failures += 1
                 echo_lines([f"{self._kind.plural} {reference(raw)}: {error}"], err=True)
             else:
-                echo_lines([f"{self._kind.plural} {reference(raw)}: {kopf_metadata}.{ends}"])
+                echo_lines([f"{self._kind.plural} {reference(raw)}: {kopf_metadata}.{self._consequence(raw)}"])
         self._summarize(len(objects), count, failures, is_confirmed)
         for prefix in sorted({one for raw in objects for one in unknown_prefixes(raw, self._names)}):
             echo(
                 f"Note: found kopf annotations with a custom prefix; to remove them too, add --prefix {prefix}",
                 err=True,
             )
-        return 1 if failures else 0
+        for name in sorted({one for raw in objects for one in unknown_finalizers(raw, self._names)}):
+            echo(f"Note: found another finalizer that kopf added; to remove it too, add --finalizer {name}", err=True)
+        return 1 if failures and is_confirmed else 0
+
+    def _check_cleanup(self, raw: Raw) -> None:
+        """Raise `_CleanupPending` if removing kopf's finalizer could delete an object before its cleanup."""
+        is_held = is_deleting(raw) and KopfMetadata.of(raw, self._names).finalizers
+        if is_held and not self._skip_cleanup and not is_cleaned_up(raw):
+            raise _CleanupPending(
+                "skipped, because it is being deleted and opkit has not cleaned it up. Run the migrated operator "
+                "and repeat this command, or add --skip-cleanup to delete the object without a cleanup."
+            )
+
+    def _consequence(self, raw: Raw) -> str:
+        """Return a sentence about the cleanup that an object may miss without kopf's finalizer, if there is any."""
+        if not KopfMetadata.of(raw, self._names).finalizers:
+            return ""
+        if is_deleting(raw):
+            if is_cleaned_up(raw):
+                return " The object is being deleted, and opkit has cleaned it up."
+            return " The object is being deleted, and kopf's delete handlers will not run."
+        if self._skip_cleanup or _has_opkit_finalizer(raw):
+            return ""
+        return " Warning: it has no opkit finalizer yet, so deleting it before it gets one skips its cleanup."
 
     def _summarize(self, total: int, count: int, failures: int, is_confirmed: bool) -> None:
         if not count:
@@ -241,7 +292,7 @@ class _Adoption:
         elif is_confirmed:
             echo(f"Removed kopf metadata from {count - failures} of {total} objects.", err=True)
         else:
-            echo(f"Dry run: add --yes to remove kopf metadata from {count} of {total} objects.", err=True)
+            echo(f"Dry run: add --yes to remove kopf metadata from {count - failures} of {total} objects.", err=True)
 
     async def _remove(self, raw: Raw) -> None:
         """Remove kopf's metadata from an object, retrying after concurrent writes."""
@@ -250,7 +301,12 @@ class _Adoption:
         for tries_left in reversed(range(_TRIES)):
             try:
                 for subresource, patch in KopfMetadata.of(raw, self._names).patches(has_status=has_status):
-                    await self._cluster.patch(
+                    self._check_cleanup(raw)
+                    if subresource is None:
+                        # The object's deletion may have begun since the check.
+                        version = metadata(raw).get("resourceVersion")
+                        patch.insert(0, {"op": "test", "path": "/metadata/resourceVersion", "value": version})
+                    raw = await self._cluster.patch(
                         self._kind, name, namespace, patch, type="json", subresource=subresource, manager="opkit"
                     )
                 return
@@ -260,4 +316,7 @@ class _Adoption:
                 # The API server returns 422 for a failed `test` operation and 409 for a concurrent write.
                 if error.status not in (409, 422) or not tries_left:
                     raise
-            raw = await self._cluster.get(self._kind, name, namespace)
+            try:
+                raw = await self._cluster.get(self._kind, name, namespace)
+            except NotFound:
+                return

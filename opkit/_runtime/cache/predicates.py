@@ -65,11 +65,16 @@ class PredicateChain:
         strategy: ReconcileStrategy,
         default_filters: bool = True,
         finalizers: Collection[Finalizer] = (),
+        inherited: Callable[[Raw], Collection[Finalizer]] = lambda raw: (),
         when: Filter | None = None,
         now: Callable[[], float],
         errors: collections.Counter[str] | None = None,
     ) -> None:
-        """Create the chain of event filters. `errors` counts the exceptions that they raise, by filter name."""
+        """
+        Create the chain of event filters. `errors` counts the exceptions that they raise, by filter name.
+
+        `inherited` returns the finalizers for which kopf's finalizer stands in on a terminating object.
+        """
         self._controller = controller
         self._filters = filters
         self._accepts = default_filter(strategy)
@@ -77,6 +82,7 @@ class PredicateChain:
         self._ours = frozenset(finalizer.name for finalizer in finalizers)
         self._always = tuple(finalizer.name for finalizer in finalizers if finalizer.when is None)
         self._conditional = tuple(finalizer for finalizer in finalizers if finalizer.when is not None)
+        self._inherited = inherited
         self._when = when
         self._now = now
         self._logged: dict[str, float] = {}
@@ -141,7 +147,7 @@ class PredicateChain:
         Return whether an object's deletion waits for one of this operator's finalizers. The user's filters can't block
         that.
         """
-        return is_deleting(raw) and not self._ours.isdisjoint(finalizers(raw))
+        return is_deleting(raw) and (not self._ours.isdisjoint(finalizers(raw)) or bool(self._inherited(raw)))
 
     def _required_finalizers(self, raw: Raw) -> tuple[str, ...]:
         """

@@ -227,6 +227,7 @@ class Controller:
             strategy=plan.strategy or settings.reconcile.strategy,
             default_filters=plan.default_filters,
             finalizers=shared.finalizers.declared,
+            inherited=shared.finalizers.inherited,
             when=plan.when,
             now=self._now,
             errors=self.stats.filter_errors,
@@ -582,6 +583,10 @@ class Controller:
     def is_wanted(self, raw: Raw) -> bool:
         """Return whether any controller of the resource handles an object."""
         return any(controller.wants(raw) for controller in self._shared.controllers)
+
+    def cleanup_record(self, raw: Raw, name: str) -> dict[str, bool] | None:
+        """Return the cleanup record to store in an object when a finalizer is removed, if it needs one."""
+        return self._shared.finalizers.record(raw, name)
 
     def attached(self, raw: Raw) -> list[str]:
         """Return the finalizers that this operator installation attached to an object, according to `managedFields`."""

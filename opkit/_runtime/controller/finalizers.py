@@ -9,6 +9,9 @@ Finalizers are never attached to an object that is being deleted, and those of o
 conflict during removal does not repeat the cleanup, and a shutdown does not interrupt a removal. A crash between a
 cleanup and its removal does repeat it, so cleanups must be idempotent. See rules 8.2, 8.5 and 8.6 in
 docs/reference/guarantees.md.
+
+A terminating object that has kopf's finalizer *inherits* the declared finalizers that it never got: their handlers run
+as if they were attached, and an annotation records their success.
 """
 
 from __future__ import annotations
@@ -17,13 +20,21 @@ import asyncio
 from collections.abc import Callable, Collection, Sequence
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting
+from opkit._core.api.cleanups import KOPF_FINALIZER, recorded_cleanups
 from opkit._core.api.resource import TrackedResource
+from opkit._core.config.settings import Settings
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.writer import ObjectGone, Writer
 
 # Removals to remember for other API versions of the kind, whose watches may lag.
 _REMEMBERED = 10_000
+
+
+def kopf_finalizer_of(settings: Settings) -> str:
+    """Return the name of kopf's finalizer, without importing kopf."""
+    kopf = settings.touched_kopf
+    return KOPF_FINALIZER if kopf is None else str(kopf.persistence.finalizer)
 
 
 class FinalizerResults:
@@ -49,6 +60,10 @@ class FinalizerResults:
         done = (identity(raw), name)
         return done in self.succeeded or (done in self._removed and is_deleting(raw))
 
+    def is_removed(self, raw: Raw, name: str) -> bool:
+        """Return whether this process has removed a finalizer from a terminating object."""
+        return (identity(raw), name) in self._removed
+
     def forget(self, uid: str) -> None:
         """Forget which finalizer handlers have succeeded for a deleted object."""
         for done in [done for done in (*self.succeeded, *self._removed) if done[0] == uid]:
@@ -65,9 +80,16 @@ class Finalizers:
         declared: Collection[Finalizer],
         writer: Writer,
         cleanups: FinalizerResults | None = None,
+        *,
+        kopf_finalizer: str = KOPF_FINALIZER,
+        applies: Callable[[Finalizer, Raw], bool] = lambda finalizer, raw: False,
     ) -> None:
+        """Create the component. `applies` returns whether a reconcile would attach a finalizer to an object."""
         self.declared = tuple(declared)
         self._names = frozenset(finalizer.name for finalizer in declared)
+        # An operator that declares kopf's name for a finalizer of its own has taken it over.
+        self._kopf_finalizer = None if kopf_finalizer in self._names else kopf_finalizer
+        self._applies = applies
         self._resource = resource
         self._writer = writer
         self._cleanups = cleanups or FinalizerResults()
@@ -77,6 +99,43 @@ class Finalizers:
         """Return the finalizers of this operator that an object has, in declaration order."""
         present = finalizers(raw)
         return [finalizer for finalizer in self.declared if finalizer.name in present]
+
+    def inherited(self, raw: Raw) -> list[Finalizer]:
+        """Return the finalizers that a terminating object never got, and for which kopf's finalizer stands in."""
+        if not self._is_held_by_kopf(raw):
+            return []
+        record = recorded_cleanups(raw)
+        return [
+            finalizer
+            for finalizer in self.unattached(raw)
+            if not record.get(finalizer.name) and not self._cleanups.is_removed(raw, finalizer.name)
+        ]
+
+    def pending(self, raw: Raw) -> list[Finalizer]:
+        """Return the attached and the inherited finalizers of an object, in declaration order."""
+        attached = self.of(raw)
+        if not (inherited := self.inherited(raw)):
+            return attached
+        return [finalizer for finalizer in self.declared if finalizer in attached or finalizer in inherited]
+
+    def unattached(self, raw: Raw) -> list[Finalizer]:
+        """Return the finalizers that a reconcile by any of the resource's controllers would attach to an object."""
+        present = finalizers(raw)
+        return [one for one in self.declared if one.name not in present and self._applies(one, raw)]
+
+    def record(self, raw: Raw, name: str) -> dict[str, bool] | None:
+        """Return an object's cleanup record after a finalizer has succeeded, or `None` if it needs no new record."""
+        if name not in self._names or not self._is_held_by_kopf(raw):
+            return None
+        before = recorded_cleanups(raw)
+        if before.get(name) or (name not in finalizers(raw) and self._cleanups.is_removed(raw, name)):
+            return None
+        # The pending ones tell `opkit adopt-from-kopf` to wait. Other operators' entries are kept.
+        kept = {key: done for key, done in before.items() if done or key not in self._names}
+        return {finalizer.name: False for finalizer in self.pending(raw)} | kept | {name: True}
+
+    def _is_held_by_kopf(self, raw: Raw) -> bool:
+        return is_deleting(raw) and self._kopf_finalizer in finalizers(raw)
 
     def missing(self, raw: Raw, wants: Callable[[Finalizer, Raw], bool]) -> list[str]:
         """Return the names of the finalizers that apply to an object but are not attached yet."""
@@ -105,7 +164,7 @@ class Finalizers:
 
     async def _detach(self, raw: Raw, name: str, manager: str) -> Raw | None:
         try:
-            left = await finalizer_list.remove(self._writer, self._resource.now, raw, name, manager)
+            left = await finalizer_list.remove(self._writer, self._resource.now, raw, name, manager, self.record)
         except ObjectGone:
             left = None
         self._cleanups.remove(raw, name)

@@ -41,9 +41,10 @@ def attached_by(managers: Collection[str], names: Iterable[str], raw: Raw, resou
 class UnknownFinalizers:
     """Warn about finalizers that have this operator's domain prefix but no handler, as after a function was renamed."""
 
-    def __init__(self) -> None:
+    def __init__(self, *ignored: str) -> None:
+        """Create the reporter, which never warns about the names in `ignored`."""
         self.declared: set[str] = set()
-        self._reported: set[str] = set()
+        self._reported = set(ignored)
 
     def check(self, raw: Raw, resource: Resource) -> None:
         """

@@ -15,8 +15,9 @@ from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions
 from opkit._runtime.cache.store import Origin, Store
 from opkit._runtime.controller.error_condition import ErrorConditions
-from opkit._runtime.controller.finalizers import FinalizerResults
+from opkit._runtime.controller.finalizers import FinalizerResults, kopf_finalizer_of
 from opkit._runtime.controller.foreign_finalizers import UnknownFinalizers
+from opkit._runtime.controller.kopf_leftovers import KopfLeftovers
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Memo
 from opkit._runtime.observers.decision_log import DecisionLog, OtherWrite
@@ -71,13 +72,19 @@ class KindState:
         )
         self.memos: dict[str, Memo] = {}
         self.cleanups = FinalizerResults()
-        self.unknown_finalizers = UnknownFinalizers()
+        self.unknown_finalizers = UnknownFinalizers(kopf_finalizer_of(settings))
+        self.kopf_leftovers = KopfLeftovers(runtime, self.unknown_finalizers.declared)
         self.error_conditions = ErrorConditions()
         self._members: list[WatchedKindVersion] = []
 
     def join(self, member: WatchedKindVersion) -> None:
         """Register a watched API version of this kind."""
         self._members.append(member)
+
+    def close(self) -> None:
+        """Stop starting reconciles and background checks, because the operator is shutting down."""
+        self.coordinator.close()
+        self.kopf_leftovers.close()
 
     def controllers(self) -> Iterable[KindController]:
         """Return the controllers of all API versions."""
@@ -123,6 +130,7 @@ class KindState:
         if any(uid in store for store in self._stores()):
             return
         self.cleanups.forget(uid)
+        self.kopf_leftovers.forget(uid)
         self.decision_log.close(uid, name)
         self.drop_memo(uid)
 

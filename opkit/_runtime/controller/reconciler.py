@@ -197,7 +197,7 @@ class Reconciler:
         together with the error condition.
         """
         report = skipped("being deleted, and has none of our finalizers")
-        for finalizer in self._finalizers.of(raw):
+        for finalizer in self._finalizers.pending(raw):
             if only is not None and finalizer.name not in only:
                 continue
             report = await self._finalize_one(finalizer, raw, request, is_settled)

@@ -19,11 +19,11 @@ from opkit._core.api.selector import LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.config.settings import OnLeave, WatchStrategy
 from opkit._core.reconcile.triggers import Trigger
-from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
+from opkit._registry.plan.parts import ControllerPlan, Finalizer, ResourcePlan
 from opkit._runtime.cache.store import Change, ChangeType, Origin, Store
 from opkit._runtime.cache.view import View
 from opkit._runtime.controller.controller import Controller, Polls, SharedResourceState
-from opkit._runtime.controller.finalizers import Finalizers
+from opkit._runtime.controller.finalizers import Finalizers, kopf_finalizer_of
 from opkit._runtime.controller.kind import KindState
 from opkit._runtime.controller.selector_exit import SelectorExit
 from opkit._runtime.controller.watch_listeners import WatchListeners
@@ -42,7 +42,16 @@ class ServedResource:
         self.observer = kind.observer
         self.coordinator = kind.coordinator
         declared = [finalizer for plan in plans for finalizer in plan.finalizers]
-        self.finalizers = Finalizers(self.served_as, declared, runtime.writer, kind.cleanups)
+        self.finalizers = Finalizers(
+            self.served_as,
+            declared,
+            runtime.writer,
+            kind.cleanups,
+            kopf_finalizer=kopf_finalizer_of(runtime.settings),
+            applies=self._applies,
+        )
+        self.namespaces: Collection[str | None] = (None,)
+        """The namespaces in which the resource is watched. `None` stands for the whole cluster."""
         kind.unknown_finalizers.declared.update(finalizer.name for finalizer in declared)
         self._shared = SharedResourceState(self.served_as, runtime, kind, self.finalizers)
         self.stores: dict[WatchOptions, Store] = {}
@@ -75,7 +84,7 @@ class ServedResource:
 
     def follow(self, topology: Topology, *, is_served: bool) -> None:
         """Record the namespaces in which this resource is watched, and which of its secondary resources exist."""
-        scopes = topology.namespaces if self.resource.namespaced else frozenset({None})
+        self.namespaces = scopes = topology.namespaces if self.resource.namespaced else frozenset({None})
         for listeners in self._listeners.values():
             listeners.progress.set_scopes(scopes if is_served else frozenset())
         related = [one.resource for plan in self.plans for one in plan.relations]
@@ -107,6 +116,24 @@ class ServedResource:
     def _needs_finalizing(self, raw: Raw) -> bool:
         is_kept = self._runtime.settings.finalizers.on_leave == OnLeave.KEEP and bool(self.finalizers.of(raw))
         return is_kept and self._shared.kept.get(identity(raw), True)
+
+    def _applies(self, finalizer: Finalizer, raw: Raw) -> bool:
+        """Return whether a reconcile by any controller would attach a finalizer to an object."""
+        return self._runtime.settings.finalizers.auto_attach and any(
+            one.reconciles(raw) and one.predicates.wants(finalizer, raw) for one in self.controllers
+        )
+
+    def handles(self, raw: Raw) -> bool:
+        """Return whether a controller's selector matches an object, and the object is in this replica's shards."""
+        return self.controllers[0].is_selected(raw) and self.controllers[0].is_ours(raw)
+
+    def note_leftovers(self) -> None:
+        """Check all cached primary objects for kopf's finalizer."""
+        for selector in self._readers:
+            store = self.stores[selector]
+            for uid in store:
+                if (raw := store.get(uid)) is not None:
+                    self.kind.kopf_leftovers.note(raw, self)
 
     def _make_leaving(self) -> SelectorExit:
         return SelectorExit(
@@ -199,13 +226,17 @@ class ServedResource:
                 if has_primaries:
                     self._shared.kept.pop(change.uid, None)
                 self.kind.forget(change.uid, reference(change.body))
-            elif readers and is_deleting(change.body) and readers[0].is_selected(change.body):
-                self.kind.unknown_finalizers.check(change.body, self.resource)
+            elif readers and change.body["metadata"].get("finalizers"):
+                is_terminating = is_deleting(change.body)
+                if is_terminating and readers[0].is_selected(change.body):
+                    self.kind.unknown_finalizers.check(change.body, self.resource)
+                if is_terminating or change.type is ChangeType.ADDED:
+                    self.kind.kopf_leftovers.note(change.body, self)
 
     def _track_terminating(self, change: Change) -> None:
         """Track the objects whose deletion waits for our finalizers."""
         since = change.body["metadata"].get("deletionTimestamp")
-        if since and change.type is not ChangeType.DELETED and self.finalizers.of(change.body):
+        if since and change.type is not ChangeType.DELETED and self.finalizers.pending(change.body):
             self.terminating[change.uid] = since
         else:
             self.terminating.pop(change.uid, None)
@@ -324,6 +355,7 @@ class ServedResource:
             controller.secondaries.invalidate()
         self.coordinator.wake()
         self.reconcile_all()
+        self.kind.kopf_leftovers.check_later()
         self._sweep_again()
 
     def reconcile_all(self) -> None:
@@ -365,6 +397,7 @@ class ServedResource:
                         self.kind.memos.pop(uid, None)
                     controller.take(uid)
             controller.raise_new_objects()
+        self.kind.kopf_leftovers.check_later()
         self._sweep_again()
 
     def _sweep_again(self) -> None:

@@ -67,6 +67,7 @@ class HandledObject:
     is_wanted: Callable[[Raw], bool]
     """A function that returns whether any controller of the resource handles an object."""
     finalizer_manager: str
+    cleanup_record: finalizer_list.CleanupRecord
 
     def named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
         """
@@ -630,7 +631,9 @@ class Cluster:
         handled = self._require_handled_object()
         try:
             found = await self._writer.fresh(handled.resource, handled.raw)
-            await finalizer_list.remove(self._writer, handled.resource, found, name, self._manager)
+            await finalizer_list.remove(
+                self._writer, handled.resource, found, name, self._manager, handled.cleanup_record
+            )
         except ObjectGone:
             pass  # the finalizer is gone with the object
 

@@ -53,6 +53,9 @@ class ToolsOwner(Protocol):
     def is_wanted(self, raw: Raw) -> bool:
         """Return whether any controller of the resource handles an object."""
 
+    def cleanup_record(self, raw: Raw, name: str) -> dict[str, bool] | None:
+        """Return the cleanup record to store in an object when a finalizer is removed, if it needs one."""
+
 
 class HandlerTools:
     """Build the arguments of one controller's handlers."""
@@ -91,7 +94,11 @@ class HandlerTools:
             namespace=run.namespace,
             origin=(self._controller.full_name, identity(run.raw)),
             handled=HandledObject(
-                self._resource.now, run.raw, self._controller.is_wanted, self._controller.finalizer_manager
+                self._resource.now,
+                run.raw,
+                self._controller.is_wanted,
+                self._controller.finalizer_manager,
+                self._controller.cleanup_record,
             ),
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.

@@ -533,7 +533,7 @@ class Manager:
         # closed, or reconciles would keep starting while a poll cleans up.
         ending = watches.close()
         for served in watches:
-            served.coordinator.close()
+            served.kind.close()
         runtime.invoker.stop_runs()
         # Handlers that check `stopping` end early, and the others are cancelled after the grace period. Don't wait for
         # reconciles that outlived leadership: the caller must learn of them at once.

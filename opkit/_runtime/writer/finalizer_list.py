@@ -11,6 +11,7 @@ import logging
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata, reference
+from opkit._core.api.cleanups import recording
 from opkit._core.api.resource import Resource
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, NotFound
@@ -19,6 +20,9 @@ logger = logging.getLogger("opkit.finalizers")
 
 # Attempts per change when other clients write concurrently. Each uses a fresh body.
 _TRIES = 10
+
+CleanupRecord = Callable[[Raw, str], dict[str, bool] | None]
+"""A function that returns the cleanup record to store in an object when a finalizer is removed, if it needs one."""
 
 
 async def append(
@@ -32,9 +36,21 @@ async def append(
     return await _change(writer, resource, raw, lambda body: _appending(body, names_for(body)), manager)
 
 
-async def remove(writer: Writer, resource: Resource, raw: Raw, name: str, manager: str) -> Raw:
-    """Remove one finalizer. Raises the same errors as `append`."""
-    return await _change(writer, resource, raw, lambda body: _removing(body, name), manager)
+async def remove(writer: Writer, resource: Resource, raw: Raw, name: str, manager: str, record: CleanupRecord) -> Raw:
+    """Remove one finalizer, and store the cleanup record in the same patch. Raises the same errors as `append`."""
+
+    def patch_of(body: Raw) -> list[Raw] | None:
+        removal, cleanups = _removing(body, name), record(body, name)
+        return removal if cleanups is None else recording(body, cleanups) + (removal or [])
+
+    try:
+        return await _change(writer, resource, raw, patch_of, manager)
+    except ApiError as error:
+        if error.status not in (400, 403, 422) or name not in finalizers(raw) or record(raw, name) is None:
+            raise
+        # An admission policy that rejects the annotation must not block the deletion.
+        logger.debug("Failed to record the cleanup of %s: %s", reference(raw), error)
+        return await _change(writer, resource, raw, lambda body: _removing(body, name), manager)
 
 
 async def _change(

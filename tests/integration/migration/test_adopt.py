@@ -7,7 +7,8 @@ import pytest
 
 from opkit._cli import main
 from opkit._client.remote import RemoteCluster
-from tests.integration.migration.sides import Side, run_kopf
+from tests.integration.migration.sides import Side, run_kopf, run_opkit
+from tests.support.client import eventually
 
 FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
 LAST = "kopf.zalando.org/last-handled-configuration"
@@ -21,6 +22,22 @@ def clean_up(**_): ...
 def wait(patch, **_):
     patch.status["waits"] = True
     raise kopf.TemporaryError("not yet", delay=3600)
+"""
+
+RENAMING = """
+@kopf.on.startup()
+def configure(settings, **_):
+    settings.persistence.finalizer = "example.com/old"
+"""
+
+MIGRATED = """
+@opkit.reconcile("example.com", "v1", "webapps")
+def reconcile(name):
+    notify(f"reconciled {name}")
+
+@opkit.finalizer("example.com", "v1", "webapps")
+def clean_up(name):
+    notify(f"cleaned {name}")
 """
 
 _numbers = itertools.count()
@@ -87,13 +104,54 @@ def test_concurrent_change_is_preserved(side, adopt, monkeypatch):
     assert left(side) == (["example.com/new"], {})
 
 
-def test_terminating_object_is_released_after_a_warning(side, adopt):
-    side.create("WebApp", "shop", finalizers=[FINALIZER])
+@pytest.mark.parametrize("annotations", [{}, {"opkit/cleanups": '{"example.com/a":true,"example.com/b":false}'}])
+def test_terminating_object_keeps_the_finalizer_unless_its_cleanup_is_skipped(side, adopt, annotations):
+    side.create("WebApp", "shop", finalizers=[FINALIZER], annotations=annotations)
     side.delete("shop")
-    _, (line,), _ = adopt("-n", side.namespace)
-    assert line.endswith("The object is being deleted, and kopf's delete handlers will not run.")
-    assert adopt("-n", side.namespace, "--yes")[0] == 0
+    assert adopt("-n", side.namespace)[:2] == (0, [])
+    status, _, (error, summary) = adopt("-n", side.namespace, "--yes")
+    assert (status, summary) == (1, "Removed kopf metadata from 0 of 1 objects.")
+    assert "opkit has not cleaned it up" in error and "--skip-cleanup" in error
+    assert left(side)[0] == [FINALIZER]
+    status, (line,), _ = adopt("-n", side.namespace, "--yes", "--skip-cleanup")
+    assert status == 0 and line.endswith("The object is being deleted, and kopf's delete handlers will not run.")
     assert side.seen()["spec"] == {}
+
+
+def test_objects_that_the_running_operator_protects_or_has_cleaned_up_are_released(side, adopt):
+    for name in ("ending", "live"):
+        side.create("WebApp", name, finalizers=[FINALIZER])
+    assert all("it has no opkit finalizer yet" in line for line in adopt("-n", side.namespace)[1])
+    side.delete("ending")
+    with run_opkit(MIGRATED, side):
+        side.await_sight(notified=["cleaned ending", "reconciled live"])
+        eventually(lambda: left(side, "ending")[1])
+        status, (ending, live), _ = adopt("-n", side.namespace, "--yes")
+        assert status == 0 and ending.endswith("opkit has cleaned it up.") and live.endswith(f"{FINALIZER}.")
+        side.delete("live")
+        side.await_sight(spec={}, notified=["cleaned ending", "cleaned live", "reconciled live"])
+
+
+def test_object_that_is_deleted_during_the_command_keeps_the_finalizer(side, adopt, monkeypatch):
+    side.create("WebApp", "shop", finalizers=[FINALIZER])
+    listed = RemoteCluster.list
+
+    async def list_and_delete(self, *args, **options):
+        found = await listed(self, *args, **options)
+        side.delete("shop")
+        return found
+
+    monkeypatch.setattr(RemoteCluster, "list", list_and_delete)
+    assert adopt("-n", side.namespace, "--yes")[0] == 1
+    assert left(side)[0] == [FINALIZER]
+
+
+def test_renamed_finalizer_is_suggested(side, adopt):
+    side.create("WebApp", "shop")
+    with run_kopf(RENAMING + HANDLERS, side):
+        side.await_sight(status={"shop": {"waits": True}})
+    assert adopt("-n", side.namespace, "--yes")[2][-1].endswith("add --finalizer example.com/old")
+    assert left(side) == (["example.com/old"], {})
 
 
 def test_custom_prefix_is_suggested_and_removed_only_on_request(side, adopt):

@@ -720,6 +720,18 @@ def test_two_pinned_versions_share_the_object_lock(two_versions):
 
 
 @pytest.mark.rule("8.10")
+def test_finalizer_that_kopfs_stands_in_for_runs_once_in_two_versions(two_versions):
+    op, rows = two_versions
+    with op.burst():
+        op.delete(op.add("widgets", "a", spec={"n": 1}, finalizers=["kopf.zalando.org/KopfFinalizerMarker"]))
+        op.restart(kill=True)
+    op.settle()
+    op.restart()
+    op.settle()
+    assert [what for what, *_ in rows] == ["clean"]
+
+
+@pytest.mark.rule("8.10")
 def test_finalizer_runs_once_when_the_other_watch_lags(two_versions):
     op, rows = two_versions
     a = op.add("widgets", "a", spec={"n": 1}, finalizers=["other.com/keeps"])

@@ -100,6 +100,7 @@ class Kind:
         self.decision_log, self.coordinator, self.observer = self, self, Observer()
         self.held, self.notes = True, []
         self.unknown_finalizers = UnknownFinalizers()
+        self.kopf_leftovers = types.SimpleNamespace(note=lambda raw, served: None, check_later=lambda: None)
 
     def drop_memo(self, uid):
         """Do nothing."""

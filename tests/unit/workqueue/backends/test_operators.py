@@ -253,6 +253,29 @@ def test_workers_run_finalizers():
         assert not group.exists(one)
 
 
+def test_workers_run_finalizers_for_which_kopfs_stands_in(caplog):
+    registry, calls = Registry(), []
+
+    @opkit.reconcile("configmaps", registry=registry)
+    async def reconcile(name):
+        calls.append("reconcile")
+
+    @opkit.finalizer("configmaps", registry=registry, name="example.com/clean")
+    async def clean(name):
+        calls.append("clean")
+
+    with Group(registry) as group:
+        one = group.add("configmaps", "one", finalizers=["kopf.zalando.org/KopfFinalizerMarker"])
+        group.delete(one)
+        group.start("a")
+        group.start("b")
+        group.advance(30)
+        group.modify(one, {"metadata": {"labels": {"a": "b"}}})
+        group.advance(30)
+        assert calls == ["clean"]
+        assert sum("The deletion of ConfigMap default/one waits" in message for message in caplog.messages) == 1
+
+
 def test_poll_enqueues_one_request_per_change(runs):
     registry, state = Registry(), {"value": 1}
 
