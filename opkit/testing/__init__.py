@@ -5,6 +5,8 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
+from opkit.testing import _developer  # noqa: F401  # reads the environment before any test changes it
+
 if TYPE_CHECKING:
     from opkit.testing._conformance.backlogs import BacklogConformance
     from opkit.testing._conformance.queues import QueueConformance

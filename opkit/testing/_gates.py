@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeVar
 
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, Source
+
+T = TypeVar("T")
+
+Hosted = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
+"""A function that makes one call of a kopf handler."""
 
 
 class Gate:
@@ -26,17 +32,18 @@ class Gate:
 class Gates(dict[str, Gate]):
     """Map the name of each handler that a test has paused to the `Gate` that blocks its next call."""
 
-    def invoker(self, *args: Any) -> Invoker:
+    def invoker(self, hosted: Hosted, *args: Any) -> Invoker:
         """
         Return the object that calls the operator's handlers, extended to wait first if the test has paused the handler.
         """
-        return _GatedInvoker(self, *args)
+        return _GatedInvoker(self, hosted, *args)
 
 
 class _GatedInvoker(Invoker):
-    def __init__(self, gates: Gates, *args: Any) -> None:
+    def __init__(self, gates: Gates, hosted: Hosted, *args: Any) -> None:
         super().__init__(*args)
         self._gates = gates
+        self._hosted = hosted
 
     async def call(self, handler: Handler, source: Source, timeout: float | None = None) -> Any:
         if isinstance(source, Run) and (gate := self._gates.pop(handler.name, None)) is not None:
@@ -46,3 +53,10 @@ class _GatedInvoker(Invoker):
             finally:
                 self._runs.discard(source)
         return await super().call(handler, source, timeout)
+
+    async def call_hosted(self, name: str, call: Callable[[], Awaitable[T]]) -> T:
+        # kopf's ID of a field handler is `function/field`.
+        if (gate := self._gates.pop(name, None) or self._gates.pop(name.partition("/")[0], None)) is not None:
+            await gate.wait()
+        result: T = await self._hosted(call)
+        return result

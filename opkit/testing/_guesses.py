@@ -21,6 +21,17 @@ from opkit.testing._crds import crds_of, permissive_crd
 _GROUP = "example.com"
 
 
+def named_resources(plan: Plan) -> list[ResourceSelector]:
+    """Return the resources that opkit's and kopf's handlers name."""
+    return [*plan.named_resources(), *_of_kopf(plan)]
+
+
+def _of_kopf(plan: Plan) -> list[ResourceSelector]:
+    # The most exact names come first, so that the others need no guessed group.
+    named = [one.resource for one in plan.kopf_handlers if one.resource is not None]
+    return sorted(named, key=lambda one: (one.group is None, one.version is None))
+
+
 class PlaceholderCrds:
     """Create placeholder CRDs for the resources that a test did not define, and correct their guessed names later."""
 
@@ -32,7 +43,7 @@ class PlaceholderCrds:
 
     def define_missing(self) -> None:
         """Create a permissive CRD for each resource that the handlers name but the simulated cluster lacks."""
-        for selector in self._plan.named_resources():
+        for selector in named_resources(self._plan):
             if not self._is_served(selector):
                 self._define(selector, selector.group or _GROUP, selector.version or "v1")
 
@@ -52,7 +63,9 @@ class PlaceholderCrds:
     def _correct(self, kind: Kind, selector: ResourceSelector, wanted: ResourceSelector) -> None:
         # Owner references name the kind of a primary resource, so its objects keep their group and spelling.
         served = [one for one in topology.resources(self._store) if one.kind_key == kind.key]
-        is_primary = any(one.resource.select(served) for one in self._plan.resources)
+        is_primary = any(
+            one.select(served) for one in (*(one.resource for one in self._plan.resources), *_of_kopf(self._plan))
+        )
         group, version = wanted.group or kind.group, wanted.version or kind.served_versions[0]
         if wanted.group == "" or (group != kind.group and "." not in group):
             return  # a built-in group

@@ -61,6 +61,12 @@ class Harness(Records, abc.ABC):
         with self._releasing_on_error():
             store = ClusterStore(self._wall, random.Random(seed), collect_garbage=collect_garbage)
             self._plan = self._code.registry.compile(self._settings)
+            self._code.redirect.takes_all = bool(self._plan.kopf_handlers)
+            self._kopf: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
+            if self._plan.kopf_handlers:
+                from opkit.testing._kopf import KopfGlobals
+
+                self._kopf = KopfGlobals(self._running_process).replaced
             super().__init__(store, self._plan, Recorder(now))
             define(store, self._plan, self._code.folders)
             self._guesses.define_missing()
@@ -72,6 +78,10 @@ class Harness(Records, abc.ABC):
     @abc.abstractmethod
     def _stop(self) -> list[str]:
         """Stop all simulated operator processes, and return the names of the asyncio tasks that they left running."""
+
+    def _running_process(self) -> Process | None:
+        """Return the process whose event loop is running, if any."""
+        return next((process for process in self._processes() if process.loop.is_running()), None)
 
     def _wall(self) -> datetime.datetime:
         return self._start + datetime.timedelta(seconds=self._now())
@@ -130,7 +140,7 @@ class Harness(Records, abc.ABC):
         Wrap a block in which handlers run: forbid `time.sleep`, and afterwards raise any error from outside handler
         calls.
         """
-        with no_real_sleep(*self._loops), self._code.activated():
+        with no_real_sleep(*self._loops), self._code.activated(self._running_process), self._kopf():
             yield
         self._raise_errors()
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import copy
 import datetime
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Literal
@@ -19,12 +18,15 @@ from opkit.testing._failures import NotSettled
 from opkit.testing._gates import Gate, Gates
 from opkit.testing._harness import Harness
 from opkit.testing._observations import Observations
-from opkit.testing._process import Process, ProcessConnection
+from opkit.testing._process import Process, ProcessConnection, copy_of
+from opkit.testing._recorder import KOPF
 from opkit.testing._references import Reference, ResourceName, UnknownResource
 from opkit.testing._sources import HandlerModules, Handlers
 from opkit.testing._virtual_time import VirtualLoop
 
 _RESYNC = frozenset({Trigger.RESYNC})
+
+_BOOKMARK_INTERVAL = 60.0
 
 
 class FakeEventInjector(Harness, Observations):
@@ -40,7 +42,8 @@ class FakeEventInjector(Harness, Observations):
     - `seed`: selects the order of simultaneous tasks (0 is asyncio's order) and all jitter. Each seed is repeatable.
     - `start`: the initial wall-clock time.
     - `namespaces`: the namespaces to watch; all by default.
-    - `clients`: substitutes for injected library clients, such as `{"kubernetes": mock}`.
+    - `clients`: substitutes for injected library clients, such as `{"kubernetes": mock}`. By default, they use the
+      simulated cluster.
     - `collect_garbage`: whether objects are deleted with their owners and namespaces.
 
     ```python
@@ -105,7 +108,9 @@ class FakeEventInjector(Harness, Observations):
             yield self._process
 
     def _new_process(self) -> Process:
-        cluster = ProcessConnection(self.store, self._guesses, faults=self._faults, bookmark_interval=None)
+        # kopf reconnects a watch that is silent for 70 s, and lists again if its version has expired by then.
+        bookmarks = _BOOKMARK_INTERVAL if self._plan.kopf_handlers else None
+        cluster = ProcessConnection(self.store, self._guesses, faults=self._faults, bookmark_interval=bookmarks)
         return Process(
             loop=self._loop,
             cluster=cluster,
@@ -157,7 +162,7 @@ class FakeEventInjector(Harness, Observations):
     @recorded
     def settle(self, within: float = 600) -> None:
         """
-        Advance virtual time until the operator is idle, apart from periodic resyncs.
+        Advance virtual time until the operator is idle, apart from periodic resyncs and kopf's timers and daemons.
 
         The pending count updates of repeated Kubernetes Events are then written. Raises `NotSettled`, listing the
         outstanding work, if the operator is still busy after `within` virtual seconds.
@@ -178,23 +183,27 @@ class FakeEventInjector(Harness, Observations):
         statistics = operator.statistics()
         # Count open watches, not failures: a watch that failed earlier may be healthy now.
         open_streams = list(self._faults.streams())
-        streaming = statistics.listed and len(open_streams) >= len(statistics.streams)
+        own_streams = len(open_streams) - len(process.cluster.http_watches)
+        streaming = statistics.listed and own_streams >= len(statistics.streams)
         silent = any(stream.is_silent for stream in open_streams)
+        if process.kopf_work():
+            return True
         return not streaming or silent or bool(statistics.running) or operator.next_due(ignoring=_RESYNC) is not None
 
     def _outstanding_work(self, within: float, timer: float | None) -> str:
-        running = [call for call in self._recorder.calls if call.outcome is None]
+        running = [call for call in self._recorder.calls if call.outcome is None and call.controller != KOPF]
         lines = [
             f"handler {call.handler} for {call.namespace}/{call.name} has been running since virtual time {call.at:g} s"
             for call in running
         ]
-        for one in self.scheduled():
+        for one in self.scheduled() if self._plan.resources else ():
             if one.trigger != _RESYNC:
                 triggers = ", ".join(sorted(one.trigger))
                 lines.append(
                     f"controller {one.controller} will reconcile {self._name_of(one.uid)} in {one.due_in:g} s "
                     f"({triggers})"
                 )
+        lines += self._process.kopf_work(self._recorder.calls) if self._process is not None else ()
         if timer is None and running:
             lines.append(
                 "the running handlers are blocked forever, because no timer is left that could wake "
@@ -281,6 +290,7 @@ class FakeEventInjector(Harness, Observations):
     @recorded
     def trigger(self, ref: Reference, after: float = 0, controller: str | None = None) -> bool:
         """Queue a reconcile of an object as `Operator.trigger` does, and return whether the operator accepted it."""
+        self._require_reconciles("trigger", ref)
         target = self._target(ref)
         with self._running() as process:
             self._loop.run_now()
@@ -302,6 +312,7 @@ class FakeEventInjector(Harness, Observations):
         A server-side apply that leaves its object unchanged does not count. Neither does a repeated Kubernetes Event,
         since handlers may record the same one in every reconcile.
         """
+        self._require_reconciles("check_idempotent", ref)
         self.settle()
         before, versions = len(self._recorder.writes), _versions(self.store)
         if not self.trigger(ref):
@@ -311,6 +322,8 @@ class FakeEventInjector(Harness, Observations):
             )
         self.settle()
         written = [w for w in self._recorder.writes[before:] if (w.verb, w.resource.kind_name) != ("patch", "events")]
+        of_kopf = set(map(id, self._process.kopf_writes)) if self._process is not None else ()
+        written = [w for w in written if id(w) not in of_kopf]  # such as those of a timer
         if written and _versions(self.store) != versions:  # `written` excludes opkit's own Events
             lines = "\n  ".join(
                 f"{w.verb} {w.resource.plural}{f'/{w.subresource}' if w.subresource else ''} {w.name}: {w.body}"
@@ -334,7 +347,7 @@ class FakeEventInjector(Harness, Observations):
             self._code.restart()
             injector = FakeEventInjector(
                 self._code,
-                copy.deepcopy(self._settings),
+                copy_of(self._settings),
                 self.seed,
                 self._start,
                 namespaces=self._namespaces,

@@ -10,9 +10,11 @@ from opkit._core.reconcile.report import Call
 from opkit._core.reconcile.triggers import Trigger
 from opkit._endpoints.metrics.samples import read
 from opkit._endpoints.metrics.values import value_of
+from opkit._registry.plan.plan import Plan
 from opkit._runtime.observers.observer import Write
 from opkit.testing._cluster_edits import ClusterEdits
 from opkit.testing._process import Process
+from opkit.testing._recorder import is_call_of
 from opkit.testing._references import Reference
 
 
@@ -40,6 +42,25 @@ class Refused:
 class Records(ClusterEdits):
     """Let a test query the recorded handler calls, API writes and filtered-out watch events."""
 
+    _plan: Plan
+
+    def _require_reconciles(self, method: str, ref: Reference | None = None) -> None:
+        """Raise `ValueError` if only kopf handles the object, or all objects, so that `method` would find nothing."""
+        resources, hosted = self._plan.resources, self._plan.kopf_handlers
+        what = "the operator has"
+        if hosted and ref is not None:
+            resource = self._target(ref).resource
+            resources = tuple(one for one in resources if one.resource.select([resource]))
+            hosted = tuple(
+                one for one in hosted if one.target and (not one.resource or one.resource.select([resource]))
+            )
+            what = f"{resource.plural} have"
+        if hosted and not resources:
+            raise ValueError(
+                f"{method}() covers only opkit's handlers, and {what} only kopf handlers; check calls(), writes() or "
+                "the objects instead"
+            )
+
     @property
     def now(self) -> float:
         """Return the virtual seconds since the start of the test."""
@@ -48,7 +69,7 @@ class Records(ClusterEdits):
     def calls(self, handler: str | None = None, ref: Reference | None = None) -> Sequence[Call]:
         """Return the handler calls in order, optionally only those of one handler or object."""
         uid = self._uid(ref)
-        return [call for call in self._recorder.calls if handler in (None, call.handler) and uid in (None, call.uid)]
+        return [call for call in self._recorder.calls if is_call_of(handler, call) and uid in (None, call.uid)]
 
     def refused(self, ref: Reference | None = None) -> Sequence[Refused]:
         """Return the watch events that were filtered out."""
@@ -90,6 +111,7 @@ class Observations(Records):
 
     def scheduled(self, ref: Reference | None = None) -> Sequence[Scheduled]:
         """Return the queued reconciles, earliest first, optionally only those of one object."""
+        self._require_reconciles("scheduled", ref)
         uid = self._uid(ref)
         found = []
         process = self._process
@@ -104,6 +126,7 @@ class Observations(Records):
         """
         Return an object's recent watch events, reconciles and writes as dicts. `opkit explain` shows the same data.
         """
+        self._require_reconciles("explain", ref)
         target = self._target(ref)
         process = self._process
         if process is None:

@@ -3,29 +3,41 @@
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
+import contextlib
 import copy
 import datetime
 import random
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._apiserver.cluster import SimulatedCluster
+from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.config.settings import Settings
-from opkit._core.reconcile.report import Call
+from opkit._core.reconcile.report import Call, Outcome
 from opkit._core.timing.clock import LoopClock
 from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._registry.registry import Registry
+from opkit._runtime.handlers.invoker import Invoker, Pool
+from opkit._runtime.handlers.run import current_run
 from opkit._runtime.manager.leadership import GiveUp
-from opkit._runtime.observers.observer import Observer
+from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.operator import Operator
 from opkit.errors import ApiError
 from opkit.testing._collectors import process_context
 from opkit.testing._gates import Gates
 from opkit.testing._guesses import PlaceholderCrds
+from opkit.testing._recorder import KOPF, describe_call
 from opkit.testing._usage import REQUESTS
-from opkit.testing._virtual_time import VirtualLoop
+from opkit.testing._virtual_time import VirtualLoop, thread_sleep
+
+if TYPE_CHECKING:
+    from opkit._runtime.kopf.host import KopfHost
+    from opkit.testing._http.messages import Response
+
+T = TypeVar("T")
 
 # Virtual seconds that a stopping operator gets beyond its handlers' grace period.
 _STOPPING = 60.0
@@ -55,11 +67,49 @@ class ProcessConnection(SimulatedCluster):
     def __init__(self, store: ClusterStore, guesses: PlaceholderCrds | None = None, **options: Any) -> None:
         super().__init__(store, **options)
         self._guesses = guesses
+        self.http_watches: set[asyncio.Task[None]] = set()
+        """The tasks that serve the watches of kopf and of handlers' own clients."""
+        self.on_write: Callable[[Write], None] = lambda write: None
+        """A callback for the writes of kopf and of handlers' own clients."""
 
-    async def resolve(self, selector: ResourceSelector) -> Resource:
+    def learn(self, selector: ResourceSelector) -> None:
+        """Correct the guessed names of a placeholder CRD, so that the simulated cluster serves this resource."""
         if self._guesses is not None:
             self._guesses.learn(selector)
+
+    async def resolve(self, selector: ResourceSelector) -> Resource:
+        self.learn(selector)
         return await super().resolve(selector)
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        payload: Any = None,
+        params: Mapping[str, str] | None = None,
+        media_type: str = "application/json",
+        user_agent: str | None = None,
+        backoffs: Sequence[float] | None = None,
+        total: float | None = None,
+    ) -> Response:
+        """Send one of kopf's HTTP requests, once, and return the response. Raises `ApiError`."""
+        from opkit.testing._http import client  # imports aiohttp, which only such operators need
+
+        headers = {"Content-Type": media_type, "User-Agent": user_agent or "opkit"}
+        return await client.request(self, method, path, payload, params, headers, total)
+
+    async def discover(self, read: Callable[[], T]) -> T:
+        """Send a request that names no resource, and return what `read` returns when it arrives."""
+        await asyncio.sleep(0)
+        return read()
+
+    def request_now(
+        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T]
+    ) -> T:
+        """Execute a request for a caller that blocks the event loop, and for which no time can pass."""
+        REQUESTS.note(verb, resource, subresource)
+        return self._execute(self.faults.take(verb, resource.plural, subresource), resource, request)
 
     def cut(self) -> None:
         """Make all further API requests fail, because the simulated process was killed."""
@@ -87,14 +137,16 @@ class _LoopGuard(Observer):
         self._loop.count_call(f"{call.handler} for {name}", call.trigger)
 
 
-def _copy_of(settings: Settings) -> Settings:
+def copy_of(settings: Settings) -> Settings:
     """
     Deep-copy the settings, but keep the user's leader election scope, custom elector and shared queue as the same
     objects.
     """
     election, queue = settings.leader_election, settings.queue
     shared = (election.scope, election.elector, queue.strategy if queue.is_shared else None)
-    return copy.deepcopy(settings, {id(one): one for one in shared if one is not None})
+    # A thread pool can't be copied, and the virtual loop does not use it.
+    executor = settings.touched_kopf and settings.kopf.execution.executor
+    return copy.deepcopy(settings, {id(one): one for one in (*shared, executor) if one is not None})
 
 
 class Process:
@@ -115,27 +167,134 @@ class Process:
         clients: Mapping[str, Any] | None = None,
         pod_identity: PodIdentity | None = None,
         give_up: GiveUp | None = None,
+        has_peers: bool = False,
     ) -> None:
         self._loop = loop
         self._gates = gates
+        self._observers = observers
+        self._has_peers = has_peers
+        self._clients = dict(clients or {})
+        self._waits: dict[asyncio.Task[Any], None] = {}
+        """The tasks that handlers' threads are waiting for in `wait`."""
+        self.kopf_writes: list[Write] = []
+        """The writes that were not made for a reconcile."""
+        cluster.on_write = self._on_write
         self.cluster = cluster
         self.clock = VirtualClock(loop, start)
         self.operator = Operator(
             registry=registry,
             # Startup handlers change the settings, which are frozen afterwards: each process needs its own.
-            settings=_copy_of(settings),
+            settings=copy_of(settings),
             namespaces=namespaces,
             cluster=self.cluster,
             clock=self.clock,
             random_source=random.Random(seed),
             observers=[*observers, _LoopGuard(loop)],
-            make_invoker=gates.invoker,
-            clients=clients,
+            make_invoker=self._make_invoker,
             whereabouts=pod_identity or PodIdentity("pod"),
             give_up=give_up,
         )
         self._before = asyncio.all_tasks(loop)
         self._task = loop.create_task(self.operator.run(), name="operator", context=process_context())
+        if self.operator.plan.kopf_handlers:
+            self._ignore_peering()
+            self._task.add_done_callback(self._end_threads)
+
+    @property
+    def loop(self) -> VirtualLoop:
+        return self._loop
+
+    @property
+    def kopf(self) -> KopfHost | None:
+        """Return the host of the kopf handlers, once there is one."""
+        return self.operator._internals.kopf
+
+    def kopf_work(self, calls: Sequence[Call] = ()) -> list[str]:
+        """
+        Describe what keeps kopf from being idle, naming the unsuccessful handlers among `calls`.
+
+        Daemons, and timers between their calls, don't count.
+        """
+        if self.kopf is None or self.has_ended:
+            return []
+        lines = [f"{one} is not ready" for one in self.kopf.unsynced()]
+        for one in self.kopf.pending():
+            last = {call.handler: call for call in calls if (call.uid, call.controller) == (one.uid, KOPF)}
+            notes = [describe_call(call) for call in last.values() if call.outcome is not Outcome.SUCCESS]
+            lines.append("; ".join([str(one), *notes]))
+        return lines
+
+    def _make_invoker(self, pool: Pool, _clients: object) -> Invoker:
+        return self._gates.invoker(self._call_hosted, pool, self._client)
+
+    def _client(self, library: str) -> Any:
+        """Return the test's substitute for an injected client, or else a real client of the simulated cluster."""
+        if library not in self._clients:
+            from opkit.testing._libraries.injected import simulated_client
+
+            self._clients[library] = simulated_client(library, self.operator)
+        return self._clients[library]
+
+    def _on_write(self, write: Write) -> None:
+        if self.kopf is not None and current_run.get() is None:
+            self.kopf_writes.append(write)
+        for observer in self._observers:
+            observer.on_write(write)
+
+    async def _call_hosted(self, call: Callable[[], Awaitable[T]]) -> T:
+        if self.cluster.is_cut:
+            raise asyncio.CancelledError  # a killed process calls no cleanup handlers
+        # An unchanged kopf handler has no other way to wait.
+        token = thread_sleep.set(lambda seconds: self.wait(asyncio.sleep(seconds)))
+        try:
+            return await call()
+        finally:
+            thread_sleep.reset(token)
+            self._ignore_peering()  # a startup handler may have configured it
+
+    def _ignore_peering(self) -> None:
+        if not self._has_peers:
+            self.operator.settings.kopf.peering.standalone = True
+
+    def wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """
+        From a handler's thread, run a coroutine in the event loop and wait for its result.
+
+        Raises `asyncio.CancelledError` once the process is gone, which ends the thread despite an `except Exception`.
+        """
+
+        async def tracked() -> T:
+            task = asyncio.current_task()
+            assert task is not None
+            self._waits[task] = None
+            try:
+                return await coroutine
+            finally:
+                del self._waits[task]
+
+        with (
+            contextlib.closing(coroutine),
+            self._outside_kopf(),
+            contextlib.suppress(concurrent.futures.CancelledError),
+        ):
+            if not self.cluster.is_cut:
+                return self._loop.wait_from_thread(tracked())
+        raise asyncio.CancelledError
+
+    def _outside_kopf(self) -> contextlib.AbstractContextManager[None]:
+        """Keep the block's tasks from being cancelled with a kopf handler's, because a real thread can't be."""
+        if self.kopf is None:
+            return contextlib.nullcontext()
+        from opkit._runtime.kopf.tasks import adopting
+
+        return adopting(None)
+
+    def _end_threads(self, _operator: object) -> None:
+        """End the threads that have outlasted the grace period, as the exit of a real process does."""
+        if self._waits:
+            self.cluster.cut()
+            for task in self._waits:
+                task.cancel()
 
     @property
     def has_ended(self) -> bool:
@@ -176,7 +335,7 @@ class Process:
 
     def leftovers(self) -> list[str]:
         """Return the names of the operator's and handlers' unfinished tasks."""
-        return [task.get_name() for task in self._tasks()]
+        return [task.get_name() for task in self._tasks() if task not in self.cluster.http_watches]
 
     def _tasks(self) -> list[asyncio.Task[Any]]:
         """Return the event loop's tasks that were created since this simulated process started."""

@@ -10,6 +10,9 @@ from opkit._core.reconcile.report import Call, Outcome
 from opkit._runtime.observers.observer import Observer, Refusal, Write
 from opkit.errors import ForgottenAwait
 
+KOPF = "kopf"
+"""The `controller` of the calls of kopf handlers."""
+
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class TimelineEntry:
@@ -80,10 +83,15 @@ class Recorder(Observer):
         return "\n".join([f"({left_out} earlier entries are left out)", *lines] if left_out else lines)
 
 
+def is_call_of(handler: str | None, call: Call) -> bool:
+    """Return whether a call is of this handler, if one is given. kopf names a field handler `function/field`."""
+    return handler in (None, call.handler) or (call.controller == KOPF and handler == call.handler.partition("/")[0])
+
+
 def _lines(moment: TimelineEntry) -> Iterator[str]:
     what = moment.what
     if isinstance(what, Call):
-        yield _call(what)
+        yield describe_call(what)
     elif isinstance(what, Refusal):
         meta = what.body.get("metadata") or {}
         yield (
@@ -98,9 +106,10 @@ def _lines(moment: TimelineEntry) -> Iterator[str]:
         yield f"{moment.kind}: {what}"
 
 
-def _call(call: Call) -> str:
+def describe_call(call: Call) -> str:
+    """Describe a handler call and its outcome in one line."""
     where = f"{call.namespace}/{call.name}" if call.namespace else call.name
-    triggers = ", ".join(sorted(call.trigger))
+    triggers = ", ".join(sorted(call.trigger)) or call.controller  # calls of kopf handlers have no trigger
     line = f"call {call.handler} for {where} (attempt {call.attempt}; {triggers})"
     if call.outcome is None:
         return f"{line}: still running"

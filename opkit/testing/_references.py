@@ -13,7 +13,7 @@ from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.crd.objects import Object, resource_args_of
 from opkit._registry.plan.plan import Plan
 from opkit.errors import NotFound, OpkitError
-from opkit.testing._guesses import PlaceholderCrds
+from opkit.testing._guesses import PlaceholderCrds, named_resources
 
 
 class UnknownResource(OpkitError):
@@ -63,7 +63,7 @@ class NameResolver:
     def __init__(self, store: ClusterStore, plan: Plan, guesses: PlaceholderCrds) -> None:
         self._guesses = guesses
         self._store = store
-        self._planned = tuple(plan.named_resources())
+        self._planned = named_resources(plan)
         self._served: list[Resource] = []
         self._known: dict[ResourceName, Resource] = {}
 

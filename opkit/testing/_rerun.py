@@ -16,6 +16,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from opkit._registry.loader import kopf_handlers
 from opkit._registry.loader.errors import as_load_error
 from opkit._registry.loader.isolation import register_module, shadowing_modules, unregister_module
 from opkit._registry.loader.source_files import file_of
@@ -35,7 +36,7 @@ def run_again(modules: Mapping[str, ModuleType]) -> Registry:
     finder = _Finder(modules)
     sys.meta_path.insert(0, finder)
     try:
-        with Registry().as_default() as registry:
+        with Registry().as_default() as registry, kopf_handlers.isolated(), kopf_handlers.collecting(registry):
             for name in modules:
                 with as_load_error(name), _importable_directory(name, modules[name]):
                     importlib.import_module(name)

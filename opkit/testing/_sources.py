@@ -8,13 +8,16 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import sys
 import traceback
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from opkit._registry.declarations.declarations import KopfDeclaration
+from opkit._registry.loader import kopf_handlers
 from opkit._registry.loader.arguments import run
 from opkit._registry.loader.errors import OURS, no_handlers_error
 from opkit._registry.loader.imported import declared_by, reached
@@ -22,8 +25,14 @@ from opkit._registry.loader.isolation import Load
 from opkit._registry.loader.source_files import file_of, files_of
 from opkit._registry.registry import Registry
 from opkit.testing._collectors import Collectors
+from opkit.testing._libraries.redirect import Redirect
 from opkit.testing._patches import patches_of, replace_attributes, watch, without_patches
 from opkit.testing._rerun import run_again
+
+if TYPE_CHECKING:
+    from opkit.testing._process import Process
+
+_KOPF_DECORATOR = re.compile(rb"@kopf\.")
 
 Source = str | Path | ModuleType
 Handlers = Source | Registry | Sequence[Source]
@@ -38,7 +47,9 @@ class HandlerModules:
         roots: Sequence[str] = (),
         load: Load | None = None,
         collectors: Collectors | None = None,
+        redirect: Redirect | None = None,
     ) -> None:
+        self.redirect = redirect or Redirect()
         self._collectors = collectors or Collectors()
         self.registry = registry
         self._roots = roots
@@ -60,19 +71,24 @@ class HandlerModules:
         folders, collectors, load = [*beside, *_folder_of_caller()], Collectors(), Load()
         try:
             with load.alone(), collectors.tracking():
-                return cls._found(
-                    [one for source in sources for one in _resolve_source(source, folders)], load, collectors
-                )
+                wanted = [one for source in sources for one in _resolve_source(source, folders)]
+                # The handlers are not known yet, but the modules may already create clients.
+                redirect = Redirect(takes_all=any(map(_uses_kopf, wanted)))
+                with redirect.active():
+                    return cls._found(wanted, load, collectors, redirect)
         except BaseException:
             load.drop()
             collectors.undo()
             raise
 
     @classmethod
-    def _found(cls, wanted: Sequence[Path | str | ModuleType], load: Load, collectors: Collectors) -> HandlerModules:
+    def _found(
+        cls, wanted: Sequence[Path | str | ModuleType], load: Load, collectors: Collectors, redirect: Redirect
+    ) -> HandlerModules:
         known = [_imported(one) for one in wanted]
         missing = [one for one, name in zip(wanted, known, strict=True) if name is None]
-        fresh, names = run([one for one in missing if not isinstance(one, ModuleType)], load)
+        with kopf_handlers.isolated():
+            fresh, names = run([one for one in missing if not isinstance(one, ModuleType)], load)
         roots = [name if name is not None else names.pop(0) for name in known]
         theirs = {name: module for name, module in reached(roots).items() if name not in load.modules}
         registry = declared_by(theirs.values())
@@ -82,17 +98,20 @@ class HandlerModules:
             registry.add_mistake(mistake)
         if not registry.declarations and not registry.mistakes:
             raise no_handlers_error(missing)
-        return cls(registry, roots, load, collectors)
+        return cls(registry, roots, load, collectors, redirect)
 
     @property
     def folders(self) -> list[Path]:
         """Return the directories of the handler files, which may also contain CRDs."""
-        folders = {Path(declaration.place.file).parent for declaration in self.registry.declarations}
+        # kopf's own handlers, such as its logins, have no location.
+        located = [one for one in self.registry.declarations if not isinstance(one, KopfDeclaration) or one.place.line]
+        folders = {Path(declaration.place.file).parent for declaration in located}
         return sorted(folder for folder in folders if folder.is_dir())
 
     def restart(self) -> None:
         """Execute the handler modules again, discarding their global state except for the test's monkeypatches."""
         self._collectors.restart()
+        self.redirect.restart()
         with self.activated():
             modules = self._modules()
             watch(modules.values())
@@ -108,7 +127,7 @@ class HandlerModules:
         """
         registry, before = self.registry, [(module, dict(vars(module))) for module in self._modules().values()]
         try:
-            with self._collectors.temporary():
+            with self._collectors.temporary(), self.redirect.temporary():
                 yield
         finally:
             self.registry = registry
@@ -116,11 +135,14 @@ class HandlerModules:
                 replace_attributes(module, values)
 
     @contextlib.contextmanager
-    def activated(self) -> Iterator[None]:
+    def activated(self, process: Callable[[], Process | None] | None = None) -> Iterator[None]:
         """
         Put this test's handler modules into `sys.modules` during a `with` block, hiding those loaded for other tests.
+
+        Their own API clients use the simulated cluster, on behalf of the operator process that `process` returns.
         """
-        with self._load.alone() if self._load is not None else contextlib.nullcontext(), self._collectors.tracking():
+        modules = self._load.alone() if self._load is not None else contextlib.nullcontext()
+        with modules, self._collectors.tracking(), self.redirect.active(process):
             yield
 
     def close(self) -> None:
@@ -153,6 +175,13 @@ def _resolve_source(source: Source, folders: Sequence[Path]) -> Sequence[Path | 
         return files_of([path])
     # Treat `handlers.py` as a missing file, not as the module `py` in a package.
     return files_of([path]) if source.endswith(".py") and source not in sys.modules else [source]
+
+
+def _uses_kopf(wanted: Path | str | ModuleType) -> bool:
+    """Return whether a handler file's text has a kopf decorator."""
+    with contextlib.suppress(OSError):  # loading the file reports this
+        return isinstance(wanted, Path) and _KOPF_DECORATOR.search(wanted.read_bytes()) is not None
+    return False
 
 
 def _imported(wanted: Path | str | ModuleType) -> str | None:

@@ -14,12 +14,14 @@ import asyncio
 import collections
 import concurrent.futures
 import contextlib
+import contextvars
 import heapq
 import queue
 import random
 import sys
 import threading
 import time
+import traceback
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any, TypeVar
 
@@ -30,6 +32,9 @@ T = TypeVar("T")
 # Real seconds that a thread may run before it counts as sleeping or hung.
 THREAD_TIMEOUT = 2.0
 
+# The number of such periods that a thread may spend on imports.
+_IMPORT_TIMEOUTS = 30
+
 # The loop iterations at one virtual instant that count as endless. 100,000 objects need far fewer.
 MAX_ITERATIONS = 300_000
 
@@ -37,6 +42,9 @@ MAX_ITERATIONS = 300_000
 MAX_CALLS = 1_000
 
 _REALLY_SLEEP = time.sleep
+
+thread_sleep: contextvars.ContextVar[Callable[[float], None] | None] = contextvars.ContextVar("sleep", default=None)
+"""The function that replaces `time.sleep` in a handler's thread. Without one, sleeping fails the test."""
 
 
 class RealSleep(OpkitError):
@@ -55,7 +63,13 @@ class _Thread:
 
     def __init__(self) -> None:
         self._jobs: queue.SimpleQueue[_Job | None] = queue.SimpleQueue()
-        threading.Thread(target=self._work, name="opkit-handler", daemon=True).start()
+        self._thread = threading.Thread(target=self._work, name="opkit-handler", daemon=True)
+        self._thread.start()
+
+    def is_importing(self) -> bool:
+        """Return whether the thread is in the middle of importing a module."""
+        frame = sys._current_frames().get(self._thread.ident or 0)
+        return frame is not None and any(one.f_code.co_name == "<module>" for one, _ in traceback.walk_stack(frame))
 
     def begin(self, job: _Job) -> None:
         """Start a job. The thread must be idle."""
@@ -89,17 +103,22 @@ class _Job:
 
     def resume_thread(self) -> None:
         """Block the event loop and let the job's thread run, until the thread finishes or waits for a coroutine."""
+        modules = len(sys.modules)
         if self._thread is None:
             self._thread = self._loop.idle_threads.pop() if self._loop.idle_threads else _Thread()
             self._thread.begin(self)
         else:
             self._may_run.release()
-        if not self._parked.acquire(timeout=THREAD_TIMEOUT):
-            self._loop.fail(
-                RealSleep(
-                    f"{describe(self._call[0])} blocks its thread for more than {THREAD_TIMEOUT:g} s of real time"
-                )
-            )
+        for _ in range(_IMPORT_TIMEOUTS):
+            if self._parked.acquire(timeout=THREAD_TIMEOUT):
+                return
+            # The `kubernetes` library imports its API classes on first use, which takes seconds.
+            if len(sys.modules) == modules and not self._thread.is_importing():
+                break
+            modules = len(sys.modules)
+        self._loop.fail(
+            RealSleep(f"{describe(self._call[0])} blocks its thread for more than {THREAD_TIMEOUT:g} s of real time")
+        )
 
     def wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """From the job's thread, run a coroutine in the event loop and wait for its result."""
@@ -155,6 +174,11 @@ class _Current(threading.local):
 
 
 _job = _Current()
+
+
+def in_handler_thread() -> bool:
+    """Return whether the caller runs in an executor thread of a virtual loop, and can therefore wait for that loop."""
+    return _job.current is not None
 
 
 class VirtualLoop(asyncio.BaseEventLoop):
@@ -397,6 +421,9 @@ def no_real_sleep(*loops: VirtualLoop) -> Iterator[None]:
         running = [loop for loop in loops if loop._thread_id is not None]
         if not running or (threading.get_ident() != running[0]._thread_id and _job.current is None):
             _REALLY_SLEEP(seconds)  # a thread that the loops do not manage
+            return
+        if _job.current is not None and (virtual := thread_sleep.get()) is not None:
+            virtual(seconds)
             return
         instead = "use `await asyncio.sleep()` instead, or return a result with `requeue_after` from the handler"
         running[0].fail(RealSleep(f"{_caller()} calls time.sleep(), which virtual time cannot skip; {instead}"))

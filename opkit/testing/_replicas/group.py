@@ -266,6 +266,7 @@ class ReplicaGroup(Harness):
             now=lambda: timeline.now,
         )
         self._elects = settings is None and n > 1
+        self._has_peers = n > 1
         self._replicas: list[Replica] = []
         self._overlaps, self._served = OverlapChecker(self._replicas), ReconcileTracker()
         rng = random.Random(seed) if seed else None
@@ -305,6 +306,7 @@ class ReplicaGroup(Harness):
             clients=self._clients,
             pod_identity=PodIdentity(replica.name, container_id=f"{replica.name}/main"),
             give_up=replica.give_up,
+            has_peers=self._has_peers or replica.name != "pod-0",
         )
         for method in ("gain_lead", "lose_lead") if self._elects else ():
             setattr(process.operator, method, functools.partial(self._set_leadership_manually, replica, method))
@@ -436,6 +438,7 @@ class ReplicaGroup(Harness):
 
         Raises `AssertionError` listing the objects that were not. Objects that your filters exclude are exempt.
         """
+        self._require_reconciles("check_served")
         self.settle()
         if missing := list(self._served.missing(self.store, self._plan)):
             lines = "\n  ".join(missing)

@@ -371,6 +371,22 @@ class NetworkConnection(ProcessConnection):
             if not self.is_cut:  # a killed process cannot withdraw its requests
                 sent.closed = self._server.now
 
+    async def discover(self, read: Callable[[], _T]) -> _T:
+        return await self._request(
+            "discover", self.store.endpoint(*topology.WATCHED[0]).resource(), None, lambda _: read()
+        )
+
+    def request_now(
+        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], _T]
+    ) -> _T:
+        REQUESTS.note(verb, resource, subresource)
+        if self._pod.requests.is_cut or self._server.is_down:
+            raise ApiError.of(0, message="the API server is unreachable")
+        fault = self._server.faults.take(verb, resource.plural, subresource)
+        if self._pod.replies.is_cut:
+            fault = Fault(error=fault.error and _closed(), reply_lost=True)
+        return self._execute(fault, resource, request if verb in _READS else self._with_write_callback(verb, request))
+
     def _with_write_callback(self, verb: str, request: Callable[[Endpoint], _T]) -> Callable[[Endpoint], _T]:
         """Wrap an API write so that it is reported to `on_write` at the moment when the server executes it."""
         run = current_run.get()

@@ -12,7 +12,7 @@ from opkit._core.reconcile.report import Call
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.operator import Operator
 from opkit.testing._process import Process
-from opkit.testing._recorder import Recorder
+from opkit.testing._recorder import Recorder, is_call_of
 from opkit.testing._replicas.network import Channel, Network
 from opkit.testing._virtual_time import VirtualLoop
 
@@ -106,18 +106,22 @@ class Replica:
             return f"replica {self.name} is waiting for a watch to start"
         if self.operator.statistics().running:
             return f"replica {self.name} is running a handler"
+        if work := self.process.kopf_work():
+            return f"on replica {self.name}, {work[0]}"
         due = self.operator.next_due(ignoring=_RESYNC)
         return "" if due is None else f"replica {self.name} has a reconcile that is due in {due:g} s"
 
     def calls(self, handler: str | None = None) -> Sequence[Call]:
         """Return this replica's handler calls, in order."""
         moments = [moment for moment in self._recorder.moments if moment.replica == self.name]
-        return [one.what for one in moments if isinstance(one.what, Call) and handler in (None, one.what.handler)]
+        return [one.what for one in moments if isinstance(one.what, Call) and is_call_of(handler, one.what)]
 
     def may_work_on(self, uid: str) -> bool:
         """Return whether the replica currently considers itself allowed to reconcile this object."""
         if not (self.leads and self.operator.leads):
             return False
+        if self.process.kopf is not None:  # kopf handlers rule out sharding
+            return True
         for served in self.operator._internals.resources():
             if served.coordinator.is_running(uid):
                 return True

@@ -1,0 +1,13 @@
+"""Remember the developer's kubeconfig, as it was before any test changed the environment."""
+
+from __future__ import annotations
+
+import os
+
+
+def current_kubeconfig() -> str:
+    """Return the kubeconfig paths that a client would use now."""
+    return os.environ.get("KUBECONFIG") or os.path.expanduser("~/.kube/config")
+
+
+KUBECONFIG = current_kubeconfig()

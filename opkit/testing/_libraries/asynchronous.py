@@ -1,0 +1,96 @@
+"""Pass the requests of the `kubernetes_asyncio` library, which uses aiohttp, to the simulated cluster."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Iterator
+from typing import Any, Self
+
+import aiohttp
+
+from opkit.testing._http.messages import Response
+from opkit.testing._libraries.destination import destination_of, no_connections
+
+
+def redirected(session: Any) -> Any:
+    """Wrap the HTTP session of an async client, unless a test has replaced it."""
+    return _Session(session) if isinstance(session, aiohttp.ClientSession) else session
+
+
+class _Session:
+    """Stand in for an `aiohttp.ClientSession`, which still sends the requests for other servers."""
+
+    def __init__(self, real: aiohttp.ClientSession) -> None:
+        self._real = real
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._real, name)
+
+    async def request(self, method: str, url: str, **options: Any) -> Any:
+        if (destination := destination_of(url)) is None:
+            return await self._real.request(method, url, **options)
+        if self._real.closed:
+            raise RuntimeError("Session is closed")
+        timeout = getattr(options.get("timeout"), "total", options.get("timeout")) or None
+        with _as_aiohttp_error(aiohttp.ClientConnectionError):
+            response = await destination.send(method, url, options.get("headers") or {}, options.get("data"), timeout)
+        return _Response(method, response)
+
+    def ws_connect(self, url: str, **options: Any) -> Any:
+        no_connections(url)
+        return self._real.ws_connect(url, **options)
+
+
+class _Response:
+    """Provide the part of `aiohttp.ClientResponse` that the libraries and their callers use."""
+
+    def __init__(self, method: str, response: Response) -> None:
+        self.method, self.status, self.reason, self.headers = method, response.status, response.reason, response.headers
+        self.content = _Content(response)
+        self.close = self.release = response.close
+        self._body: bytes | None = None
+
+    async def read(self) -> bytes:
+        if self._body is None:
+            self._body = await self.content.read()
+        return self._body
+
+    async def text(self) -> str:
+        return (await self.read()).decode()
+
+    async def json(self) -> Any:
+        return json.loads(await self.read())
+
+
+class _Content:
+    """Provide the part of `aiohttp.StreamReader` that reads a watch or a log."""
+
+    def __init__(self, response: Response) -> None:
+        self._response = response
+        self._unread = b""
+
+    async def read(self) -> bytes:
+        return b"".join([line async for line in self])
+
+    async def readline(self) -> bytes:
+        with _as_aiohttp_error(aiohttp.ClientPayloadError):
+            # The server sends whole lines.
+            line, newline, self._unread = (self._unread or await self._response.read_chunk()).partition(b"\n")
+        return line + newline
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> bytes:
+        if line := await self.readline():
+            return line
+        raise StopAsyncIteration
+
+
+@contextlib.contextmanager
+def _as_aiohttp_error(kind: type[aiohttp.ClientError]) -> Iterator[None]:
+    try:
+        yield
+    except ConnectionError as error:
+        raise kind(str(error)) from error

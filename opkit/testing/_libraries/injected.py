@@ -1,0 +1,32 @@
+"""Create the clients that handlers take as arguments, for the simulated cluster."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from opkit._client.auth.connection_info import ConnectionInfo
+from opkit._client.injected.clients import make_client
+from opkit._runtime.operator import Operator
+from opkit.testing._libraries.destination import SERVER
+
+_INFO = ConnectionInfo(server=SERVER, default_namespace="default")
+
+
+class _Credentials:
+    """Provide credentials that never change."""
+
+    def current(self) -> ConnectionInfo:
+        return _INFO
+
+    def after_rejection(self, rejected: ConnectionInfo) -> None:
+        return None
+
+    def mark_accepted(self) -> None:
+        """Do nothing, because there is no login to repeat."""
+
+
+def simulated_client(library: str, operator: Operator) -> Any:
+    """Return a library's client as in production: only the leader can write, and `secondary()` sees the writes."""
+    manager = operator._internals.manager
+    assert manager is not None
+    return make_client(library, _Credentials(), manager._lead.check, operator._on_client_write)
