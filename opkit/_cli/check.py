@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import click
@@ -11,6 +11,7 @@ import click
 from opkit._cli.failure import report_errors, with_relative_paths
 from opkit._cli.output import echo
 from opkit._registry.loader import LoadError, checked_plan, load
+from opkit._registry.plan.plan import Plan
 from opkit.errors import Problem, RegistrationError
 
 
@@ -44,11 +45,25 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bo
             if form == "json" and not error.is_usage and not debug:
                 return _print_problems([error.problem], form)
             raise
+    notes = list(_kopf_notes(plan))
     if form == "json":
-        echo(json.dumps({"plan": plan.as_dict(), "problems": [], "notes": []}, indent=2))
+        echo(json.dumps({"plan": plan.as_dict(), "problems": [], "notes": notes}, indent=2))
     else:
         echo(str(plan))
+        for note in notes:
+            echo(f"Note: {note}", err=True)
     return 0
+
+
+def _kopf_notes(plan: Plan) -> Iterator[str]:
+    """Yield a note for each resource that has both opkit's and kopf's handlers."""
+    hosted = [one.resource for one in plan.kopf_handlers if one.resource is not None]
+    for resource in plan.resources:
+        if any(resource.resource.may_equal(one) for one in hosted):
+            yield (
+                f"kopf's and opkit's handlers for {resource.resource} can run for the same object at once; "
+                "let them write different fields"
+            )
 
 
 def _print_problems(problems: Iterable[Problem], form: str) -> int:

@@ -6,7 +6,8 @@ import contextlib
 from collections.abc import Iterator
 
 from opkit._core.config.settings import Settings
-from opkit._registry.declarations.declarations import Declaration, Mistake
+from opkit._registry.declarations.declarations import Declaration, KopfDeclaration, Mistake
+from opkit._registry.declarations.from_kopf import kopf_declarations
 from opkit._registry.plan.compiler import compile_plan
 from opkit._registry.plan.plan import Plan
 
@@ -50,6 +51,15 @@ class Registry:
     def add_mistake(self, mistake: Mistake) -> None:
         """Record an invalid decorator call, to be reported at compile time."""
         self._mistakes.append(mistake)
+
+    def add_kopf_handlers(self) -> None:
+        """
+        Add the handlers that are now in kopf's default registry, so that an `Operator` with this registry hosts them.
+
+        `opkit run` and the test tools do this themselves for the files that they load.
+        """
+        known = {id(one.source.handler) for one in self._declarations if isinstance(one, KopfDeclaration)}
+        self._declarations += [one for one in kopf_declarations() if id(one.source.handler) not in known]
 
     def compile(self, settings: Settings | None = None) -> Plan:
         """

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator
 from types import ModuleType
 
 from opkit._registry.declarations.declarations import Declaration
-from opkit._registry.loader import kopf_handlers
+from opkit._registry.declarations.from_kopf import kopf_declarations
 from opkit._registry.loader.source_files import file_of, is_user_module, source_of
 from opkit._registry.registry import Registry, default_registry
 
@@ -53,7 +53,7 @@ def _imported(module: ModuleType) -> Iterator[str]:
 def declared_by(modules: Collection[ModuleType]) -> Registry:
     """Return a registry of the handlers that these modules declared. For a reloaded module, the last import counts."""
     registry, files = Registry(), {file_of(module) for module in modules}
-    everything = (*default_registry().declarations, *kopf_handlers.declarations())
+    everything = (*default_registry().declarations, *kopf_declarations())
     declarations = [one for one in everything if _is_of(one, modules, files)]
     latest = {_statement(one): _code(one) for one in declarations}
     for one in declarations:

@@ -17,7 +17,7 @@ _CLUSTER_PEERINGS = Resource("kopf.dev", "v1", "clusterkopfpeerings", "ClusterKo
 _PEERINGS = Resource("kopf.dev", "v1", "kopfpeerings", "KopfPeering")
 
 
-def unsafe_mode(mode: str) -> StartupError:
+def _mode_error(mode: str) -> StartupError:
     """Return the error for a way of distributing work, such as `--processes`, that kopf knows nothing of."""
     return StartupError(
         f"kopf handlers can't run with {mode}, because every process would call them for all objects; use one process "
@@ -28,9 +28,9 @@ def unsafe_mode(mode: str) -> StartupError:
 def check_modes(settings: Settings) -> None:
     """Raise `StartupError` if the objects are distributed among processes."""
     if settings.leader_election.mode is LeaderElectionMode.SCOPED:
-        raise unsafe_mode("sharding (--leader-election scoped or --processes)")
+        raise _mode_error("sharding (--leader-election scoped or --processes)")
     if settings.queue.is_shared:
-        raise unsafe_mode("a shared queue")
+        raise _mode_error("a shared queue")
 
 
 def relies_on_peering(settings: Settings) -> bool:

@@ -148,7 +148,8 @@ def web(**_): ...
 def test_kopf_handlers_are_listed_beside_opkit_handlers(write, opkit_command):
     write(handlers=GOOD + KOPF)
     result = opkit_command("check", "handlers.py")
-    assert (result.exit_code, result.stderr) == (0, "")
+    assert result.exit_code == 0
+    assert "kopf's and opkit's handlers for webapps.v1.example.com can run for the same object at once" in result.stderr
     assert re.search(r"create +web \(handlers.py:\d+\) for webapps.v1.example.com", result.stdout)
     assert result.stdout.endswith("; 3 kopf handlers\n")
     found = json.loads(opkit_command("check", "handlers.py", "--format", "json").stdout)["plan"]["kopf_handlers"]
@@ -160,8 +161,7 @@ def test_kopf_handlers_are_listed_beside_opkit_handlers(write, opkit_command):
 
 
 def test_every_kind_of_kopf_handler_and_selector_is_listed(write, opkit_command):
-    write(
-        handlers="""
+    source = """
         import functools, kopf
         def one(**_): ...
         kopf.on.login()(kopf.login_with_kubeconfig)
@@ -176,8 +176,8 @@ def test_every_kind_of_kopf_handler_and_selector_is_listed(write, opkit_command)
         kopf.on.delete("v1", "pods")(one)
         kopf.on.validate("pods")(one)
         kopf.on.mutate("pods")(one)
-        """
-    )
+    """
+    write(handlers=textwrap.dedent(source))
     found = json.loads(opkit_command("check", "handlers.py", "--format", "json").stdout)["plan"]["kopf_handlers"]
     assert {one["kind"]: one["resource"] for one in found} == {
         "login": None,

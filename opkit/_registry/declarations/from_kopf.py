@@ -1,0 +1,38 @@
+"""Read the handlers in kopf's default registry as declarations. kopf is used only if other code has imported it."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import sys
+from typing import Any
+
+from opkit._registry.declarations.declarations import KopfDeclaration, SourceLocation
+
+
+def kopf_declarations() -> list[KopfDeclaration]:
+    """Return a declaration for each handler in kopf's default registry."""
+    if (kopf := imported_kopf()) is None:
+        return []
+    from opkit._client.transport import kopf_adapter
+
+    found = kopf_adapter.registered(kopf.get_default_registry())
+    return [KopfDeclaration(function=one.handler.fn, place=_place(one.handler.fn), source=one) for one in found]
+
+
+def imported_kopf() -> Any:
+    """Return kopf if it has been imported. A user's module may have the same name."""
+    kopf = sys.modules.get("kopf")
+    return kopf if hasattr(kopf, "get_default_registry") else None
+
+
+def _place(function: Any) -> SourceLocation:
+    """Return where a function is defined, since kopf does not record where its decorators are used."""
+    function = inspect.unwrap(function)
+    while isinstance(function, functools.partial):
+        function = inspect.unwrap(function.func)
+    code = getattr(function, "__code__", None)
+    # The files that declare handlers are executed again for each test, which kopf's own modules must not be.
+    if code is None or (getattr(function, "__module__", None) or "").startswith("kopf."):
+        return SourceLocation("<kopf>", 0)
+    return SourceLocation(code.co_filename, code.co_firstlineno)
