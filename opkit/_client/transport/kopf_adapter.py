@@ -236,22 +236,27 @@ async def invoke(function: Callable[..., Any], settings: kopf.OperatorSettings, 
     return result
 
 
+class _Indexers(indexing.OperatorIndexers):
+    """Keep each index when kopf starts again, because startup handlers may have references to it."""
+
+    def ensure(self, found: Iterable[handlers.IndexingHandler], /) -> None:
+        super().ensure([one for one in found if one.id not in self])
+
+
 class Shared:
     """Keep the settings, memo and indices that all hosted kopf handlers of a process share."""
 
     def __init__(self, settings: kopf.OperatorSettings, memo: object) -> None:
         self.settings = settings
         self.memo = ephemera.AnyMemo(memo)
-        self.indexers = indexing.OperatorIndexers()
+        self.indexers = _Indexers()
 
     def add_indices(self, found: Iterable[Registered]) -> None:
         """Create an empty index for each index handler."""
-        self.indexers.ensure(
-            one.handler for one in found if one.kind == "index" and one.handler.id not in self.indexers
-        )
+        self.indexers.ensure(one.handler for one in found if one.kind == "index")
 
     def clear_indices(self) -> None:
-        """Empty the indices in place, because startup handlers may have kept references to them."""
+        """Empty the indices in place."""
         for indexer in self.indexers.values():
             vars(indexer.index).update(vars(indexing.Index()))
 

@@ -123,7 +123,8 @@ class Reactor:
         """Cancel all handlers and reject kopf's writes, because this replica is no longer the leader."""
         if not self._interrupted.done():
             self._interrupted.set_result(None)
-            self._cancel_handlers()
+            self._close()
+            self._loop.call_soon(self._cancel_handlers)  # kopf's stop flags need a running loop
 
     async def drain(self, grace: float) -> None:
         """Let the running handlers and daemons finish for up to `grace` seconds, and start no new ones."""
