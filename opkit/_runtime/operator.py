@@ -83,7 +83,7 @@ class Connections:
         if self._given.cluster is not None:
             yield self._given.cluster
             return
-        from opkit._client.injected.clients import make_client
+        from opkit._client.injected.clients import close_clients, make_client
 
         fence = lead.check if lead.is_elected else None
         async with self._opened(settings, on_attempt=self._counters.requests.count, fence=fence) as cluster:
@@ -100,7 +100,10 @@ class Connections:
 
                 is_named = self._given.kubeconfig is not None or self._given.context is not None
                 configure_defaults(cluster.credentials(), replace=is_named or not self._logins())
-            yield cluster
+            try:
+                yield cluster
+            finally:
+                await close_clients({library: self._clients[library] for library in libraries})
 
     def _logins(self) -> list[Callable[..., Any]]:
         """Return opkit's login handlers, and those of hosted kopf handlers."""

@@ -183,7 +183,7 @@ def _without_comments(file: Path) -> str:
 
 def _extras(plan: Plan) -> list[str]:
     """Return the pip extras of opkit, such as `metrics`, that the image needs for these handlers."""
-    clients = {library for handler in plan.handlers() for _, library in handler.clients}
+    clients = {library.replace("_", "-") for handler in plan.handlers() for _, library in handler.clients}
     return sorted({"metrics", *clients, *(("models",) if plan.definitions else ())})
 
 

@@ -1,1 +1,1 @@
-"""Configure the `kubernetes` and pykube clients that handlers receive as arguments."""
+"""Configure the `kubernetes`, `kubernetes_asyncio` and pykube clients that handlers use."""

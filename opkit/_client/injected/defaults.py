@@ -2,20 +2,37 @@
 
 from __future__ import annotations
 
-import contextlib
+import importlib
+import logging
 import sys
 
-from opkit._client.injected.clients import CredentialSource, make_client
+from opkit._client.injected.credentials import ClientCredentials, CredentialSource
+from opkit._client.transport.server_warnings import ServerWarnings
 from opkit.errors import CredentialsError
+
+logger = logging.getLogger("opkit.cluster")
 
 
 def configure_defaults(source: CredentialSource, *, replace: bool) -> None:
     """
-    Make `kubernetes.client.CoreV1Api()` and the like use the operator's credentials, if the library is imported.
+    Make `CoreV1Api()` and the like use the operator's credentials, in `kubernetes` and `kubernetes_asyncio`.
 
-    Without `replace`, a default configuration that the user's code has loaded is kept.
+    kopf has imported each library that is installed. Without `replace`, a default configuration that the user's code
+    has loaded is kept.
     """
-    client = getattr(sys.modules.get("kubernetes"), "client", None)
-    if client is not None and (replace or client.Configuration._default is None):
-        with contextlib.suppress(CredentialsError):  # a login handler's aiohttp session is of no use to the library
-            client.Configuration.set_default(make_client("kubernetes", source).configuration)
+    credentials = None
+    for library in ("kubernetes", "kubernetes_asyncio"):
+        client = getattr(sys.modules.get(library), "client", None)
+        if client is None or (not replace and client.Configuration._default is not None):
+            continue
+        try:
+            credentials = credentials or ClientCredentials(source, None, ServerWarnings())
+        except CredentialsError:
+            return  # a login handler's aiohttp session is of no use to the libraries
+        except OSError as error:
+            logger.warning(
+                "The default %s client has no credentials, because it needs them as files: %s", library, error
+            )
+            continue
+        module = importlib.import_module(f"{__package__}.{library}_client")
+        client.Configuration.set_default(module.new_configuration(credentials))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import socket
 import urllib.parse
-import urllib.request
 from collections.abc import Mapping
 from typing import Any
 
@@ -12,6 +11,7 @@ import urllib3
 
 from opkit._client.auth.connection_info import ConnectionInfo, identity_headers, tls_context, tls_server_name
 from opkit._client.auth.urls import basic_auth, without_userinfo
+from opkit._client.injected.configuration import proxy_headers, proxy_of
 from opkit._client.transport.keepalive import KEEPALIVE_OPTIONS
 
 
@@ -29,21 +29,6 @@ def pool_manager(info: ConnectionInfo, **options: Any) -> urllib3.PoolManager:
     return urllib3.ProxyManager(
         without_userinfo(proxy), proxy_headers=proxy_headers(info), proxy_ssl_context=context, **options
     )
-
-
-def proxy_of(info: ConnectionInfo) -> str | None:
-    """Return the URL of the proxy that the operator uses, if any."""
-    if info.proxy_url or not info.trust_env:
-        return info.proxy_url or None
-    # The credentials of a login handler can leave the choice to aiohttp, which uses these functions.
-    parts = urllib.parse.urlsplit(info.server)
-    return None if urllib.request.proxy_bypass(parts.hostname or "") else urllib.request.getproxies().get(parts.scheme)
-
-
-def proxy_headers(info: ConnectionInfo) -> dict[str, str]:
-    """Return the header that authenticates to the proxy, if its URL has a user name."""
-    basic = basic_auth(proxy_of(info) or "")
-    return {"proxy-authorization": basic} if basic else {}
 
 
 def request_headers(headers: Mapping[str, Any], info: ConnectionInfo) -> Any:

@@ -1,5 +1,5 @@
 """
-Recognize API writes among the HTTP requests of handlers' `kubernetes` and pykube clients.
+Recognize API writes among the HTTP requests of handlers' injected clients.
 
 opkit records these writes so that a handler's `secondary()` lookups, which read the cache, return the written objects.
 """
@@ -12,7 +12,7 @@ import json
 import re
 import time
 import urllib.parse
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata
@@ -33,7 +33,7 @@ _CONNECTIONS = frozenset({"attach", "exec", "portforward", "proxy"})
 
 @dataclasses.dataclass(eq=False, slots=True)
 class ClientWrite:
-    """Describe one API write that a handler made through its `kubernetes` or pykube client."""
+    """Describe one API write that a handler made through an injected client."""
 
     verb: str
     resource: Resource
@@ -52,6 +52,37 @@ class ClientWrite:
         is_object = body.get("apiVersion") == self.resource.api_version and metadata(body).get("uid")
         is_deletion = self.verb == "delete" and self.name and body.get("kind") == "Status"
         self.is_confirmed, self.response = True, body if is_object or is_deletion else None
+
+
+OnWrite = Callable[[ClientWrite], None]
+
+
+def send_and_report_write(
+    write: ClientWrite | None,
+    on_write: OnWrite,
+    send: Callable[[], Any],
+    status_of: Callable[[Any], int],
+    content_of: Callable[[Any], str | bytes],
+) -> Any:
+    """
+    Call `send` and return its response. If the request is a write that the server does not reject, call `on_write`.
+    """
+    if write is None:
+        return send()
+    status = 0
+    try:
+        response = send()
+        if 200 <= (status := status_of(response)) < 300:
+            write.confirm(content_of(response))
+        return response
+    finally:
+        if not is_rejection(status):
+            on_write(write)
+
+
+def is_rejection(status: int) -> bool:
+    """Return whether a response's status shows that a write was not applied."""
+    return 300 <= status < 500
 
 
 def parse_write(

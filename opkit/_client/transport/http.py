@@ -92,6 +92,8 @@ class Transport:
         headers: Mapping[str, str],
         total: float | None,
         read_timeout: float | None,
+        connect_timeout: float | None = None,
+        buffer_size: int | None = None,
     ) -> Response:
         """
         Send a request and return the response once its headers have arrived.
@@ -115,7 +117,8 @@ class Transport:
                 headers=[*(one for one in self._headers if one[0] not in headers), *headers.items()],
                 server_hostname=self._server_name,
                 proxy_headers=self._tunnel_headers,
-                timeout=_timeout(total, self._connect_timeout, read_timeout),
+                timeout=_timeout(total, connect_timeout or self._connect_timeout, read_timeout),
+                read_bufsize=buffer_size,
                 allow_redirects=self._allow_redirects,
                 raise_for_status=False,
                 # This argument replaces the session's middlewares, which have no public accessor.
@@ -156,6 +159,11 @@ class Response:
         self._read_timeout = read_timeout or None
         self._on_close = on_close
         self.status = raw.status
+
+    @property
+    def raw(self) -> aiohttp.ClientResponse:
+        """Return aiohttp's response."""
+        return self._raw
 
     @property
     def headers(self) -> Mapping[str, str]:

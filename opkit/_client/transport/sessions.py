@@ -145,6 +145,10 @@ class LiveCredentials:
     def __init__(self, cache: CredentialCache[Infos], loop: asyncio.AbstractEventLoop | None) -> None:
         self._cache, self._loop = cache, loop
 
+    def cached(self) -> ConnectionInfo | None:
+        """Return the current credentials without blocking, or `None` if they need a refresh."""
+        return None if self._cache.is_due() else _first_for_injected_client(self._cache.value)
+
     def current(self) -> ConnectionInfo:
         """
         Return the current credentials. Raises `CredentialsError` if login handlers returned only aiohttp sessions.

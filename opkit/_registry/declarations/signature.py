@@ -26,16 +26,17 @@ from opkit._registry.predicates.expressions import FilterKind, FunctionFilter, f
 # The client class of each library: its name and its full import path.
 _CLIENTS = {
     "kubernetes": ("ApiClient", "kubernetes.client.ApiClient"),
+    "kubernetes_asyncio": ("ApiClient", "kubernetes_asyncio.client.ApiClient"),
     "pykube": ("HTTPClient", "pykube.HTTPClient"),
 }
 
 
-def client_library(annotation: Any) -> tuple[str | None, str | None]:
+def client_library(annotation: Any, *, has_default: bool = False) -> tuple[str | None, str | None]:
     """
     Return the client library that a parameter's annotation requests and an error message; either may be `None`.
 
-    The library is `"kubernetes"` or `"pykube"`. Naming any class of these libraries other than its client class is an
-    error.
+    The library is `"kubernetes"`, `"kubernetes_asyncio"` or `"pykube"`. Naming any class of these libraries other
+    than the client class is an error.
     """
     for choice in _union_members(annotation):
         if isinstance(choice, str):
@@ -43,6 +44,9 @@ def client_library(annotation: Any) -> tuple[str | None, str | None]:
         elif inspect.isclass(choice):
             library, name = choice.__module__.partition(".")[0], choice.__name__
         else:
+            continue
+        # Handlers written for earlier releases use this library's classes for the object and for their own parameters.
+        if library == "kubernetes_asyncio" and (has_default or not name.endswith(("Api", "ApiClient"))):
             continue
         if library in _CLIENTS:
             wanted, written = _CLIENTS[library]
@@ -84,10 +88,9 @@ def _union_members(annotation: Any) -> list[Any]:
 def _client_from_string(text: str) -> tuple[str, str]:
     """Guess the client library and the class name from a string annotation such as `pykube.HTTPClient`."""
     first, _, name = text.strip("'\"").rpartition(".")
-    for library, (wanted, _) in _CLIENTS.items():
-        if first.partition(".")[0] == library or name == wanted:
-            return library, name
-    return "", name
+    if (package := first.partition(".")[0]) in _CLIENTS:
+        return package, name
+    return next((library for library, (wanted, _) in _CLIENTS.items() if name == wanted), ""), name
 
 
 logger = logging.getLogger("opkit.operator")
@@ -309,7 +312,7 @@ class HandlerRole(enum.Enum):
 
     @property
     def has_clients(self) -> bool:
-        """Return whether this type of handler can request a `kubernetes` or `pykube` client."""
+        """Return whether this type of handler can request the client of a library such as `kubernetes`."""
         return self not in (HandlerRole.SECONDARY, HandlerRole.REFERENCES, HandlerRole.ACTIVITY)
 
 
@@ -508,11 +511,16 @@ class _SignatureReader:
         return found is not None
 
     def _take_client(self, parameter: inspect.Parameter, annotation: Any) -> bool:
-        library, problem = client_library(annotation)
+        library, problem = client_library(annotation, has_default=parameter.default is not parameter.empty)
         if problem:
             self._problem(f"has the parameter {parameter.name!r} annotated with {problem}")
         elif library and not self.role.has_clients:
             self._problem(f"asks for a {library} client, which is not available to a {self.role.value}")
+        elif library == "kubernetes_asyncio" and not is_async(self.function):
+            self._problem(
+                "asks for a kubernetes_asyncio client, but is not async; define it with `async def`, or ask for "
+                "kubernetes.client.ApiClient"
+            )
         elif library:
             self.clients.append((parameter.name, library))
         return bool(library or problem)

@@ -2,12 +2,14 @@
 
 import contextlib
 import http.server
+import sys
 import threading
 
 import kopf
 import pytest
 
 from opkit._client.injected.clients import make_client
+from opkit.errors import CredentialsError
 
 
 class Server(http.server.ThreadingHTTPServer):
@@ -168,3 +170,14 @@ def test_rotated_certificate_is_written_to_the_clients_file(server, library):
         made.rest_client.pool_manager.clear()
     else:
         made.session.close()
+
+
+@pytest.mark.parametrize(
+    ("library", "package"),
+    [("kubernetes", "kubernetes"), ("kubernetes_asyncio", "kubernetes_asyncio"), ("pykube", "pykube-ng")],
+)
+def test_a_missing_library_is_reported_with_its_package(monkeypatch, library, package):
+    monkeypatch.setitem(sys.modules, library, None)
+    monkeypatch.delitem(sys.modules, f"opkit._client.injected.{library}_client", raising=False)
+    with pytest.raises(CredentialsError, match=f"not installed: pip install {package}$"):
+        make_client(library, Source("http://127.0.0.1:1"))

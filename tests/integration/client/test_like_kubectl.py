@@ -23,7 +23,7 @@ from kubernetes.client import CoreV1Api
 from opkit._client import connection
 from opkit._client.auth import logins
 from opkit._client.auth.proxies import ignored_proxy_hint
-from opkit._client.injected.clients import make_client
+from opkit._client.injected.clients import close_clients, make_client
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.resource import Resource
 from opkit.errors import Unreachable
@@ -71,13 +71,26 @@ async def list_pods(cluster, client):
     if client == "kubernetes":
         with contextlib.closing(api.rest_client):
             await asyncio.to_thread(CoreV1Api(api).list_namespaced_pod, "default")
+    elif client == "kubernetes_asyncio":
+        from kubernetes_asyncio.client import CoreV1Api as AsyncCoreV1Api
+
+        try:
+            await AsyncCoreV1Api(api).list_namespaced_pod("default")
+        finally:
+            await close_clients({client: api})
     else:
         with api.session:
             (await asyncio.to_thread(api.get, url="pods", namespace="default")).raise_for_status()
 
 
 @pytest.fixture(params=["operator", "kubernetes", "pykube"])
-def connect(request, tmp_path):
+def client(request):
+    """Return the client to test. The e2e tier, which has `kubernetes_asyncio`, overrides this."""
+    return request.param
+
+
+@pytest.fixture
+def connect(client, tmp_path):
     """Return a function that lists Pods through a kubeconfig, and returns the headers that the server received."""
 
     def run(serving=None, cluster=None, user=None, suffix="", headers=(), times=1):
@@ -98,7 +111,7 @@ def connect(request, tmp_path):
                 entry = {"server": server.url + suffix, **(cluster(server) if callable(cluster) else cluster or {})}
                 connected = await server.cluster(kubeconfig=kubeconfig(tmp_path / "config", entry, user))
                 for _ in range(times):
-                    await list_pods(connected, request.param)
+                    await list_pods(connected, client)
             # A TLS shutdown through a proxy thread can outlast the server. One socket is the loop's own.
             async with asyncio.timeout(10):
                 while len(asyncio.get_running_loop()._selector.get_map()) > 1:  # noqa: ASYNC110

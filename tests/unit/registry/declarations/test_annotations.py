@@ -79,3 +79,33 @@ def test_other_classes_of_a_client_library_are_rejected(annotation, message):
 def test_activities_and_mappers_cannot_take_a_client(role):
     (problem,) = read_signature(annotated("ApiClient"), role).problems
     assert "asks for a kubernetes client" in problem
+
+
+ASYNC_CLIENT = "kubernetes_asyncio.client.ApiClient"
+
+
+def library_class(name):
+    """Stand in for a class of `kubernetes_asyncio`, which this tier does not install."""
+    return type(name, (), {"__module__": "kubernetes_asyncio.client"})
+
+
+@pytest.mark.rule("10.10")
+@pytest.mark.parametrize("annotation", [ASYNC_CLIENT, library_class("ApiClient")])
+def test_only_an_async_handler_gets_the_async_client(annotation):
+    async def handler(api: annotation): ...
+
+    assert read_signature(handler, HandlerRole.RECONCILE).clients == (("api", "kubernetes_asyncio"),)
+    (problem,) = read_signature(annotated(annotation), HandlerRole.RECONCILE).problems
+    assert "is not async; define it with `async def`" in problem
+
+
+def test_an_api_class_of_the_async_client_is_rejected():
+    (problem,) = read_signature(annotated(library_class("CoreV1Api")), HandlerRole.RECONCILE).problems
+    assert f"the available client is {ASYNC_CLIENT}" in problem
+
+
+def test_other_uses_of_the_async_clients_classes_keep_working():
+    def handler(pod: library_class("V1Pod"), api: library_class("ApiClient") = None): ...
+
+    signature = read_signature(handler, HandlerRole.RECONCILE)
+    assert (signature.clients, signature.object_argument, signature.problems) == ((), "pod", ())

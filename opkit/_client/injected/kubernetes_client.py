@@ -1,0 +1,125 @@
+"""Create the `kubernetes` client that handlers receive."""
+
+from __future__ import annotations
+
+import io
+from typing import Any
+
+import urllib3
+from kubernetes import client
+from urllib3 import Retry
+
+from opkit._client.auth.connection_info import ConnectionInfo
+from opkit._client.injected import pools
+from opkit._client.injected.configuration import configure, set_token
+from opkit._client.injected.credentials import ClientCredentials
+from opkit._client.injected.streams import SharedApiClient
+from opkit._client.injected.writes import OnWrite, parse_write, send_and_report_write
+from opkit._core.api.secret_errors import is_secret_path, redacted_response
+
+
+def new_configuration(credentials: ClientCredentials) -> Any:
+    """Return a `kubernetes` configuration that follows the operator's token."""
+    configuration: Any = client.Configuration()
+    configure(configuration, credentials)
+    configuration.no_proxy = None
+    configuration.retries = _retries()
+    configuration.refresh_api_key_hook = lambda copy: set_token(copy, credentials.refresh())
+    return configuration
+
+
+def new_client(credentials: ClientCredentials, on_write: OnWrite) -> Any:
+    """Return a `kubernetes.client.ApiClient` that sends its requests with the operator's connection settings."""
+    configuration = new_configuration(credentials)
+    api = SharedApiClient(configuration)
+    rest: Any = api.rest_client
+    plain = rest.request
+
+    def reconnect(info: ConnectionInfo) -> None:
+        size = configuration.connection_pool_maxsize or 4
+        old, rest.pool_manager = rest.pool_manager, pools.pool_manager(info, retries=_retries(), maxsize=size)
+        old.clear()
+
+    def request(method: str, url: str, *arguments: Any, **options: Any) -> Any:
+        def send(info: ConnectionInfo) -> Any:
+            headers = pools.request_headers(options.get("headers") or {}, info)
+            try:
+                return plain(method, url, *arguments, **{**options, "headers": headers})
+            except client.ApiException as error:
+                return error
+
+        # Older versions of the library pass the query separately.
+        write = parse_write(configuration.host, method, url, options.get("body"), options.get("query_params") or ())
+        response = send_and_report_write(
+            write,
+            on_write,
+            lambda: credentials.send(method, send, lambda response: response.status == 401),
+            lambda response: response.status or 0,
+            _content,
+        )
+        credentials.warnings.log(_warnings(response))
+        if response.status >= 400 and is_secret_path(url):
+            _redact(response, options.get("body"))
+        if isinstance(response, client.ApiException):
+            raise response
+        return response
+
+    rest.request = request
+    credentials.reconnect = reconnect
+    reconnect(credentials.info)
+    return api
+
+
+def _retries() -> Any:
+    """Return urllib3's default retry policy, except that a write with an unknown outcome is not sent again."""
+    # A second DELETE can remove a replacement, and a second PUT conflicts with the first.
+    writes = {"DELETE", "PUT"}
+
+    class Policy(Retry):
+        def is_retry(self, method: str, status_code: int, has_retry_after: bool = False) -> bool:
+            is_throttled = method in writes and status_code == 429
+            return super().is_retry("GET" if is_throttled else method, status_code, has_retry_after)
+
+    return Policy(Retry.DEFAULT.total, allowed_methods=Retry.DEFAULT_ALLOWED_METHODS - writes)
+
+
+def _warnings(response: Any) -> list[str]:
+    """
+    Return the `Warning` headers of a `kubernetes` client response, whose structure differs between library versions.
+    """
+    response = getattr(response, "response", None) or getattr(response, "urllib3_response", None) or response
+    return [(response.headers or {}).get("Warning", "")]
+
+
+def _content(response: Any) -> str | bytes:
+    """Return the body of a `kubernetes` client response, leaving the body readable for the handler."""
+    if hasattr(response, "response"):
+        _replace_body(response, response.read())
+    elif hasattr(response, "release_conn"):
+        # Older versions of the library return urllib3's own response if it is not preloaded.
+        response.read = io.BytesIO(response.data).read
+    content: str | bytes = response.data
+    return content
+
+
+def _redact(response: Any, payload: Any) -> None:
+    """
+    Remove Secret data from the error response of a `kubernetes` client.
+
+    `response` is an `ApiException` or, in newer versions of the library, an unread response.
+    """
+    if hasattr(response, "body"):
+        text = redacted_response(response.body or "", payload)
+        response.body = text.encode() if isinstance(response.body, bytes) else text
+    else:
+        _replace_body(response, redacted_response(response.read(), payload).encode())
+
+
+def _replace_body(response: Any, body: bytes) -> None:
+    headers = response.response.headers.copy()
+    for name in ("Content-Length", "Content-Encoding", "Transfer-Encoding"):
+        headers.discard(name)
+    response.data = body
+    response.response = urllib3.HTTPResponse(
+        io.BytesIO(body), headers, response.status, reason=response.reason, preload_content=False
+    )

@@ -1,0 +1,21 @@
+"""Repeat the connection tests of the other injected clients with `kubernetes_asyncio`, which only this tier has."""
+
+import inspect
+
+import pytest
+
+from tests.integration.client import test_like_kubectl
+from tests.integration.client.test_like_kubectl import connect, no_retries
+
+__all__ = ["connect", "no_retries"]
+
+globals().update(
+    (name, test)
+    for name, test in vars(test_like_kubectl).items()
+    if name.startswith("test_") and "connect" in inspect.signature(test).parameters
+)
+
+
+@pytest.fixture
+def client():
+    return "kubernetes_asyncio"
