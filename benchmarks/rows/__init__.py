@@ -27,6 +27,7 @@ ROWS = {
     "start": _of("start"),
     "first": _of("first"),
     "work": _of("work"),
+    "hosted": _of("hosted"),
     "steady": _of("steady"),
     "steady-scale": _of("steady_scale"),
     "live-refused": _of("live", "measure_refused"),

@@ -79,3 +79,16 @@ def test_python_operators_complete_both_phases(monkeypatch: pytest.MonkeyPatch) 
     assert [(one.peer, one.quantity) for one in row.measures] == [
         (peer, quantity) for peer in operators.OPERATORS[:2] for quantity in quantities
     ]
+
+
+def test_both_commands_complete_the_hosted_operators_work(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
+    monkeypatch.setattr("benchmarks.process._SETTLE", 0.1)
+
+    async def main() -> Any:
+        async with serving() as server:
+            return await ROWS["hosted"](Options(server=server, objects=2, rounds=1))
+
+    row = asyncio.run(main())
+    assert [goal for goal, *_ in row.verdicts()] == list(row.goals)
+    assert row.ratio("memory", "kopf") is not None
