@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from opkit.testing._crds import permissive_crd
 from opkit.testing._embedded import EmbeddedCluster
 from tests.support.client import Api, eventually
 
@@ -202,3 +203,42 @@ def test_a_reload_creates_a_module_level_metric_again(develop):
         greeting.says("Hello you")
         (project.folder / "words.py").write_text("HELLO = 'Good day'")
         greeting.says("Good day you")
+
+
+KOPF_CRD = yaml.safe_dump(permissive_crd("greetings", "Greeting", "example.com"))
+
+CONFIG_MAP = "{apiVersion: v1, kind: ConfigMap, metadata: {name: plain}}"
+
+KOPF = """
+import kopf
+from words import HELLO
+
+@kopf.on.resume("greetings")
+@kopf.on.create("greetings")
+def greet(spec, logger, **_):
+    logger.info("%s %s", HELLO, spec["name"])
+"""
+
+
+@pytest.mark.parametrize("other", ["", CONFIG_MAPS], ids=["kopf-only", "mixed"])
+def test_kopf_handlers_are_reloaded(develop, tmp_path, other):
+    (tmp_path / "config/crds").mkdir(parents=True)
+    files = {"words.py": "HELLO = 'Hello'", "config/crds/greetings.yaml": KOPF_CRD, "sample.yaml": SAMPLE}
+    dev = develop({"handlers.py": KOPF + other, **files})
+    dev.said("Hello you")
+    (tmp_path / "words.py").write_text("HELLO = 'Good day'")
+    assert dev.said("Good day you").count("Hello you") == 1
+
+
+def test_kopf_handlers_see_a_crd_that_is_added_later(develop, tmp_path):
+    (tmp_path / "manifests").mkdir()
+    files = {"handlers.py": KOPF, "words.py": "HELLO = 'Hello'", "manifests/a.yaml": CONFIG_MAP}
+    dev = develop(files, "--apply", "manifests")
+    dev.said("Unresolved resources")
+    (tmp_path / "manifests/b.yaml").write_text(f"{KOPF_CRD}---{SAMPLE}")
+    assert dev.said("Hello you").count("Hosting 2 kopf handlers") == 1
+
+
+def test_kopf_handlers_can_be_ignored(develop):
+    files = {"handlers.py": KOPF + CONFIG_MAPS, "words.py": "HELLO = 'Hello'", "sample.yaml": CONFIG_MAP}
+    assert "Hosting" not in develop(files, "--ignore-kopf-handlers").said("works on plain")

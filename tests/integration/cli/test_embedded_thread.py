@@ -41,3 +41,23 @@ def test_until_idle_lists_what_a_blocking_client_created(tmp_path):
     arguments = command("run", "--embedded", "--until-idle", "--timeout", "30")
     done = subprocess.run(arguments, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 0 and "default/blocking" in done.stdout + done.stderr
+
+
+KOPF = """
+import kopf, kubernetes
+
+@kopf.on.create("v1", "secrets")
+async def create(name, namespace, body, **_):
+    child = {"metadata": {"name": name}}
+    kopf.adopt(child)
+    kubernetes.client.CoreV1Api().create_namespaced_config_map(namespace, child)
+"""
+
+
+def test_until_idle_covers_an_async_kopf_handler_with_a_blocking_client(tmp_path):
+    (tmp_path / "handlers.py").write_text(KOPF)
+    (tmp_path / "secret.yaml").write_text("{apiVersion: v1, kind: Secret, metadata: {name: a}}")
+    arguments = command("run", "--embedded", "--apply", "secret.yaml", "--until-idle", "--timeout", "30")
+    done = subprocess.run(arguments, cwd=tmp_path, capture_output=True, text=True, check=False)
+    output = " ".join((done.stdout + done.stderr).split())
+    assert done.returncode == 0 and "ConfigMap default/a Secret/a" in output and "get secrets,configmaps -A" in output
