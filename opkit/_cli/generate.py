@@ -11,7 +11,7 @@ import click
 
 from opkit._cli.failure import Failure
 from opkit._cli.install_options import installation_options, known_kinds, opkit_source_option
-from opkit._cli.manifests import folder
+from opkit._cli.manifests import folder, kopf_needs
 from opkit._cli.manifests.image import BuildContext, Image
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.manifests import Manifests, Part
@@ -19,6 +19,7 @@ from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.manifests.rules import missing_rule_messages, rules_for, scope_warnings
 from opkit._cli.manifests.serialization import as_json, as_yaml
 from opkit._cli.manifests.usage import Usage
+from opkit._core.config.settings import LeaderElectionMode
 from opkit._registry.plan.plan import Plan
 
 _FOLDER = "config"
@@ -96,11 +97,17 @@ def generate(
     if part is Part.DOCKERFILE:
         _make_image(source, Image(source, plan, opkit_source), out, force=force)
         return 0
+    if plan.kopf_handlers and installation.election is LeaderElectionMode.SCOPED and part in (Part.OPERATOR, Part.ALL):
+        raise Failure(
+            "kopf handlers can't be sharded, so this Deployment would not start; use --leader-election single, or "
+            "pass --ignore-kopf-handlers to deploy only opkit's handlers"
+        )
     usage = Usage.read(observed) if observed is not None else None
     kinds = known_kinds(plan, source)
     rules = rules_for(plan, installation, usage, kinds)
     if part in (Part.RBAC, Part.ALL):
         _print_lines(scope_warnings(kinds, installation))
+        _print_lines(kopf_needs.notes(plan, kinds, installation))
     is_missing = usage is not None and _print_lines(missing_rule_messages(usage, rules))
     manifests = Manifests(plan, installation, rules, kinds)
     _print_lines(_plural_warnings(manifests))

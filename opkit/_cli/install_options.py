@@ -6,6 +6,7 @@ Options that `opkit run` also has use the same names.
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 from collections.abc import Callable
 from pathlib import Path
@@ -21,7 +22,7 @@ from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.namespaces import namespace_list
 from opkit._core.api.names import DNS_LABEL, bounded
 from opkit._core.config.operator_name import lease_name
-from opkit._core.config.settings import LeaderElectionMode
+from opkit._core.config.settings import LeaderElectionMode, Settings
 from opkit._registry.loader import checked_plan, load
 from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan
@@ -30,6 +31,8 @@ from opkit._registry.plan.resource_names import singular_of
 _MODES = [LeaderElectionMode.NONE.value, LeaderElectionMode.SINGLE.value, LeaderElectionMode.SCOPED.value]
 
 _NAME = bounded(DNS_LABEL, 63)
+
+_IGNORE_KOPF = "--ignore-kopf-handlers"
 
 
 def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -58,6 +61,7 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
         "--lease", metavar="NAME", help="The name of the leader election Lease.  [default: the operator's name]"
     )
     @click.option("--lease-namespace", metavar="NS", help="The Lease's namespace.  [default: the operator's]")
+    @click.option(_IGNORE_KOPF, is_flag=True, help="Deploy only opkit's handlers, and skip those of kopf.")
     @click.option("-d", "--debug", is_flag=True, help="Show tracebacks.")
     @functools.wraps(function)
     def wrapper(
@@ -70,6 +74,7 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
         mode: str | None,
         lease: str | None,
         lease_namespace: str | None,
+        ignore_kopf_handlers: bool,
         debug: bool,
         image: str | None = None,
         metrics_tls: str | None = None,
@@ -82,8 +87,14 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
             mode = LeaderElectionMode.SINGLE.value
         with report_errors(debug=debug):
             handler_paths = paths or (() if modules else (str(default_handlers_file()),))
-            plan = checked_plan(load(handler_paths, modules))
+            registry = load(handler_paths, modules)
+            plan = checked_plan(registry)
             source = BuildContext.of(handler_paths, modules)
+            if ignore_kopf_handlers:
+                settings = Settings()
+                settings.ignore_kopf_handlers = True
+                plan = registry.compile(settings)
+                source = dataclasses.replace(source, handlers=(*source.handlers, _IGNORE_KOPF))
             name = _validate_name("--name", name or _default_name(plan))
             if lease is not None and lease_name(lease) != lease:
                 raise click.UsageError(f"--lease {lease!r} is not a valid name: use lowercase letters, digits, - and .")
@@ -125,14 +136,20 @@ def opkit_source_option(function: Callable[..., Any]) -> Callable[..., Any]:
 
 def known_kinds(plan: Plan, source: BuildContext) -> Kinds:
     """Return a lookup of the resources that are built in, declared as classes, or in CRD files beside the handlers."""
-    own = (Path(handler.file).absolute().parent for handler in plan.handlers())
+    files = [*(handler.file for handler in plan.handlers()), *(handler.file for handler in plan.kopf_handlers)]
+    own = (Path(file).absolute().parent for file in files)
     folders = [*sorted({folder for folder in own if folder.is_relative_to(source.folder)}), source.folder]
     return Kinds(plan.definitions, kinds_in_files(folders, functools.partial(click.echo, err=True)))
 
 
 def _default_name(plan: Plan) -> str:
-    """Return the default operator name: the singular of the first reconciled resource, plus `-operator`."""
-    return f"{singular_of(plan.resources[0].resource.name.lower())}-operator"
+    """Return the default operator name: the singular of the first handled resource, plus `-operator`."""
+    # Indexes and event handlers are usually for secondary resources.
+    hosted = sorted(plan.kopf_handlers, key=lambda one: one.kind in ("index", "event"))
+    named = [*(one.resource for one in plan.resources), *(one.resource for one in hosted if one.resource)]
+    if not named:
+        raise click.UsageError("no handler names a resource after which the operator could be named; pass --name")
+    return f"{singular_of(named[0].name.lower())}-operator"
 
 
 def _validate_name(option: str, name: str) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds, RbacKind
+from opkit._cli.manifests.kopf_needs import watched_kinds
 from opkit._cli.manifests.monitoring import monitoring
 from opkit._cli.manifests.roles import account, roles
 from opkit._cli.manifests.rules import RoleScope, Rule
@@ -127,6 +128,7 @@ def file_of(definition: Raw) -> str:
 
 
 def _resources_without_crd(plan: Plan, kinds: Kinds) -> list[RbacKind]:
-    """Return the reconciled custom resources that have no `@opkit.resource` class, and so no generated CRD."""
-    found = (kinds.find(resource.resource) for resource in plan.resources)
+    """Return the handled custom resources that have no `@opkit.resource` class, and so no generated CRD."""
+    found = [kinds.find(resource.resource) for resource in plan.resources]
+    found += [kind for _, kind in watched_kinds(plan, kinds)]
     return sorted({kind for kind in found if kind.is_external}, key=str)

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds, RbacKind
+from opkit._cli.manifests.kopf_needs import watched_kinds
 from opkit._cli.manifests.usage import Usage
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import LeaderElectionMode
@@ -92,6 +93,8 @@ def rules_for(
     if resources.problems:
         raise RegistrationError(resources.problems)
     _add_installation(rules, installation)
+    if plan.kopf_handlers:
+        _add_kopf(rules, plan, kinds, installation)
     for one in plan.permissions:
         plural = one.resource.partition("/")[0]
         role_scopes = rules.namespaces_of(kinds.named(one.group, plural)) if one.namespace is None else (one.namespace,)
@@ -182,3 +185,22 @@ def _add_installation(rules: Rules, installation: Installation) -> None:
         is_shared = installation.election is LeaderElectionMode.SCOPED
         verbs = NEEDED_FOR_SHARDING if is_shared else (*NEEDED, *RECOMMENDED)
         rules.add(LEASES.group, LEASES.plural, verbs, at=(installation.effective_lease_namespace,))
+
+
+def _add_kopf(rules: Rules, plan: Plan, kinds: Kinds, installation: Installation) -> None:
+    """Add the RBAC rules for the requests that kopf itself makes for the hosted handlers."""
+    for handler, kind in watched_kinds(plan, kinds):
+        rules.allow(kind, ("list", "watch"))
+        if handler.kind != "index":
+            # kopf stores its progress, its finalizer, and the handlers' results and patches in the object.
+            rules.allow(kind, ("patch",))
+            if kind.has_status:
+                rules.allow(kind, ("patch",), "status")
+            rules.allow(kind, ("update",), "finalizers")  # `kopf.adopt` sets `blockOwnerDeletion`
+        # Unlike opkit, kopf posts the Events of cluster-scoped objects in its own namespace.
+        is_local = not kind.namespaced and None not in installation.role_scopes
+        rules.add("", "events", ("create",), at=(installation.namespace,) if is_local else rules.namespaces_of(kind))
+    # kopf can work without these, but only after retrying a 403 for about a minute.
+    rules.add("apiextensions.k8s.io", "customresourcedefinitions", ("list", "watch"), at=(None,))
+    if installation.served:
+        rules.add("", "namespaces", ("list", "watch"), at=(None,))

@@ -1,0 +1,68 @@
+"""Test that the RBAC rules of `opkit generate` suffice for hosted kopf handlers."""
+
+import pytest
+import yaml
+
+from opkit.testing._crds import permissive_crd
+from opkit.testing._kube import KubeServer
+from tests.support.client import eventually
+
+from .audit import Audit, refused, verbs
+from .installation import Installed, Site, at_work
+
+HANDLERS = """
+import kopf
+
+@kopf.index("v1", "configmaps")
+def names(name, **_):
+    return name
+
+@kopf.on.create("shops")
+@kopf.on.create("zones")
+def create(body, **_):
+    kopf.info(body, reason="Created", message="done")
+    return "done"
+
+@kopf.on.delete("shops")
+@kopf.on.delete("zones")
+def delete(**_): ...
+"""
+
+
+@pytest.fixture(scope="module")
+def site(kube_assets, tmp_path_factory):
+    audit = Audit(tmp_path_factory.mktemp("audit"))
+    with KubeServer(options=audit.options) as server:
+        yield Site(server, audit)
+
+
+@pytest.mark.parametrize("options", [("--name", "wide"), ("--name", "narrow", "-n", "default", "--lease", "narrow")])
+def test_kopf_works_with_the_generated_rbac(site, tmp_path, options):
+    project = tmp_path / "project"
+    project.mkdir()
+    crds = [permissive_crd("shops", "Shop", "example.com"), permissive_crd("zones", "Zone", "example.com")]
+    crds[1]["spec"]["scope"] = "Cluster"
+    (project / "handlers.py").write_text(HANDLERS)
+    (project / "crd.yaml").write_text(yaml.safe_dump_all(crds))
+    site.kubectl("apply", "-f", project / "crd.yaml")
+    site.kubectl("wait", "--for=condition=Established", "-f", project / "crd.yaml")
+    objects = yaml.safe_dump_all(
+        {"apiVersion": "example.com/v1", "kind": kind, "metadata": {"name": options[1]}} for kind in ("Shop", "Zone")
+    )
+    site.kubectl("apply", "-f", "-", text=objects)
+
+    installed = Installed(site, project, *options)
+    # In a pod, the credentials' default namespace is the operator's.
+    kubeconfig = site.account(installed.namespace, installed.name, tmp_path)
+    config = yaml.safe_load(kubeconfig.read_text())
+    config["contexts"][0]["context"]["namespace"] = installed.namespace
+    kubeconfig.write_text(yaml.safe_dump(config))
+    with at_work(installed.deployment, project, kubeconfig, tmp_path / "log"):
+        statuses = ("get", "shops,zones", "-o", "jsonpath={.items[*].status.create}")
+        eventually(lambda: site.kubectl(*statuses) == "done done", 40)
+        events = ("get", "events", "-A", "--field-selector", f"involvedObject.name={options[1]}", "-o")
+        eventually(lambda: {"Shop", "Zone"} <= set(site.kubectl(*events, "jsonpath={..involvedObject.kind}").split()))
+        site.kubectl("delete", "-f", "-", "--timeout=20s", text=objects)
+    # Without a Lease, opkit looks for kopf's peering object, and takes a 403 to mean that kopf would not peer.
+    assert [one for one in refused(installed.requests) if "kopfpeerings" not in one[1]] == []
+    assert "patch" in verbs(installed.requests)["example.com", "shops/status"]
