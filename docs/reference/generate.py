@@ -176,10 +176,11 @@ are in seconds. The [API reference](api.md#classes) describes the enum values.""
         yield _setting_table(group, dataclasses.fields(group))
     yield """## `settings.kopf`
 
-This is kopf's own settings object. Only `networking.request_timeout`, `networking.connect_timeout` and
-`networking.trust_env` apply; see [timeouts](../operations/connecting.md#timeouts) and
+This is kopf's own settings object, which [hosted kopf handlers](../guides/hosting-kopf.md) receive as `settings`.
+Only `networking.request_timeout`, `networking.connect_timeout` and `networking.trust_env` also apply to opkit's own
+requests; see [timeouts](../operations/connecting.md#timeouts) and
 [proxies](../operations/connecting.md#proxies). A login handler must set `trust_env` on the credentials that it returns.
-Changing any other field logs a warning at startup."""
+Changing a field that has no effect logs a warning at startup."""
 
 
 def _setting_table(group: Any, fields: Iterable[Any]) -> str:

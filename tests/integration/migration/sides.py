@@ -56,7 +56,7 @@ class Side:
     # Changes by other clients.
 
     def create(self, kind, name, *, labels=None, annotations=None, finalizers=None, **fields):
-        version = "v1" if kind in ("ConfigMap", "Secret") else "example.com/v1"
+        version = {"ConfigMap": "v1", "Secret": "v1", "Deployment": "apps/v1"}.get(kind, "example.com/v1")
         meta = {"name": name, "labels": labels, "annotations": annotations, "finalizers": finalizers}
         self._write({"apiVersion": version, "kind": kind, "metadata": meta, **fields}, self.namespace)
 
@@ -99,6 +99,7 @@ class Side:
             "held": {one.name for one in self.objects(self.primary) if one.metadata.get("finalizers")},
             "children": {one.name: (one["data"], _owners(one)) for one in self.objects(CONFIG_MAPS) if _owners(one)},
             "data": {one.name: one.get("data") or {} for one in self.objects(CONFIG_MAPS)},
+            "replicas": {one.name: one.spec["replicas"] for one in self.objects(("apps", "v1", "deployments"))},
             "events": {one for one in events if one[1] != "ReconcileFailed"},
             "dns": set(self.dns),
             "notified": sorted(self.notifications),

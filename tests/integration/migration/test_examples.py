@@ -11,7 +11,7 @@ DOCUMENT = ROOT / "docs" / "guides" / "migrating-from-kopf.md"
 
 PAIRS = {
     section.split("\n", 1)[0]: blocks
-    for section in re.split(r"^### ", DOCUMENT.read_text(), flags=re.MULTILINE)
+    for section in re.split(r"^### ", DOCUMENT.read_text().partition("\n## Handlers\n")[2], flags=re.MULTILINE)
     if (blocks := re.findall(r"^```python\n(.*?)^```$", section, re.DOTALL | re.MULTILINE))
 }
 """The kopf and opkit code blocks, by heading."""
@@ -58,6 +58,16 @@ def fields(side):
     side.modify("shop", spec={"size": 3})
     side.modify("shop", spec={"host": "new.example.com"})
     yield {"notified": ["The shop is at new.example.com.", "The shop is at shop.example.com."]}
+
+
+@story
+def previous_values(side):
+    """Previous values"""
+    yield {}
+    opened(side)
+    yield {"dns": {"shop.example.com"}, "status": {"shop": {"host": "shop.example.com"}}}
+    side.modify("shop", spec={"host": "new.example.com"})
+    yield {"dns": {"new.example.com"}, "status": {"shop": {"host": "new.example.com"}}}
 
 
 @story
@@ -172,6 +182,17 @@ def children(side):
     yield {}
     opened(side)
     yield {"children": {"shop": ({"host": "shop.example.com"}, [("WebApp", "shop", True)])}}
+
+
+@story
+def scale(side):
+    """Scale"""
+    labels = {"app": "shop"}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "main", "image": "shop"}]}}
+    side.create("Deployment", "shop", spec={"selector": {"matchLabels": labels}, "template": template})
+    yield {}
+    opened(side, spec={"replicas": 3})
+    yield {"replicas": {"shop": 3}}
 
 
 @story

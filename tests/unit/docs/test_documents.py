@@ -3,9 +3,11 @@
 import inspect
 import re
 
+import kopf
 import pytest
 
 import opkit
+from opkit._registry.loader import kopf_handlers
 from opkit.testing import FakeEventInjector
 from tests.support import ROOT
 
@@ -39,8 +41,8 @@ def test_documented_tests_pass(source, event_injector, replicas, mocker, monkeyp
 
 @pytest.mark.parametrize("source", DECLARATIONS)
 def test_documented_handlers_compile(source):
-    with opkit.Registry().as_default() as registry:
-        exec(compile(source, "<document>", "exec"), {"opkit": opkit})
+    with opkit.Registry().as_default() as registry, kopf_handlers.isolated():
+        exec(compile(source, "<document>", "exec"), {"opkit": opkit, "kopf": kopf})
         if any("of=" in line for line in source.splitlines()) and "@opkit.reconcile" not in source:
             opkit.reconcile("example.com", "v1", "webapps")(lambda webapp: None)
         if "@opkit.filter" in source or "@opkit.reconcile" in source:
