@@ -70,14 +70,17 @@ def count_pages(name, namespace, pages, patch, **_):
     patch.status["pages"] = len(pages.get((namespace, name), []))
 
 
+def has_index(name, namespace):
+    try:
+        kubernetes.client.CoreV1Api().read_namespaced_config_map(f"{name}-index", namespace)
+    except kubernetes.client.ApiException as error:
+        return error.status != 404
+    return True
+
+
 @kopf.daemon(*WEBSITES)
 async def guard_index(stopped, name, namespace, body, **kwargs):
     """Recreate the index if it is deleted."""
-    api = kubernetes.client.CoreV1Api()
-    while not stopped:
-        await stopped.wait(60)
-        try:
-            await asyncio.to_thread(api.read_namespaced_config_map, f"{name}-index", namespace)
-        except kubernetes.client.ApiException as error:
-            if error.status == 404 and not stopped:
-                await asyncio.to_thread(write_index, name=name, namespace=namespace, **kwargs)
+    while not await stopped.wait(60):
+        if not await asyncio.to_thread(has_index, name, namespace) and not stopped:
+            await asyncio.to_thread(write_index, name=name, namespace=namespace, **kwargs)

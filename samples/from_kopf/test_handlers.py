@@ -1,15 +1,20 @@
-"""Test the opkit version of the operator in virtual time."""
+"""Test all three stages of the operator in virtual time. They pass the same tests."""
 
 from pathlib import Path
 
 import pytest
 
-HANDLERS = Path(__file__).with_name("handlers.py")
+HERE = Path(__file__).parent
+KOPF_FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
+SHOP = {"title": "The shop", "host": "shop.example.com"}
+
+# kopf's timer and daemon look at each Website once a minute.
+A_WHILE = 61
 
 
-@pytest.fixture
-def op(event_injector):
-    op = event_injector(HANDLERS)
+@pytest.fixture(params=["kopf_handlers.py", "half_migrated.py", "handlers.py"])
+def op(request, event_injector):
+    op = event_injector(HERE / request.param)
     op.add("configmaps", "hosts")
     return op
 
@@ -18,8 +23,9 @@ def op(event_injector):
 def shop(op):
     """Create a Website with one page."""
     op.add("configmaps", "prices", labels={"website": "shop"})
-    website = op.add("websites", "shop", spec={"title": "The shop", "host": "shop.example.com"})
-    op.drain()
+    op.settle()
+    website = op.add("websites", "shop", spec=SHOP)
+    op.settle()
     return website
 
 
@@ -27,11 +33,15 @@ def index(op):
     return op.get("configmaps", "shop-index")["data"]["text"].splitlines()
 
 
+def hosts(op):
+    return op.get("configmaps", "hosts").get("data") or {}
+
+
 def test_follows_its_pages(op, shop):
     """The index lists each page, and the status counts them."""
     assert index(op)[1:-1] == ["- prices"]
     op.add("configmaps", "jobs", labels={"website": "shop"})
-    op.drain()
+    op.advance(A_WHILE)
     assert index(op)[1:-1] == ["- jobs", "- prices"]
     assert op.get(shop).status["pages"] == 2
 
@@ -39,29 +49,43 @@ def test_follows_its_pages(op, shop):
 def test_moves_a_host_that_changed_while_the_operator_was_down(op, shop):
     with op.burst():
         op.modify(shop, {"spec": {"host": "new.example.com"}})
-        op.restart(kill=True)
+        op.restart()
     op.settle()
-    assert op.get("configmaps", "hosts")["data"] == {"new.example.com": "shop"}
+    assert hosts(op) == {"new.example.com": "shop"}
 
 
 def test_recreates_a_deleted_index(op, shop):
     op.delete(("configmaps", "shop-index"))
-    op.drain()
+    op.advance(A_WHILE)
     assert index(op)[0] == "# The shop"
 
 
+def test_deletion_releases_the_host(op, shop):
+    assert hosts(op) == {"shop.example.com": "shop"}
+    op.delete(shop)
+    op.settle()
+    assert not op.exists(shop)
+    assert not hosts(op)
+
+
+def test_releases_the_host_of_a_website_that_only_kopf_knew(op):
+    """It was deleted before this stage started, so it never gets opkit's finalizer."""
+    with op.burst():
+        op.modify(("configmaps", "hosts"), {"data": {"shop.example.com": "shop"}})
+        op.delete(op.add("websites", "shop", spec=SHOP, finalizers=[KOPF_FINALIZER]))
+        op.restart()
+    op.settle()
+    assert not hosts(op)
+
+
+@pytest.mark.parametrize("op", ["handlers.py"], indirect=True)
 def test_reverts_an_edit_of_its_index(op, shop):
+    """kopf's daemon notices only a deleted index."""
     op.modify(("configmaps", "shop-index"), {"data": {"text": "edited"}})
     op.drain()
     assert index(op)[0] == "# The shop"
 
 
-def test_deletion_releases_the_host(op, shop):
-    op.delete(shop)
-    op.settle()
-    assert not op.exists(shop)
-    assert not op.get("configmaps", "hosts").get("data")
-
-
+@pytest.mark.parametrize("op", ["handlers.py"], indirect=True)
 def test_is_idempotent(op, shop):
     op.check_idempotent(shop)

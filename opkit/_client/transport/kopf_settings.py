@@ -6,8 +6,10 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-# `Connection` reads these.
-_APPLIED = frozenset({"networking.request_timeout", "networking.connect_timeout", "networking.trust_env"})
+# `Connection` reads the networking fields, and `Finalizers` the name of kopf's finalizer.
+_APPLIED = frozenset(
+    {"networking.request_timeout", "networking.connect_timeout", "networking.trust_env", "persistence.finalizer"}
+)
 
 _NO_EQUIVALENT = "opkit has no equivalent setting"
 
@@ -21,7 +23,6 @@ _ADVICE = {
     "networking.error_backoffs": "use settings.retry for handlers and settings.watch.reconnect_backoff for watches",
     "peering": "use settings.leader_election",
     "persistence": "opkit has no equivalent setting, because it stores no handler progress in objects",
-    "persistence.finalizer": "use name= on @opkit.finalizer",
     "posting": "use settings.events and the handler argument `event`",
     "posting.reporting_component": "use settings.name",
     "process.ultimate_exiting_timeout": "use settings.shutdown.grace",

@@ -639,7 +639,8 @@ class Settings(Group):
         Return kopf's settings object, importing kopf on first use.
 
         Hosted kopf handlers receive it as `settings`. opkit's own handlers use only its `networking.request_timeout`,
-        `connect_timeout` and `trust_env`. Changing a field that has no effect logs a warning at startup.
+        `connect_timeout`, `trust_env` and `persistence.finalizer`. Changing a field that has no effect logs a warning
+        at startup.
         """
         existing = self.__dict__.get("_kopf")
         if existing is None:

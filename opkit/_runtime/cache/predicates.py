@@ -15,6 +15,7 @@ import collections
 import dataclasses
 import logging
 from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING
 
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
 from opkit._core.config.settings import ReconcileStrategy
@@ -22,6 +23,9 @@ from opkit._registry.plan.parts import Filters, Finalizer
 from opkit._registry.predicates.defaults import advances_deletion, default_filter
 from opkit._registry.predicates.expressions import Filter
 from opkit._runtime.cache.store import EVERYONE, Change, ChangeType
+
+if TYPE_CHECKING:
+    from opkit._registry.predicates.kopf_state import KopfState
 
 logger = logging.getLogger("opkit.sieve")
 
@@ -66,6 +70,7 @@ class PredicateChain:
         default_filters: bool = True,
         finalizers: Collection[Finalizer] = (),
         inherited: Callable[[Raw], Collection[Finalizer]] = lambda raw: (),
+        kopf_state: KopfState | None = None,
         when: Filter | None = None,
         now: Callable[[], float],
         errors: collections.Counter[str] | None = None,
@@ -74,10 +79,13 @@ class PredicateChain:
         Create the chain of event filters. `errors` counts the exceptions that they raise, by filter name.
 
         `inherited` returns the finalizers for which kopf's finalizer stands in on a terminating object.
+        `kopf_state` is given if kopf handlers are hosted.
         """
         self._controller = controller
         self._filters = filters
         self._accepts = default_filter(strategy)
+        if kopf_state is not None:
+            self._accepts = kopf_state.ignored_by(self._accepts)
         self._default_filters = default_filters
         self._ours = frozenset(finalizer.name for finalizer in finalizers)
         self._always = tuple(finalizer.name for finalizer in finalizers if finalizer.when is None)
@@ -132,6 +140,8 @@ class PredicateChain:
             if (filters.generic is None and filters.add is None) or self._awaits_our_finalizers(new):
                 return _ACCEPTED
             return self._run_filters((filters.generic, (new,)), (filters.add, (new,)))
+        if self._ours and is_deleting(new) and self._inherited(new) and not self._inherited(old):
+            return _ACCEPTED
         if self._default_filters:
             wanted = self._required_finalizers(new) if self._conditional else self._always
             if not self._accepts(new, old, wanted) and not self._starts_meeting_condition(new, old):

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Collection, Iterable
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.resource import TrackedResource
@@ -47,6 +47,9 @@ from opkit._workqueue.coordinator import ControllerQueue, Serve
 from opkit._workqueue.queue import Added, InMemoryQueue, Queue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 from opkit.errors import ApiError, is_not_leading
+
+if TYPE_CHECKING:
+    from opkit._registry.predicates.kopf_state import KopfState
 
 # Seconds to wait for our watch to deliver an object that another process has already seen.
 _WATCH_LAG = 1.0
@@ -228,6 +231,7 @@ class Controller:
             default_filters=plan.default_filters,
             finalizers=shared.finalizers.declared,
             inherited=shared.finalizers.inherited,
+            kopf_state=_kopf_state(runtime),
             when=plan.when,
             now=self._now,
             errors=self.stats.filter_errors,
@@ -669,6 +673,15 @@ class Controller:
     def uid_of(self, name: str, namespace: str | None) -> str | None:
         """Return the UID of the cached object with this name."""
         return self.store.names().get((namespace if self._shared.resource.now.namespaced else None, name))
+
+
+def _kopf_state(runtime: Runtime) -> KopfState | None:
+    """Return where kopf stores its state in objects, or `None` if no kopf handler is hosted."""
+    if runtime.kopf is None:
+        return None
+    from opkit._registry.predicates.kopf_state import KopfState
+
+    return KopfState(runtime.settings.kopf.persistence)
 
 
 def _reason_of(request: Request) -> str:

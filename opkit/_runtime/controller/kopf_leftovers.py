@@ -76,6 +76,7 @@ class KopfLeftovers:
         self._lookups: dict[str, asyncio.Task[None]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._reported_at = -math.inf
+        self._hosted: bool | None = None
         self._is_closed = False
 
     def note(self, raw: Raw, served: WatchedVersion) -> None:
@@ -122,7 +123,10 @@ class KopfLeftovers:
         return next((name for name in finalizers(raw) if self._is_kopfs.get(name) and name not in self._declared), None)
 
     def _is_hosted(self, resource: Resource) -> bool:
-        return False
+        """Return whether hosted kopf watches this kind, and so removes its finalizer itself."""
+        if self._hosted is None:
+            self._hosted = self._runtime.kopf is not None and self._runtime.kopf.serves(resource)
+        return self._hosted
 
     def _identify_others(self, raw: Raw, served: WatchedVersion) -> None:
         """Look up, once per name, whether kopf added the unknown finalizers of an object that kopf has handled."""

@@ -197,7 +197,8 @@ class Reconciler:
         together with the error condition.
         """
         report = skipped("being deleted, and has none of our finalizers")
-        for finalizer in self._finalizers.pending(raw):
+        pending = self._finalizers.pending(raw)
+        for finalizer in pending:
             if only is not None and finalizer.name not in only:
                 continue
             report = await self._finalize_one(finalizer, raw, request, is_settled)
@@ -215,6 +216,8 @@ class Reconciler:
             if left is None:
                 break
             raw = left  # the next finalizer sees spec changes made during the deletion
+            # This handler's patch triggers no other run, but may have made another finalizer's `when=` true.
+            pending += [one for one in self._finalizers.inherited(raw) if one not in pending]
         return report
 
     async def _finalize_one(self, finalizer: Finalizer, raw: Raw, request: Request, is_settled: bool) -> Report:

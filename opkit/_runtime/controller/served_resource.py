@@ -29,6 +29,7 @@ from opkit._runtime.controller.selector_exit import SelectorExit
 from opkit._runtime.controller.watch_listeners import WatchListeners
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._workqueue.requests import Request
+from opkit.errors import StartupError
 
 
 class ServedResource:
@@ -42,12 +43,19 @@ class ServedResource:
         self.observer = kind.observer
         self.coordinator = kind.coordinator
         declared = [finalizer for plan in plans for finalizer in plan.finalizers]
+        kopf_finalizer = kopf_finalizer_of(runtime.settings)
+        if any(one.name == kopf_finalizer for one in declared) and runtime.kopf and runtime.kopf.serves(resource):
+            raise StartupError(
+                f"the finalizer {kopf_finalizer} of {resource.kind_name} has the name of kopf's, so the hosted kopf "
+                "handlers would keep removing it; remove name= from @opkit.finalizer, which then takes over from "
+                "kopf's, or skip the kopf handlers with --ignore-kopf-handlers"
+            )
         self.finalizers = Finalizers(
             self.served_as,
             declared,
             runtime.writer,
             kind.cleanups,
-            kopf_finalizer=kopf_finalizer_of(runtime.settings),
+            kopf_finalizer=kopf_finalizer,
             applies=self._applies,
         )
         self.namespaces: Collection[str | None] = (None,)
@@ -126,6 +134,27 @@ class ServedResource:
     def handles(self, raw: Raw) -> bool:
         """Return whether a controller's selector matches an object, and the object is in this replica's shards."""
         return self.controllers[0].is_selected(raw) and self.controllers[0].is_ours(raw)
+
+    @property
+    def has_finalizers(self) -> bool:
+        """Return whether this operator declares a finalizer for the resource."""
+        return bool(self.finalizers.declared)
+
+    async def take_over_from_kopf(self, raw: Raw) -> bool:
+        """
+        Attach the missing finalizers to a live object from which hosted kopf is about to remove its own.
+
+        Return whether kopf must wait for the object's next change. Raises `ApiError`.
+        """
+        ours = self.finalizers
+        if is_deleting(raw):
+            return any(not ours.has_succeeded(raw, one.name) for one in ours.inherited(raw))
+        if not ours.unattached(raw):
+            return False
+        # Not left to the reconcile, which may be filtered out or queued for long: kopf's handlers wait meanwhile.
+        manager = next(one.finalizer_manager for one in self.controllers if one.reconciles(raw))
+        await ours.attach(raw, lambda body: [one.name for one in ours.unattached(body)], manager)
+        return True
 
     def note_leftovers(self) -> None:
         """Check all cached primary objects for kopf's finalizer."""

@@ -8,6 +8,7 @@ Startup, cleanup, login and probe handlers belong to the process, and run on eve
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import functools
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
@@ -19,6 +20,7 @@ import kopf
 from opkit._client.transport import kopf_adapter
 from opkit._core.api.body import identity, reference
 from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import Resource
 from opkit._core.config.settings import LeaderElectionMode, Settings
 from opkit._core.timing.backoff import Backoff
 from opkit._core.timing.clock import Clock
@@ -29,6 +31,7 @@ from opkit._registry.plan.parts import KopfHandler
 from opkit._registry.registry import Registry
 from opkit._runtime.kopf import conflicts
 from opkit._runtime.kopf.calls import Calls, CancellingExecutor
+from opkit._runtime.kopf.finalizers import FinalizerGuard, ServedResources
 from opkit._runtime.kopf.reactor import Reactor
 from opkit._runtime.kopf.tasks import install_task_factory
 from opkit.errors import StartupError, describe
@@ -131,7 +134,12 @@ class KopfHost:
         return [one.name for one in self._of_kind("probe") if one.source.handler.errors is not kopf.ErrorsMode.IGNORED]
 
     async def run(
-        self, cluster: ClusterApi, namespaces: Collection[str], clock: Clock, spread: Callable[[], float]
+        self,
+        cluster: ClusterApi,
+        resources: ServedResources,
+        namespaces: Collection[str],
+        clock: Clock,
+        spread: Callable[[], float],
     ) -> None:
         """Run a reactor whenever this replica is the leader, until cancelled. Call `stop` afterwards."""
         if not hasattr(cluster, "request"):
@@ -142,11 +150,14 @@ class KopfHost:
         self.settings.process.ultimate_exiting_timeout = None  # kopf would schedule a SIGKILL whenever it stops
         self.settings.execution.executor = executor = CancellingExecutor(self.settings.execution.executor)
         backoff = Backoff(_RESTART_DELAY, spread)
+        guard = FinalizerGuard(resources, cluster, clock)
         while True:
             await self._lead.wait()
             self._shared.clear_indices()
             began = clock.now()
-            self._reactor = reactor = Reactor(self._shared, self.calls, executor, self._lead, cluster, self._listed.add)
+            self._reactor = reactor = Reactor(
+                self._shared, self.calls, executor, self._lead, cluster, guard, self._listed.add
+            )
             error = await reactor.run(self.registry, namespaces)
             if error is not None and not isinstance(error, _API_ERRORS):
                 raise StartupError(f"kopf has stopped: {describe(error)}") from error
@@ -200,9 +211,13 @@ class KopfHost:
         """Describe the running calls for objects, including daemons. This is thread-safe."""
         return [str(one) for one in self.calls.running() if one.call is not None]
 
-    def serves(self, resource: kopf.Resource) -> bool:
-        """Return whether kopf watches a resource for one of the handlers."""
-        return any(one.source.handler.selector.check(resource) for one in self._watching())
+    def serves(self, resource: Resource) -> bool:
+        """Return whether kopf watches any API version of a resource for one of the handlers."""
+        same = dataclasses.replace(kopf.Resource(**dataclasses.asdict(resource)), preferred=True)
+        return any(
+            selector.check(dataclasses.replace(same, version=selector.version or same.version))
+            for selector in (one.source.handler.selector for one in self._watching())
+        )
 
     def _watching(self) -> list[KopfHandler]:
         return [one for one in self.handlers if one.target and one.kind not in _WEBHOOKS]

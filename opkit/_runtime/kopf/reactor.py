@@ -21,6 +21,7 @@ from opkit._client.transport.kopf_hosted_session import HostedSession
 from opkit._core.api.body import Raw
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.kopf.calls import Calls, CancellingExecutor
+from opkit._runtime.kopf.finalizers import FinalizerGuard, may_remove_finalizer
 from opkit._runtime.kopf.tasks import Tasks, adopting
 
 # Seconds for cancelled tasks to end, before they are cancelled again.
@@ -52,6 +53,7 @@ class Reactor:
         executor: CancellingExecutor,
         lead: LeaderState,
         cluster: Any,
+        guard: FinalizerGuard,
         on_watch: Callable[[str], None],
     ) -> None:
         self.engine = kopf_adapter.Engine(shared)
@@ -63,6 +65,7 @@ class Reactor:
         self._executor = executor
         self._lead = lead
         self._cluster = cluster
+        self._guard = guard
         self._loop = asyncio.get_running_loop()
         self._tasks = Tasks()
         self._roots: list[asyncio.Task[Any]] = []
@@ -89,9 +92,12 @@ class Reactor:
         errors = [error for task in ended if not task.cancelled() and (error := task.exception()) is not None]
         return errors[0] if errors else RuntimeError(f"its task {ended[0].get_name()!r} has ended")
 
-    async def _send(self, *args: Any, **options: Any) -> Any:
+    async def _send(self, method: str, path: str, **options: Any) -> Any:
         with adopting(None):  # the connection's tasks may also serve opkit's requests
-            return await self._cluster.request(*args, **options)
+            if may_remove_finalizer(options["payload"]):
+                await self._guard.check(path)
+                self._check_write()  # leadership may have ended meanwhile
+            return await self._cluster.request(method, path, **options)
 
     def _check_write(self) -> None:
         if self._interrupted.done():

@@ -436,7 +436,7 @@ class Manager:
             tasks = {serving, stopping}
             if self.kopf is not None:
                 namespaces = () if self._clusterwide else self._namespaces
-                hosting = self.kopf.run(cluster, namespaces, self.clock, self._random.random)
+                hosting = self.kopf.run(cluster, watches, namespaces, self.clock, self._random.random)
                 tasks.add(asyncio.create_task(hosting, name="kopf"))
             ends = {*tasks, self.leading.failure}
             if self._queue_task is not None:

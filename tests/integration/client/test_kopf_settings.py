@@ -35,7 +35,7 @@ def test_every_field_is_applied_or_named(group, field):
     settings = kopf.OperatorSettings()
     setattr(getattr(settings, group), field.replace("_max_workers", "max_workers"), 77)
     warnings = list(ignored_settings(settings))
-    if group == "networking" and field in ("request_timeout", "connect_timeout", "trust_env"):
+    if (group == "networking" and field in ("request_timeout", "connect_timeout", "trust_env")) or field == "finalizer":
         assert warnings == []
         return
     (warning,) = warnings

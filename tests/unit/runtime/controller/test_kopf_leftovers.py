@@ -137,6 +137,23 @@ def test_only_selected_objects_that_meet_both_conditions_are_cleaned_up(registry
     assert [(call.handler, call.name) for call in op.calls()] == [("cleanup", "wanted")]
 
 
+def test_cleanup_runs_when_its_condition_becomes_true_during_the_deletion(registry, webapps):
+    def has(label):
+        return opkit.filter.generic(lambda body: label in body.labels)
+
+    @opkit.finalizer(*WEBAPPS, when=has("first"), registry=registry)
+    async def first(patch):
+        patch["metadata"] = {"labels": {"second": ""}}
+
+    opkit.finalizer(*WEBAPPS, when=has("second"), registry=registry)(second)
+    op = webapps()
+    web = deleted_while_down(op)
+    op.settle()
+    op.modify(web, {"metadata": {"labels": {"first": ""}}})
+    op.settle()
+    assert [call.handler for call in op.calls()] == ["first", "second"]
+
+
 def test_nothing_is_inherited_without_auto_attach(webapps):
     settings = Settings()
     settings.finalizers.auto_attach = False
@@ -188,7 +205,7 @@ def test_configured_name_replaces_the_default_name(registry, webapps, warnings):
     deleted_while_down(op, "ours", finalizers=["example.com/old"])
     op.advance(60)
     assert [call.name for call in op.calls()] == ["ours"]
-    (warning,) = warnings("The deletion")
+    (warning,) = warnings("")
     assert warning.endswith("run: opkit adopt-from-kopf webapps.example.com -A --finalizer example.com/old --yes")
 
 
