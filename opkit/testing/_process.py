@@ -8,7 +8,7 @@ import contextlib
 import copy
 import datetime
 import random
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._apiserver.cluster import SimulatedCluster
@@ -149,6 +149,12 @@ def copy_of(settings: Settings) -> Settings:
     return copy.deepcopy(settings, {id(one): one for one in (*shared, executor) if one is not None})
 
 
+async def _no_webhook_server(_serve: object) -> AsyncIterator[dict[str, str]]:
+    """Stand in for kopf's webhook server, which the simulated API server would never call."""
+    yield {"url": "https://webhooks.invalid"}
+    await asyncio.Event().wait()
+
+
 class Process:
     """Run one operator on a virtual-time event loop, as if it were a separate process."""
 
@@ -194,10 +200,12 @@ class Process:
             whereabouts=pod_identity or PodIdentity("pod"),
             give_up=give_up,
         )
+        if self.operator.plan.kopf_handlers:
+            loop.number_tasks()  # kopf keeps its tasks in sets
         self._before = asyncio.all_tasks(loop)
         self._task = loop.create_task(self.operator.run(), name="operator", context=process_context())
         if self.operator.plan.kopf_handlers:
-            self._ignore_peering()
+            self._adapt_kopf_settings()
             self._task.add_done_callback(self._end_threads)
 
     @property
@@ -218,9 +226,14 @@ class Process:
         if self.kopf is None or self.has_ended:
             return []
         lines = [f"{one} is not ready" for one in self.kopf.unsynced()]
+        daemons = {one.name for one in self.kopf.handlers if one.kind == "daemon"}
         for one in self.kopf.pending():
             last = {call.handler: call for call in calls if (call.uid, call.controller) == (one.uid, KOPF)}
-            notes = [describe_call(call) for call in last.values() if call.outcome is not Outcome.SUCCESS]
+            notes = [
+                describe_call(call)
+                for call in last.values()
+                if call.outcome is not Outcome.SUCCESS and call.handler not in daemons
+            ]
             lines.append("; ".join([str(one), *notes]))
         return lines
 
@@ -250,11 +263,15 @@ class Process:
             return await call()
         finally:
             thread_sleep.reset(token)
-            self._ignore_peering()  # a startup handler may have configured it
+            self._adapt_kopf_settings()  # a startup handler may have changed them
 
-    def _ignore_peering(self) -> None:
+    def _adapt_kopf_settings(self) -> None:
+        """Turn off what the simulation lacks: the peers of a single operator, and sockets for admission webhooks."""
+        settings = self.operator.settings.kopf
         if not self._has_peers:
-            self.operator.settings.kopf.peering.standalone = True
+            settings.peering.standalone = True
+        if settings.admission.server is not None:
+            settings.admission.server = _no_webhook_server
 
     def wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """
@@ -324,12 +341,21 @@ class Process:
         # Do this first, so that cancelled tasks cannot write.
         self.cluster.cut()
         self._gates.clear()
+        if self.kopf is not None and (reactor := self.kopf._reactor) is not None:
+            # Cancelled all at once, kopf's tasks would raise errors and leave coroutines unawaited.
+            reactor.interrupt()
+            stopping = self._loop.create_task(reactor.stop())
+            self._cancel_tasks(lambda task: task is stopping or task in reactor._tasks.all)
+        self._cancel_tasks(lambda task: False)
+
+    def _cancel_tasks(self, is_spared: Callable[[asyncio.Task[Any]], bool]) -> None:
+        # Sort the tasks, because set order varies and a seed must be repeatable.
+        order: Callable[[Any], Any] = hash if self.operator.plan.kopf_handlers else asyncio.Task.get_name
         # Tasks may suppress the cancellation, or start others while they end.
         for _ in range(100):
-            if not (tasks := self._tasks()):
+            if not (tasks := [task for task in self._tasks() if not is_spared(task)]):
                 return
-            # Sort by name, because set order varies and a seed must be repeatable.
-            for task in sorted(tasks, key=asyncio.Task.get_name):
+            for task in sorted(tasks, key=order):
                 task.cancel()
             self._loop.run_now()
 

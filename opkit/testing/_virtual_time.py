@@ -16,6 +16,7 @@ import concurrent.futures
 import contextlib
 import contextvars
 import heapq
+import itertools
 import queue
 import random
 import sys
@@ -181,6 +182,17 @@ def in_handler_thread() -> bool:
     return _job.current is not None
 
 
+class _NumberedTask(asyncio.Task[Any]):
+    """Hash a task by its position in the order of creation, instead of by its address."""
+
+    def __init__(self, number: int, coroutine: Any, **options: Any) -> None:
+        self._number = number
+        super().__init__(coroutine, **options)
+
+    def __hash__(self) -> int:
+        return self._number
+
+
 class VirtualLoop(asyncio.BaseEventLoop):
     """
     Run asyncio code in virtual time. The only other threads that may call this loop are those of its `run_in_executor`.
@@ -206,6 +218,14 @@ class VirtualLoop(asyncio.BaseEventLoop):
 
     def time(self) -> float:
         return self._now
+
+    def number_tasks(self) -> None:
+        """Give sets of new tasks the same order in every run, and make `hash` sort these tasks by age."""
+        if self.get_task_factory() is None:
+            numbers = itertools.count()
+            self.set_task_factory(
+                lambda loop, call, **options: _NumberedTask(next(numbers), call, loop=loop, **options)
+            )
 
     def run_in_executor(  # type: ignore[override]  # a plain Future, as the base class returns too
         self, executor: Any, func: Callable[..., T], *args: Any
@@ -425,7 +445,9 @@ def no_real_sleep(*loops: VirtualLoop) -> Iterator[None]:
         if _job.current is not None and (virtual := thread_sleep.get()) is not None:
             virtual(seconds)
             return
-        instead = "use `await asyncio.sleep()` instead, or return a result with `requeue_after` from the handler"
+        instead = "use `await asyncio.sleep()` instead"
+        if thread_sleep.get() is None:
+            instead += ", or return a result with `requeue_after` from the handler"
         running[0].fail(RealSleep(f"{_caller()} calls time.sleep(), which virtual time cannot skip; {instead}"))
 
     before, time.sleep = time.sleep, sleep  # affects callers that use `time.sleep`

@@ -16,7 +16,7 @@ from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
 from opkit._client.transport.responses import response_error
 from opkit._core.api.body import Raw, metadata, serialize
-from opkit._core.api.protocol import Batch
+from opkit._core.api.protocol import Batch, Mark
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError, Unreachable
@@ -175,7 +175,7 @@ async def _watch(connection: Connection, request: Request, route: Route, deadlin
             async for batch in all:
                 if not opened.done():
                     opened.set_result(None)
-                for type, body in batch:
+                for type, body in () if isinstance(batch, Mark) else batch:
                     if type != "BOOKMARK" or query.bookmarks:
                         response.add(views.any_event(str(type), body))
 

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+import importlib
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, Self
 
 import aiohttp
 
+from opkit._client.injected.clients import OnWrite
+from opkit._client.injected.writes import parse_write
+from opkit._client.transport.fence import Fence, is_write
 from opkit.testing._http.messages import Response
-from opkit.testing._libraries.destination import destination_of, no_connections
+from opkit.testing._libraries.destination import SERVER, Destination, destination_of, no_connections
 
 
 def redirected(session: Any) -> Any:
@@ -32,14 +36,54 @@ class _Session:
             return await self._real.request(method, url, **options)
         if self._real.closed:
             raise RuntimeError("Session is closed")
-        timeout = getattr(options.get("timeout"), "total", options.get("timeout")) or None
-        with _as_aiohttp_error(aiohttp.ClientConnectionError):
-            response = await destination.send(method, url, options.get("headers") or {}, options.get("data"), timeout)
-        return _Response(method, response)
+        return await _send(destination, method, url, options)
 
     def ws_connect(self, url: str, **options: Any) -> Any:
         no_connections(url)
         return self._real.ws_connect(url, **options)
+
+
+def injected_client(fence: Fence, on_write: OnWrite) -> Any:
+    """Return the `kubernetes_asyncio` client that handlers share. Raises `ImportError` without the library."""
+    client = importlib.import_module("kubernetes_asyncio.client")
+    api = client.ApiClient(client.Configuration(host=SERVER))
+    api.rest_client.pool_manager.detach()
+    api.rest_client.pool_manager = _SharedSession(fence, on_write)
+    return api
+
+
+class _SharedSession:
+    """Check the leadership before each write, and report the write afterwards, as the client in production does."""
+
+    def __init__(self, fence: Fence, on_write: OnWrite) -> None:
+        self._fence = fence
+        self._on_write = on_write
+
+    async def request(self, method: str, url: str, **options: Any) -> _Response:
+        destination = destination_of(url)
+        assert destination is not None, "an injected client works only while the operator runs"
+        if is_write(method, url):
+            self._fence()
+        write, status = parse_write(SERVER, method, url, options.get("data")), 0
+        try:
+            response = await _send(destination, method, url, options)
+            status = response.status
+            if write is not None and status < 300:
+                write.confirm(await response.read())
+            return response
+        finally:
+            if write is not None and not 300 <= status < 500:
+                self._on_write(write)
+
+    async def close(self) -> None:
+        """Do nothing, so that a handler's `async with client` does not affect other handlers."""
+
+
+async def _send(destination: Destination, method: str, url: str, options: Mapping[str, Any]) -> _Response:
+    timeout = getattr(options.get("timeout"), "total", options.get("timeout")) or None
+    with _as_aiohttp_error(aiohttp.ClientConnectionError):
+        response = await destination.send(method, url, options.get("headers") or {}, options.get("data"), timeout)
+    return _Response(method, response)
 
 
 class _Response:

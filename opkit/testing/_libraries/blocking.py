@@ -40,7 +40,7 @@ class _SimulatedPools(urllib3.PoolManager):
         super().__init__()
         self._destination = destination
 
-    def urlopen(self, method: str, url: str, redirect: bool = True, **options: Any) -> Any:
+    def urlopen(self, method: str, url: str, **options: Any) -> Any:  # type: ignore[override]  # only keywords
         timeout = options.get("timeout")
         seconds = None if timeout is None else _seconds(timeout.total) or _seconds(timeout.clone().read_timeout)
         try:

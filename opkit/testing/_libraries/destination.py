@@ -11,8 +11,8 @@ import os
 import random
 import threading
 import urllib.parse
-from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Coroutine, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 import yaml
 
@@ -21,14 +21,28 @@ from opkit.testing._developer import KUBECONFIG
 from opkit.testing._virtual_time import in_handler_thread
 
 if TYPE_CHECKING:
+    from opkit.testing._http.client import Connection
     from opkit.testing._http.messages import Request, Response
-    from opkit.testing._process import Process
+
+T = TypeVar("T")
 
 SERVER = "http://simulated-cluster.invalid"
 """The address of the simulated cluster, as in kubeconfig.yaml."""
 
 # A handler may send requests from several threads of its own.
 _one_at_a_time = threading.Lock()
+
+
+class Process(Protocol):
+    """Describe the part of a simulated operator process that its handlers' clients need."""
+
+    @property
+    def cluster(self) -> Connection: ...
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop: ...
+
+    def wait(self, coroutine: Coroutine[Any, Any, T]) -> T: ...
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

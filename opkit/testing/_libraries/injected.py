@@ -29,4 +29,8 @@ def simulated_client(library: str, operator: Operator) -> Any:
     """Return a library's client as in production: only the leader can write, and `secondary()` sees the writes."""
     manager = operator._internals.manager
     assert manager is not None
+    if library == "kubernetes_asyncio":  # in production, it has a transport of its own
+        from opkit.testing._libraries.asynchronous import injected_client
+
+        return injected_client(manager._lead.check, operator._on_client_write)
     return make_client(library, _Credentials(), manager._lead.check, operator._on_client_write)

@@ -17,17 +17,21 @@ from importlib.abc import MetaPathFinder
 from importlib.machinery import ModuleSpec
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Any
+from typing import Any, NamedTuple
 
 from opkit.testing._developer import KUBECONFIG, current_kubeconfig
-from opkit.testing._libraries.destination import SERVER, Destination, delivering, no_connections
-
-if TYPE_CHECKING:
-    from opkit.testing._process import Process
+from opkit.testing._libraries.destination import SERVER, Destination, Process, delivering, no_connections
 
 _SIMULATED_KUBECONFIG = str(Path(__file__).with_name("kubeconfig.yaml"))
 
 _MISSING = object()
+
+
+class _Default(NamedTuple):
+    """Store the handlers' default instance of a library's class, and the test's at that time."""
+
+    of_handlers: Any
+    of_test: Any
 
 
 class Redirect:
@@ -36,7 +40,7 @@ class Redirect:
     def __init__(self, takes_all: bool = False) -> None:
         self.takes_all = takes_all
         """Whether to also redirect clients that the handlers or the test have pointed at a server of their choice."""
-        self._defaults: dict[type, Any] = {}
+        self._defaults: dict[type, _Default] = {}
         self._patches: _Patches | None = None
 
     def restart(self) -> None:
@@ -70,7 +74,7 @@ class Redirect:
 class _Patches(MetaPathFinder):
     """Patch the environment and the libraries' modules until `stack` is closed."""
 
-    def __init__(self, stack: contextlib.ExitStack, takes_all: bool, defaults: dict[type, Any]) -> None:
+    def __init__(self, stack: contextlib.ExitStack, takes_all: bool, defaults: dict[type, _Default]) -> None:
         self._stack = stack
         self._takes_all = takes_all
         self._defaults = defaults
@@ -83,7 +87,7 @@ class _Patches(MetaPathFinder):
         sys.meta_path.insert(0, self)
         stack.callback(sys.meta_path.remove, self)
         for name, patch in _MODULES.items():
-            if (module := sys.modules.get(name)) is not None:
+            if isinstance(module := sys.modules.get(name), ModuleType):  # a test may have put a mock there
                 patch(self, module)
 
     def _replaces(self, kubeconfig: str) -> bool:
@@ -120,7 +124,7 @@ class _Patches(MetaPathFinder):
     def _wrap(self, module: ModuleType, owner: Any, name: str, wrap: Callable[[Any], Any]) -> None:
         """Replace a library's function with `wrap(function)`, unless the test has mocked it."""
         function = getattr(owner, name, None)
-        if getattr(getattr(function, "__code__", None), "co_filename", None) == module.__file__:
+        if getattr(getattr(function, "__code__", None), "co_filename", "") == getattr(module, "__file__", None):
             self._set(owner, name, wrap(function))
 
     def _default(self, owner: Any, initial: Callable[[Any], Any]) -> None:
@@ -129,12 +133,14 @@ class _Patches(MetaPathFinder):
             return
         before = vars(owner)["_default"]
         self._initial[owner] = functools.partial(initial, before)
-        start = self._defaults[owner] if owner in self._defaults else initial(before)
-        self._set(owner, "_default", start)
+        kept = self._defaults.get(owner)
+        if kept is not None and (self._takes_all or kept.of_test is before):
+            self._set(owner, "_default", kept.of_handlers)
+        else:
+            self._set(owner, "_default", initial(before))
 
         def keep() -> None:
-            if (last := vars(owner)["_default"]) is not before:
-                self._defaults[owner] = last
+            self._defaults[owner] = _Default(vars(owner)["_default"], before)
 
         self._stack.callback(keep)
 
@@ -213,7 +219,7 @@ class _Patches(MetaPathFinder):
     def pykube_config(self, module: ModuleType) -> None:
         """Make pykube's service account that of the simulated cluster. Its `from_file` reads the environment."""
 
-        def from_service_account(cls: Any, path: Any = None, **options: Any) -> Any:
+        def from_service_account(cls: Any, /, path: Any = None, **options: Any) -> Any:
             return cls.from_file(_SIMULATED_KUBECONFIG, **options)
 
         if self._replaces_credentials:
