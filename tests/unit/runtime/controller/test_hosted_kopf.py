@@ -82,6 +82,7 @@ def kopf_complaints(caplog):
 
 
 @pytest.mark.parametrize("kind", REMAINING)
+@pytest.mark.rule("22.10")
 def test_terminating_object_stays_until_the_moved_cleanup_has_succeeded(start, shared, caplog, kind):
     op = start(MOVED, remaining(REMAINING[kind]))
     shared.broken.append(True)
@@ -99,6 +100,7 @@ def test_terminating_object_stays_until_the_moved_cleanup_has_succeeded(start, s
 
 
 @pytest.mark.parametrize("kind", REMAINING)
+@pytest.mark.rule("22.10")
 def test_live_object_is_never_without_a_finalizer(start, shared, caplog, kind):
     """Not even if a filter rejects it, so that no reconcile attaches opkit's."""
     op = start(MOVED, remaining(REMAINING[kind]))
@@ -185,6 +187,7 @@ def test_finalizer_is_reported_if_kopf_serves_only_other_kinds(start, shared, ca
     assert "opkit adopt-from-kopf webapps.example.com" in warning
 
 
+@pytest.mark.rule("22.10")
 def test_finalizer_with_the_name_of_kopfs_is_rejected(start):
     with pytest.raises(StartupError, match="remove name="):
         start(
@@ -239,6 +242,7 @@ STORAGES = {
 @pytest.mark.parametrize(
     ("kind", "storage"), [*((kind, "default") for kind in KINDS), ("configmaps", "prefix"), ("webapps", "status")]
 )
+@pytest.mark.rule("22.11")
 def test_kopfs_state_triggers_no_reconcile(start, shared, kind, storage):
     resource, strategy, fields = KINDS[kind]
     op = start(
@@ -250,6 +254,7 @@ def test_kopfs_state_triggers_no_reconcile(start, shared, kind, storage):
 
 
 @pytest.mark.parametrize("storage", ["default", "prefix"])
+@pytest.mark.rule("22.11")
 def test_real_change_by_a_kopf_handler_triggers_a_reconcile(start, shared, storage):
     """Also if kopf's state changes in the same write, and if the annotation has kopf's custom prefix."""
     source = STAMPING.format(resource=("v1", "configmaps"), strategy=None, storage=STORAGES[storage])

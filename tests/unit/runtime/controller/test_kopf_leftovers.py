@@ -43,6 +43,7 @@ def warnings(caplog):
     return lambda text="kopf": [one.message for one in caplog.records if one.levelno >= 30 and text in one.message]
 
 
+@pytest.mark.rule("8.16")
 def test_cleanups_run_once_and_in_order_for_an_object_that_was_already_terminating(webapps):
     op = webapps(finalizers=[cleanup, second])
     web = deleted_while_down(op)
@@ -63,6 +64,7 @@ def test_attached_and_inherited_finalizers_keep_their_order(webapps):
     assert op.get(web).metadata["finalizers"] == [KOPF]
 
 
+@pytest.mark.rule("8.16")
 def test_cleanup_of_an_attached_finalizer_is_not_repeated_after_a_restart(webapps):
     op = webapps(finalizers=[cleanup])
     web = op.add("webapps", "shop", finalizers=[KOPF], annotations={"example.com/mine": "1"})
@@ -122,6 +124,7 @@ def test_event_filters_do_not_block_the_cleanup(webapps):
 
 
 @pytest.mark.parametrize("on_leave", ["detach", "finalize", "keep"])
+@pytest.mark.rule("8.16")
 def test_only_selected_objects_that_meet_both_conditions_are_cleaned_up(registry, webapps, on_leave):
     settings = Settings()
     settings.finalizers.on_leave = on_leave
@@ -154,6 +157,7 @@ def test_cleanup_runs_when_its_condition_becomes_true_during_the_deletion(regist
     assert [call.handler for call in op.calls()] == ["first", "second"]
 
 
+@pytest.mark.rule("8.16")
 def test_nothing_is_inherited_without_auto_attach(webapps):
     settings = Settings()
     settings.finalizers.auto_attach = False
@@ -195,6 +199,7 @@ def test_finalizer_that_is_declared_with_the_name_of_kopfs_is_removed(registry, 
     assert len(op.calls("cleanup")) == 1 and not op.exists(web) and not warnings()
 
 
+@pytest.mark.rule("8.16")
 def test_configured_name_replaces_the_default_name(registry, webapps, warnings):
     @opkit.startup(registry=registry)
     def configure(settings):
@@ -209,6 +214,7 @@ def test_configured_name_replaces_the_default_name(registry, webapps, warnings):
     assert warning.endswith("run: opkit adopt-from-kopf webapps.example.com -A --finalizer example.com/old --yes")
 
 
+@pytest.mark.rule("8.17")
 def test_waiting_deletions_are_reported_together_and_once(webapps, warnings):
     op = webapps()
     for name in ("a", "b", "c"):
@@ -235,6 +241,7 @@ def test_deletion_that_another_operator_releases_is_not_reported(webapps, warnin
     assert not warnings()
 
 
+@pytest.mark.rule("8.17")
 def test_deletion_is_reported_only_after_its_cleanup(webapps, warnings):
     async def slow(attempt):
         return opkit.failure("not yet", requeue_after=30) if attempt == 1 else None
@@ -257,6 +264,7 @@ def test_remedy_skips_the_cleanup_of_only_the_object_that_has_none(registry, web
     assert warning.endswith("run: opkit adopt-from-kopf webapps.example.com shop -n default --yes --skip-cleanup")
 
 
+@pytest.mark.rule("8.17")
 def test_deletion_is_reported_by_the_next_leader(webapps, warnings):
     op = webapps()
     deleted_while_down(op)
@@ -268,6 +276,7 @@ def test_deletion_is_reported_by_the_next_leader(webapps, warnings):
     assert len(warnings()) == 1
 
 
+@pytest.mark.rule("8.17")
 def test_live_objects_get_one_early_notice(webapps, warnings):
     op = webapps(finalizers=[cleanup])
     for name in ("a", "b"):
