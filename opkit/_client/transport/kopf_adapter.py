@@ -14,6 +14,7 @@ import contextlib
 import dataclasses
 import datetime
 import functools
+import inspect
 import logging
 import math
 import urllib.parse
@@ -301,6 +302,7 @@ class Engine:
     def __init__(self, shared: Shared) -> None:
         self._shared = shared
         self._insights = references.Insights()
+        self._command: Coroutine[Any, Any, None] | None = None
         self._memories = inventory.ResourceMemories()
 
     async def spawn(
@@ -325,7 +327,7 @@ class Engine:
         )
         identity: Any = "opkit"  # used only for peering
         # kopf has no other way to pass a processor than to replace its orchestrator with a "command".
-        command = orchestration.orchestrator(
+        self._command = command = orchestration.orchestrator(
             processor=wrap(process),
             settings=shared.settings,
             identity=identity,
@@ -367,6 +369,16 @@ class Engine:
             for namespace in self._insights.namespaces
             for place in [namespace if resource.namespaced else None]
         }
+
+    def release_abandoned_lock(self) -> None:
+        """
+        Release the lock of kopf's discovery results, if its orchestrator has ended and left it held.
+
+        That happens if it is cancelled just as a watch fails. kopf's other tasks can't end without the lock.
+        """
+        has_ended = self._command is not None and inspect.getcoroutinestate(self._command) == inspect.CORO_CLOSED
+        if has_ended and self._insights.revised.locked():
+            self._insights.revised.release()
 
     def stop_daemons(self) -> dict[asyncio.Task[Any], float | None]:
         """

@@ -153,8 +153,8 @@ class Reactor:
         self._cancel_handlers()
         for task in self._roots:
             self._cancel(task)
-        if self._cancelled:
-            await asyncio.wait(self._cancelled)
+        while self._cancelled and (await asyncio.wait(self._cancelled, timeout=_CANCEL_TIMEOUT))[1]:
+            self.engine.release_abandoned_lock()
         for task in self._roots:
             if not task.cancelled():
                 task.exception()  # mark it as retrieved: kopf has logged it

@@ -285,6 +285,16 @@ def test_kopf_meets_watch_faults_and_recovers(start, fault, resource):
     assert (len(op.calls("created")), len(op.calls("updated"))) == (1, 1)
 
 
+@pytest.mark.opkit_interleavings(20)
+def test_kopf_restarts_if_all_its_watches_fail_at_once(start):
+    op, a = start(LIFECYCLE)
+    op.settle()
+    op.watch().error(500)
+    op.modify(a, {"spec": {"n": 2}})
+    op.settle()
+    assert op.get(a)["status"]["n"] == 2
+
+
 def test_settle_waits_for_opkits_watch_while_kopfs_are_open(start):
     op, a = start(RECONCILE, '@kopf.on.event("pods")\ndef pod(**_): pass\n')
     op.settle()
