@@ -345,7 +345,8 @@ class Process:
             # Cancelled all at once, kopf's tasks would raise errors and leave coroutines unawaited.
             reactor.interrupt()
             stopping = self._loop.create_task(reactor.stop())
-            self._cancel_tasks(lambda task: task is stopping or task in reactor._tasks.all)
+            watches = self.cluster.http_watches  # kopf would log their end as an error, and reconnect
+            self._cancel_tasks(lambda task: task is stopping or task in reactor._tasks.all or task in watches)
         self._cancel_tasks(lambda task: False)
 
     def _cancel_tasks(self, is_spared: Callable[[asyncio.Task[Any]], bool]) -> None:

@@ -18,6 +18,9 @@ class _Credentials:
     def current(self) -> ConnectionInfo:
         return _INFO
 
+    def cached(self) -> ConnectionInfo:
+        return _INFO
+
     def after_rejection(self, rejected: ConnectionInfo) -> None:
         return None
 

@@ -169,7 +169,7 @@ def test_time_sleep_in_an_async_handler_fails_the_test(start):
 
 
 @pytest.mark.parametrize("kill", [False, True])
-def test_a_restart_resumes_and_ends_the_daemons(start, notes, kill):
+def test_a_restart_resumes_and_ends_the_daemons(start, notes, caplog, kill):
     cleanup = """
         @kopf.on.cleanup()
         async def cleanup(**_):
@@ -180,6 +180,7 @@ def test_a_restart_resumes_and_ends_the_daemons(start, notes, kill):
     resumed = len(op.calls("resumed"))
     op.restart(kill=kill)
     assert notes == (["round", "ended"] if kill else ["round", "ended", "cleanup"])
+    assert "ERROR" not in caplog.text
     op.settle()
     assert (len(op.calls("created")), len(op.calls("resumed")) - resumed, notes[-1]) == (1, 1, "round")
 
