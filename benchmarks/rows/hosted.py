@@ -31,16 +31,29 @@ async def measure(options: Options) -> Row:
     objects = options.size(200, 1_000, options.objects)
     row = Row("hosted", f"{objects:,} objects, created, updated and deleted under kopf handlers", _GOALS)
     peers = options.chosen("kopf")
+    for peer in peers:
+        await _warm_up(options, peer)
     for number in range(options.size(2, 4, options.rounds)):
         for peer in reversed(peers) if number % 2 else peers:
             await _measure_one(options, row, peer, objects)
     return row
 
 
+def _command(peer: str, server: Server) -> tuple[str, ...]:
+    return (sys.executable, "-m", peer, "run", "-q", *_OPTIONS[peer], str(_OPERATOR), "-n", server.namespace)
+
+
+async def _warm_up(options: Options, peer: str) -> None:
+    """Let a command compile the modules that it imports lazily, so that the first round is like the others."""
+    server = await options.target.apart()
+    await server.create("first")
+    async with running(peer, server.kubeconfig, "", command=_command(peer, server)) as process:
+        await process.until(finished(server.watch(), 1, generation=1))
+
+
 async def _measure_one(options: Options, row: Row, peer: str, objects: int) -> None:
     server = await options.target.apart()
-    command = (sys.executable, "-m", peer, "run", "-q", *_OPTIONS[peer], str(_OPERATOR), "-n", server.namespace)
-    profile = options.profile_of(row.name, peer)
+    command, profile = _command(peer, server), options.profile_of(row.name, peer)
     async with running(peer, server.kubeconfig, "", profile=profile, command=command) as process:
         await process.until(_life_cycle(server, ["first"]))
         start = await process.at_rest()
