@@ -5,11 +5,12 @@ import contextlib
 import json
 import threading
 
-import aiohttp
+import aiohttp.web
 import kopf
 import pytest
 from kubernetes_asyncio import client as k8s
 from kubernetes_asyncio import dynamic, watch
+from kubernetes_asyncio.stream import WsApiClient
 
 import opkit
 from opkit._apiserver.faults import FaultPlan
@@ -240,6 +241,24 @@ def test_rotated_credentials_are_used_and_leave_a_watch_open(tmp_path):
             return *tokens(server), settings["BearerToken"]["value"]
 
     assert run(main()) == ("Bearer one", "Bearer second", "Bearer second", "Bearer the third")
+
+
+def test_exec_works_with_the_clients_configuration():
+    async def execute(request):
+        socket = aiohttp.web.WebSocketResponse(protocols=["v4.channel.k8s.io"])
+        await socket.prepare(request)
+        await socket.send_bytes(b"\x01output")
+        await socket.close()
+        return socket
+
+    async def main():
+        async with ScriptedServer() as server:
+            server.on("GET", f"{PATH}/a/exec", execute)
+            async with injected(await server.cluster()) as core, WsApiClient(core.api_client.configuration) as client:
+                output = await k8s.CoreV1Api(client).connect_get_namespaced_pod_exec("a", "default", command=["ls"])
+            return output, {name.lower(): value for name, value in server.asked[0].headers.items()}["authorization"]
+
+    assert run(main()) == ("output", "Bearer token-1")
 
 
 def test_closing_ends_watches_and_rejects_later_requests():

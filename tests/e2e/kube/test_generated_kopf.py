@@ -28,6 +28,18 @@ def create(body, **_):
 def delete(**_): ...
 """
 
+UNSCANNED = """
+import kopf
+
+@kopf.on.startup()
+def configure(settings, **_):
+    settings.scanning.disabled = True
+
+@kopf.on.create("v1", "secrets")
+def create(name, logger, **_):
+    logger.info("handled %s", name)
+"""
+
 
 @pytest.fixture(scope="module")
 def site(kube_assets, tmp_path_factory):
@@ -66,3 +78,14 @@ def test_kopf_works_with_the_generated_rbac(site, tmp_path, options):
     # Without a Lease, opkit looks for kopf's peering object, and takes a 403 to mean that kopf would not peer.
     assert [one for one in refused(installed.requests) if "kopfpeerings" not in one[1]] == []
     assert "patch" in verbs(installed.requests)["example.com", "shops/status"]
+
+
+def test_without_scanning_kopf_needs_no_cluster_role(site, tmp_path):
+    project = tmp_path / "project"
+    project.mkdir()
+    (project / "handlers.py").write_text(UNSCANNED)
+    site.kubectl("create", "secret", "generic", "plain")
+    installed = Installed(site, project, "-n", "default")
+    site.kubectl("delete", "clusterrolebinding", installed.name)
+    with installed.at_work(tmp_path):
+        eventually(lambda: "handled plain" in (tmp_path / "log").read_text(), 30)
