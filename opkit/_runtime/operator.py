@@ -138,8 +138,8 @@ class Connections:
         """
         if library not in self._clients:
             raise TypeError(
-                f"a {library} client needs an API server, and virtual time has none: pass the injector "
-                f"clients={{{library!r}: ...}}, or test against an embedded server"
+                f"opkit can't create a {library} client for an Operator with cluster=: "
+                f"also pass clients={{{library!r}: ...}}"
             )
         return self._clients[library]
 

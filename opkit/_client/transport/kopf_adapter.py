@@ -389,8 +389,6 @@ class Engine:
         found: dict[asyncio.Task[Any], float | None] = {}
         for memory in self._memories.iter_all_daemon_memories():
             for daemon in memory.running_daemons.values():
-                if daemon.stopper.when is None:  # kopf would need a running loop, which a test's `lose_lead` lacks
-                    daemon.stopper.when = daemon.task.get_loop().time()
                 daemon.stopper.set(reason=kopf.DaemonStoppingReason.OPERATOR_EXITING)
                 handler, delay = daemon.handler, None
                 if isinstance(handler, handlers.DaemonHandler):

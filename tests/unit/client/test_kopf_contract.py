@@ -138,7 +138,7 @@ def test_kopf_credentials_have_the_common_fields(name):
         ("kopf._core.engines.daemons.DaemonsMemory", {"running_daemons"}),
         (
             "kopf._cogs.structs.references.Insights",
-            {"watched_resources", "namespaces", "backbone", "ready_resources", "ready_namespaces"},
+            {"watched_resources", "namespaces", "backbone", "revised", "ready_resources", "ready_namespaces"},
         ),
         (
             "kopf._cogs.structs.references.Selector",
