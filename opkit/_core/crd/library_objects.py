@@ -1,7 +1,7 @@
 """
-Convert models of the `kubernetes` client and pykube objects to dicts.
+Convert models of the `kubernetes` and `kubernetes_asyncio` clients, and pykube objects, to dicts.
 
-Both libraries are optional and slow to import, so their classes are recognized by module name.
+The libraries are optional and slow to import, so their classes are recognized by module name.
 """
 
 from __future__ import annotations
@@ -73,7 +73,9 @@ def library_json(value: Any) -> Any:
     if _is_pykube(value):
         return copy.deepcopy(value.obj)
     # The serializer needs no state, and the constructor would load a configuration and create connection pools.
-    client = object.__new__(sys.modules["kubernetes.client"].ApiClient)
+    cls: type = type(value)
+    library = (_library_class(cls) or cls).__module__.partition(".")[0]
+    client = object.__new__(sys.modules[f"{library}.client"].ApiClient)
     return client.sanitize_for_serialization(value)
 
 
@@ -104,7 +106,7 @@ def _is_pykube(value: object) -> bool:
 def _library_class(cls: type) -> type | None:
     """Return the nearest base class that is a `kubernetes` model or pykube's base class, if any."""
     for base in cls.__mro__:
-        if base.__module__.startswith("kubernetes.client.models."):
+        if base.__module__.startswith(("kubernetes.client.models.", "kubernetes_asyncio.client.models.")):
             return base
         if (base.__module__, base.__name__) == ("pykube.objects", "APIObject"):
             return base

@@ -317,3 +317,19 @@ def test_the_injector_passes_a_substitute(event_injector, mocker):
     injector.add("configmaps", "a")
     injector.settle()
     assert seen == [mocker.sentinel.client]
+
+
+@pytest.mark.rule("7.24")
+def test_models_of_the_library_work_as_bodies(event_injector):
+    from kubernetes_asyncio.client import V1ConfigMap, V1ObjectMeta
+
+    registry = opkit.Registry()
+
+    @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
+    async def reconcile(webapp, cluster):
+        await cluster.apply(V1ConfigMap(metadata=V1ObjectMeta(name="a"), binary_data={"b": "Yw=="}), owner=webapp)
+
+    op = event_injector(registry)
+    op.add("webapps", "shop")
+    op.drain()
+    assert op.get("configmaps", "a")["binaryData"] == {"b": "Yw=="}
