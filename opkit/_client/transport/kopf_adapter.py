@@ -227,14 +227,11 @@ def register(registry: kopf.OperatorRegistry, one: Registered, **changes: Any) -
 
 
 async def invoke(function: Callable[..., Any], settings: kopf.OperatorSettings, arguments: dict[str, Any]) -> Any:
-    """From an async wrapper that kopf has called, call the handler's own function and then its subhandlers."""
+    """From an async wrapper that kopf has called, call the handler's own function."""
     cause = execution.cause_var.get(None)
     # A synchronous daemon gets another kind of `stopped` than its wrapper did.
     source = cause if isinstance(cause, causes.DaemonCause) else None
-    result = await invocation.invoke(function, settings=settings, kwargsrc=source, kwargs=arguments)
-    if isinstance(cause, causes.ChangingCause):
-        await kopf.execute()
-    return result
+    return await invocation.invoke(function, settings=settings, kwargsrc=source, kwargs=arguments)
 
 
 class _Indexers(indexing.OperatorIndexers):
@@ -388,18 +385,19 @@ class Engine:
         """
         found: dict[asyncio.Task[Any], float | None] = {}
         for memory in self._memories.iter_all_daemon_memories():
+            memory.idle_reset_time = math.inf  # a timer without an interval waits for this, even once it is stopped
             for daemon in memory.running_daemons.values():
                 daemon.stopper.set(reason=kopf.DaemonStoppingReason.OPERATOR_EXITING)
                 handler, delay = daemon.handler, None
                 if isinstance(handler, handlers.DaemonHandler):
                     is_cancelled = handler.cancellation_timeout is not None
-                    delay = (handler.cancellation_backoff or 0) + (0 if is_cancelled else _HUNG_TASK_TIMEOUT)
+                    delay = (handler.cancellation_backoff or 0) + (0 if is_cancelled else HUNG_TASK_TIMEOUT)
                 found[daemon.task] = delay
         return found
 
 
-# Seconds for which `kopf run` waits for abandoned daemons.
-_HUNG_TASK_TIMEOUT = 5.0
+HUNG_TASK_TIMEOUT = 5.0
+"""The seconds for which `kopf run` waits at exit for abandoned daemons and other tasks."""
 
 
 @contextlib.contextmanager

@@ -44,11 +44,12 @@ class KopfState:
         """Return a default filter that also rejects the updates that change only kopf's state."""
 
         def without_kopf(new: Raw, old: Raw, required: Collection[str]) -> bool:
-            return accepts(new, old, required) and not self._is_only_change(new, old)
+            return accepts(new, old, required) and not self.is_only_change(new, old)
 
         return without_kopf
 
-    def _is_only_change(self, new: Raw, old: Raw) -> bool:
+    def is_only_change(self, new: Raw, old: Raw) -> bool:
+        """Return whether two versions of an object differ in kopf's state, and in nothing else."""
         try:
             return self._state(new) != self._state(old) and self._rest(new) == self._rest(old)
         except RecursionError:

@@ -49,7 +49,7 @@ from opkit._workqueue.requests import RESYNC_ONLY, Request
 from opkit.errors import ApiError, is_not_leading
 
 if TYPE_CHECKING:
-    from opkit._registry.predicates.kopf_state import KopfState
+    pass
 
 # Seconds to wait for our watch to deliver an object that another process has already seen.
 _WATCH_LAG = 1.0
@@ -231,7 +231,7 @@ class Controller:
             default_filters=plan.default_filters,
             finalizers=shared.finalizers.declared,
             inherited=shared.finalizers.inherited,
-            kopf_state=_kopf_state(runtime),
+            kopf_state=runtime.kopf_state(),
             when=plan.when,
             now=self._now,
             errors=self.stats.filter_errors,
@@ -673,15 +673,6 @@ class Controller:
     def uid_of(self, name: str, namespace: str | None) -> str | None:
         """Return the UID of the cached object with this name."""
         return self.store.names().get((namespace if self._shared.resource.now.namespaced else None, name))
-
-
-def _kopf_state(runtime: Runtime) -> KopfState | None:
-    """Return where kopf stores its state in objects, or `None` if no kopf handler is hosted."""
-    if runtime.kopf is None:
-        return None
-    from opkit._registry.predicates.kopf_state import KopfState
-
-    return KopfState(runtime.settings.kopf.persistence)
 
 
 def _reason_of(request: Request) -> str:

@@ -28,6 +28,7 @@ from opkit._runtime.controller.kind import KindState
 from opkit._runtime.controller.selector_exit import SelectorExit
 from opkit._runtime.controller.watch_listeners import WatchListeners
 from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.writer.writer import ObjectGone
 from opkit._workqueue.requests import Request
 from opkit.errors import StartupError
 
@@ -151,10 +152,30 @@ class ServedResource:
             return any(not ours.has_succeeded(raw, one.name) for one in ours.inherited(raw))
         if not ours.unattached(raw):
             return False
-        # Not left to the reconcile, which may be filtered out or queued for long: kopf's handlers wait meanwhile.
-        manager = next(one.finalizer_manager for one in self.controllers if one.reconciles(raw))
-        await ours.attach(raw, lambda body: [one.name for one in ours.unattached(body)], manager)
+        await self._attach_missing(raw)
         return True
+
+    async def attach_for_kopf(self, raw: Raw) -> bool:
+        """
+        Attach the missing finalizers to a live object for which hosted kopf is about to call a handler.
+
+        Return `False` if the object's deletion began without them. Raises `ApiError`.
+        """
+        ours, cached = self.finalizers, self.body(identity(raw))
+        missing = set(ours.unattached(raw))
+        if not missing or (cached is not None and missing.issubset(ours.of(cached))):
+            return True
+        try:
+            newest = await self._attach_missing(raw)
+        except ObjectGone:
+            return False
+        return not is_deleting(newest) or not ours.unattached(newest)
+
+    async def _attach_missing(self, raw: Raw) -> Raw:
+        # Not left to the reconcile, which may be filtered out or queued for long: kopf's handlers wait meanwhile.
+        ours = self.finalizers
+        manager = next(one.finalizer_manager for one in self.controllers if one.reconciles(raw))
+        return await ours.attach(raw, lambda body: [one.name for one in ours.unattached(body)], manager)
 
     def note_leftovers(self) -> None:
         """Check all cached primary objects for kopf's finalizer."""

@@ -26,6 +26,7 @@ from opkit._runtime.writer.writer import Writer
 
 if TYPE_CHECKING:
     from opkit._client.injected.writes import ClientWrite
+    from opkit._registry.predicates.kopf_state import KopfState
     from opkit._runtime.cache.store import Origin
     from opkit._runtime.kopf.host import KopfHost
     from opkit._workqueue.queue_client import QueueClient
@@ -84,6 +85,14 @@ class Runtime:
         """
         while self._client_writes:
             self.writer.record(*self._client_writes.popleft())
+
+    def kopf_state(self) -> KopfState | None:
+        """Return where kopf stores its state in objects, or `None` if no kopf handler is hosted."""
+        if self.kopf is None:
+            return None
+        from opkit._registry.predicates.kopf_state import KopfState
+
+        return KopfState(self.settings.kopf.persistence)
 
     def in_loop(self, function: Callable[..., T], *args: Any) -> T:
         """Call a function in the event loop's thread and return its result. In another thread, this blocks."""

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import concurrent.futures
+import asyncio
 import functools
-import weakref
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 
@@ -15,11 +14,19 @@ from opkit._core.reconcile.report import Call, Outcome
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import KopfHandler
+from opkit._runtime.kopf.executor import has_progress
+from opkit._runtime.kopf.finalizers import FinalizerGuard
 from opkit._runtime.kopf.tasks import Tasks, adopting
 from opkit._runtime.observers.observer import Observer
 
 CONTROLLER = "kopf"
 """The controller name under which the calls of kopf handlers are reported."""
+
+# kopf stores the progress of these handlers in the object, and they can have subhandlers.
+_CHANGING = frozenset({"create", "update", "field", "resume", "delete"})
+
+# Before it calls these for a live object, kopf adds its finalizer if a delete handler needs one.
+_PROTECTED = _CHANGING | {"timer", "daemon"}
 
 Wrapper = Callable[..., Awaitable[Any]]
 
@@ -53,6 +60,7 @@ class Calls:
         self._clock = clock
         self._running: dict[object, Running] = {}
         self._wrappers: dict[object, Wrapper] = {}
+        self.guard: FinalizerGuard | None = None
         self.object_tasks = Tasks()
         """The tasks that the handlers of objects have started, which end with the leadership."""
         self.process_tasks = Tasks()
@@ -66,17 +74,30 @@ class Calls:
         """Return the function that kopf is to call instead of the handler's own."""
 
         async def wrapper(**arguments: Any) -> Any:
-            invoke = functools.partial(kopf_adapter.invoke, handler.function, self._settings, arguments)
+            invoke = functools.partial(self._invoke, handler, arguments)
             if handler.target:
                 return await self._call_for_object(handler, invoke, arguments)
+            invoke = functools.partial(_without_stray_cancellation, invoke)
             return await self._call(Running(handler, None), invoke, self.process_tasks)
 
         # kopf calls a function once if it has several matching decorators, and recognizes it by its identity.
-        return self._wrappers.setdefault((handler.source.part, id(handler.function), handler.name), wrapper)
+        key = (handler.source.part, id(handler.function), handler.name)
+        return self._wrappers.setdefault(key, wrapper)
+
+    async def _invoke(self, handler: KopfHandler, arguments: dict[str, Any]) -> Any:
+        result = await kopf_adapter.invoke(handler.function, self._settings, arguments)
+        if handler.kind in _CHANGING:
+            has_progress.set(True)
+            await kopf.execute()  # kopf would run the subhandlers after the call, where they can't be tracked
+        return result
 
     async def _call_for_object(self, handler: KopfHandler, invoke: Wrapper, arguments: dict[str, Any]) -> Any:
         if not self._lead.is_held:  # the process was suspended, and the election has not noticed yet
             await self._lead.wait()
+        guard = self.guard if handler.kind in _PROTECTED else None
+        if guard is not None and not await guard.protect(arguments["resource"], arguments["body"]):
+            # The event of the deletion comes first. kopf logs this exception only at the debug level.
+            raise kopf_adapter.SubhandlersUnfinished("the object has been deleted", delay=1)
         name, namespace, uid = arguments["name"], arguments["namespace"], arguments["uid"] or ""
         attempt = arguments["retry"] + 1
         call = Call(handler.name, name, namespace, uid, attempt, frozenset(), self._clock.now(), controller=CONTROLLER)
@@ -106,19 +127,11 @@ class Calls:
             del self._running[key]
 
 
-class CancellingExecutor(concurrent.futures.Executor):
-    """Pass calls to kopf's executor, and cancel those that still wait for a thread, which kopf would always start."""
-
-    def __init__(self, inner: concurrent.futures.Executor) -> None:
-        self._inner = inner
-        self._futures: weakref.WeakSet[concurrent.futures.Future[Any]] = weakref.WeakSet()
-
-    def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> concurrent.futures.Future[Any]:
-        future = self._inner.submit(function, *args, **kwargs)
-        self._futures.add(future)
-        return future
-
-    def cancel_waiting(self) -> None:
-        """Cancel the calls that have not started."""
-        for future in list(self._futures):
-            future.cancel()
+async def _without_stray_cancellation(invoke: Wrapper) -> Any:
+    """Turn a handler's own `CancelledError` into a failure, because it would skip the remaining handlers."""
+    try:
+        return await invoke()
+    except asyncio.CancelledError as error:
+        if (task := asyncio.current_task()) is None or task.cancelling():
+            raise
+        raise RuntimeError("the handler awaited a cancelled task, and did not catch CancelledError") from error

@@ -1,5 +1,7 @@
 """
-Keep kopf from removing its finalizer from an object while a cleanup that has moved to opkit depends on it.
+Keep every object that kopf's handlers have worked on under a finalizer, while its cleanup has moved to opkit.
+
+opkit's finalizers are attached before such a handler is called, because a reconcile may come late or never.
 
 kopf removes its finalizer as soon as none of its own handlers needs it, with a JSON patch that tests the resource
 version. If that test fails, kopf logs nothing, calls no handler again, and repeats the patch after the object's next
@@ -9,14 +11,19 @@ record objects as handled before their create handlers match.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import logging
+from collections.abc import Iterator, Mapping
 from typing import Any, Protocol
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, is_deleting, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
+from opkit._core.timing.backoff import backoff
 from opkit._core.timing.clock import Clock
+from opkit._runtime.kopf.tasks import adopting
 from opkit.errors import ApiError
+
+logger = logging.getLogger("opkit.finalizers")
 
 # Seconds between checks while opkit's API discovery is behind kopf's.
 _DISCOVERY_POLL = 0.1
@@ -32,6 +39,8 @@ class Served(Protocol):
     def has_finalizers(self) -> bool: ...
 
     async def take_over_from_kopf(self, raw: Raw) -> bool: ...
+
+    async def attach_for_kopf(self, raw: Raw) -> bool: ...
 
 
 class ServedResources(Protocol):
@@ -53,15 +62,43 @@ class FinalizerGuard:
 
     async def check(self, path: str) -> None:
         """Raise `ApiError` if the object at a URL path still needs kopf's finalizer, or can't be read."""
+        kind, namespace, name = _target(path)
+        for served in await self._with_finalizers(kind):
+            # The cache may be behind kopf's watch.
+            raw = await self._cluster.get(served.resource, name, namespace)
+            if await served.take_over_from_kopf(raw):
+                raise ApiError("opkit's finalizers have not taken over yet", status=422, reason="Invalid")
+
+    async def protect(self, resource: Any, body: Mapping[str, Any]) -> bool:
+        """Attach opkit's missing finalizers to one of kopf's objects. Return `False` if its deletion came first."""
+        for served in await self._with_finalizers((resource.group, resource.plural)):
+            raw, failures = dict(body), 0
+            # An error would count as an attempt of the handler, which may have only one.
+            while not is_deleting(raw):
+                try:
+                    with adopting(None):
+                        if served.resource.version != resource.version:
+                            raw = await self._cluster.get(served.resource, *_name_of(raw))
+                        if not await served.attach_for_kopf(raw):
+                            return False
+                    break
+                except ApiError as error:
+                    if error.status == 404:
+                        return False
+                    failures += 1
+                    message = "The kopf handlers of %s wait, because opkit's finalizers can't be added: %s"
+                    logger.log(logging.WARNING if failures == 1 else logging.DEBUG, message, reference(raw), error)
+                    await self._clock.sleep(backoff(failures, 1.0, 1.0))
+        return True
+
+    async def _with_finalizers(self, kind: tuple[str, str]) -> list[Served]:
         while not self._resources.is_known:
             await self._clock.sleep(_DISCOVERY_POLL)
-        kind, namespace, name = _target(path)
-        for served in self._resources:
-            if served.resource.kind_key == kind and served.has_finalizers:
-                # The cache may be behind kopf's watch.
-                raw = await self._cluster.get(served.resource, name, namespace)
-                if await served.take_over_from_kopf(raw):
-                    raise ApiError("opkit's finalizers have not taken over yet", status=422, reason="Invalid")
+        return [served for served in self._resources if served.resource.kind_key == kind and served.has_finalizers]
+
+
+def _name_of(raw: Raw) -> tuple[str, str | None]:
+    return raw["metadata"]["name"], raw["metadata"].get("namespace")
 
 
 def may_remove_finalizer(payload: Any) -> bool:

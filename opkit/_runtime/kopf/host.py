@@ -8,11 +8,11 @@ Startup, cleanup, login and probe handlers belong to the process, and run on eve
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
-import functools
 import logging
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
+from typing import Any, NamedTuple, TypeVar
 
 import aiohttp
 import kopf
@@ -30,13 +30,16 @@ from opkit._registry.loader import kopf_handlers
 from opkit._registry.plan.parts import KopfHandler
 from opkit._registry.registry import Registry
 from opkit._runtime.kopf import conflicts
-from opkit._runtime.kopf.calls import Calls, CancellingExecutor
+from opkit._runtime.kopf.calls import Calls
+from opkit._runtime.kopf.executor import CancellingExecutor
 from opkit._runtime.kopf.finalizers import FinalizerGuard, ServedResources
 from opkit._runtime.kopf.reactor import Reactor
 from opkit._runtime.kopf.tasks import install_task_factory
 from opkit.errors import StartupError, describe
 
 logger = logging.getLogger("opkit.operator")
+
+T = TypeVar("T")
 
 _WEBHOOKS = ("validate", "mutate")
 
@@ -49,6 +52,11 @@ _RESTART_DELAY = 1.0
 # Seconds for cancelled handlers and tasks to end.
 _CANCEL_TIMEOUT = 3.0
 
+# Seconds for which a cancelled handler may keep the leader from starting kopf again.
+_BLOCKED_TIMEOUT = 60.0
+
+_ATTEMPT_ARGUMENTS = ("retry", "started", "runtime")
+
 
 class Pending(NamedTuple):
     """Describe an object that kopf is working on."""
@@ -60,6 +68,21 @@ class Pending(NamedTuple):
 
     def __str__(self) -> str:
         return f"kopf is {'handling' if self.waiting_for is None else 'waiting to retry'} {self.name}"
+
+
+@contextlib.contextmanager
+def registering() -> Iterator[list[KopfHandler]]:
+    """Yield a list that, after the block, has the kopf handlers that were registered within it."""
+    added: list[KopfHandler] = []
+    with kopf_handlers.collecting(registry := Registry()):
+        yield added
+    added += [KopfHandler.of(one) for one in registry.declarations if isinstance(one, KopfDeclaration)]
+
+
+def shared_memo(own: type[T]) -> T:
+    """Return a memo that is an instance of both opkit's class `own` and kopf's."""
+    memo: T = type("Memo", (own, kopf.Memo), {})()
+    return memo
 
 
 class KopfHost:
@@ -87,13 +110,13 @@ class KopfHost:
         install_task_factory()
         self._shared.add_indices(one.source for one in self.handlers)
         # Startup handlers may register more handlers.
-        with kopf_handlers.collecting(added := Registry()):
+        with registering() as added:
             errors = await self._shared.run_activity("startup", self._registry_of(self._of_kind("startup")))
         for one in self._of_kind("startup"):
             if (error := errors.get(one.name)) is not None:
                 message = f"the kopf startup handler {one.name} ({one.file}:{one.line}) failed: {describe(error)}"
                 raise StartupError(message) from error
-        self.handlers += [KopfHandler.of(one) for one in added.declarations if isinstance(one, KopfDeclaration)]
+        self.handlers += added
         self._shared.add_indices(one.source for one in self.handlers)
         self.registry = self._registry_of(one for one in self.handlers if one.target)
         if conflicts.relies_on_peering(self._own_settings):
@@ -124,10 +147,15 @@ class KopfHost:
     def activities(self, kind: str) -> list[tuple[KopfHandler, Callable[..., Awaitable[Any]]]]:
         """Return the `login` or `probe` handlers, each with a function that calls it once and takes any arguments."""
 
-        async def call(one: KopfHandler, /, **_: Any) -> Any:
-            return await self.calls.wrap(one)(**self._shared.activity_arguments(one.source))
+        def caller(one: KopfHandler) -> Callable[..., Awaitable[Any]]:
+            async def call(**given: Any) -> Any:
+                attempt = {name: given[name] for name in _ATTEMPT_ARGUMENTS if name in given}
+                return await self.calls.wrap(one)(**self._shared.activity_arguments(one.source) | attempt)
 
-        return [(one, functools.partial(call, one)) for one in self._of_kind(kind)]
+            call.__name__ = one.name
+            return call
+
+        return [(one, caller(one)) for one in self._of_kind(kind)]
 
     def liveness_probes(self) -> list[str]:
         """Return the names of the probe handlers whose errors fail the liveness probe, as under `kopf run`."""
@@ -150,7 +178,7 @@ class KopfHost:
         self.settings.process.ultimate_exiting_timeout = None  # kopf would schedule a SIGKILL whenever it stops
         self.settings.execution.executor = executor = CancellingExecutor(self.settings.execution.executor)
         backoff = Backoff(_RESTART_DELAY, spread)
-        guard = FinalizerGuard(resources, cluster, clock)
+        self.calls.guard = guard = FinalizerGuard(resources, cluster, clock)
         while True:
             await self._lead.wait()
             self._shared.clear_indices()
@@ -169,17 +197,31 @@ class KopfHost:
                 await clock.sleep(backoff.failed(clock.now() - began))
 
     async def _wait_for_end(self, reactor: Reactor, clock: Clock) -> None:
-        """Stop a reactor and wait for its handlers, so that the next one can't work on the same objects."""
+        """
+        Stop a reactor and wait for its handlers, so that the next one can't work on the same objects.
 
-        def warn() -> None:
-            names = ", ".join(self.active()) or "a task that a kopf handler started"
-            logger.warning("The kopf handlers can't start again until this has ended: %s.", names)
+        Raises `StartupError` if that keeps the leader from working for too long, since only an exit ends a thread.
+        """
 
-        warning = clock.call_at(clock.now() + _CANCEL_TIMEOUT, warn)
+        def blockers() -> str:
+            return ", ".join(self.active()) or "a task that a kopf handler started"
+
+        async def give_up() -> None:
+            await clock.sleep(_CANCEL_TIMEOUT)
+            logger.warning("The kopf handlers can't start again until this has ended: %s.", blockers())
+            await self._lead.wait()
+            await clock.sleep(_BLOCKED_TIMEOUT)
+
+        reactor.cancel_started_tasks()
+        stopping, waiting = asyncio.create_task(reactor.stop()), asyncio.create_task(give_up())
         try:
-            await reactor.stop()
+            await asyncio.wait([stopping, waiting], return_when=asyncio.FIRST_COMPLETED)
+            if not stopping.done():
+                raise StartupError(f"the kopf handlers can't start again, because this has not ended: {blockers()}")
+            stopping.result()
         finally:
-            warning.cancel()
+            stopping.cancel()
+            waiting.cancel()
 
     def interrupt(self) -> None:
         """Cancel all handlers of objects, because this replica has lost its leadership or can't renew its Lease."""
@@ -200,12 +242,16 @@ class KopfHost:
             pass  # the caller reports the handlers that are still running
 
     async def clean_up(self) -> None:
-        """Call the cleanup handlers, whose errors kopf logs, and then cancel the tasks that startup handlers began."""
-        try:
-            await self._shared.run_activity("cleanup", self._registry_of(self._of_kind("cleanup")))
-        finally:
-            self.calls.process_tasks.cancel()
-        await self.calls.process_tasks.wait(_CANCEL_TIMEOUT)
+        """Call the cleanup handlers. kopf logs their errors."""
+        await self._shared.run_activity("cleanup", self._registry_of(self._of_kind("cleanup")))
+
+    async def end_tasks(self, grace: float) -> None:
+        """Wait for the handlers' tasks as long as `kopf run` does, but within `grace`, and then cancel them."""
+        groups = (self.calls.object_tasks, self.calls.process_tasks)
+        await asyncio.gather(*(tasks.wait(min(grace, kopf_adapter.HUNG_TASK_TIMEOUT)) for tasks in groups))
+        for tasks in groups:
+            tasks.cancel()
+        await asyncio.gather(*(tasks.wait(_CANCEL_TIMEOUT) for tasks in groups))
 
     def active(self) -> list[str]:
         """Describe the running calls for objects, including daemons. This is thread-safe."""

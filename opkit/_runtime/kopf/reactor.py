@@ -20,15 +20,19 @@ from opkit._client.transport import kopf_adapter
 from opkit._client.transport.kopf_hosted_session import HostedSession
 from opkit._core.api.body import Raw
 from opkit._leaderelection.leader_state import LeaderState
-from opkit._runtime.kopf.calls import Calls, CancellingExecutor
+from opkit._runtime.kopf.calls import Calls
+from opkit._runtime.kopf.executor import CancellingExecutor, has_progress
 from opkit._runtime.kopf.finalizers import FinalizerGuard, may_remove_finalizer
 from opkit._runtime.kopf.tasks import Tasks, adopting
 
-# Seconds for cancelled tasks to end, before they are cancelled again.
+# Seconds to wait for cancelled tasks at a time.
 _CANCEL_TIMEOUT = 1.0
 
 # kopf shields its cleanup from one cancellation at each of these levels: watcher, queue depletion and scheduler.
 _CANCEL_ROUNDS = 3
+
+# A handler has this many timeouts for its own cleanup, before it is cancelled again.
+_ROUNDS_PER_CANCEL = 5
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -116,6 +120,7 @@ class Reactor:
                 options["stream_pressure"],
                 options["operator_indexed"],
             )
+            has_progress.set(False)
             try:
                 return await process(**options)
             finally:
@@ -129,12 +134,18 @@ class Reactor:
         """Cancel all handlers and reject kopf's writes, because this replica is no longer the leader."""
         if not self._interrupted.done():
             self._interrupted.set_result(None)
-            self._close()
+            self._close(keep_progress=False)
             self._loop.call_soon(self._cancel_handlers)  # kopf's stop flags need a running loop
+            self.cancel_started_tasks()
+
+    def cancel_started_tasks(self) -> None:
+        """Cancel the tasks that handlers have started, which the next reactor's handlers would start again."""
+        for task in self._calls.object_tasks.unfinished():
+            self._cancel(task)
 
     async def drain(self, grace: float) -> None:
         """Let the running handlers and daemons finish for up to `grace` seconds, and start no new ones."""
-        self._close()
+        self._close(keep_progress=True)
         with contextlib.ExitStack() as stack, contextlib.suppress(TimeoutError):
             for task, delay in self.engine.stop_daemons().items():
                 if delay is not None:
@@ -151,33 +162,38 @@ class Reactor:
         if self._starting is not None:
             await asyncio.wait([self._starting])
         self._cancel_handlers()
-        for task in self._roots:
-            self._cancel(task)
-        while self._cancelled and (await asyncio.wait(self._cancelled, timeout=_CANCEL_TIMEOUT))[1]:
+        for root in self._roots:
+            self._cancel(root)
+        rounds = 0
+        while self._cancelled and (left := (await asyncio.wait(self._cancelled, timeout=_CANCEL_TIMEOUT))[1]):
             self.engine.release_abandoned_lock()
-        for task in self._roots:
-            if not task.cancelled():
-                task.exception()  # mark it as retrieved: kopf has logged it
+            rounds += 1
+            if rounds % _ROUNDS_PER_CANCEL == 0:  # before Python 3.12, `asyncio.wait_for` can swallow a cancellation
+                for task in left.difference(self._roots):
+                    task.cancel()
+        for root in self._roots:
+            if not root.cancelled():
+                root.exception()  # mark it as retrieved: kopf has logged it
         # If one of kopf's watches fails, it leaves the others running.
         for _ in range(_CANCEL_ROUNDS):
             self._tasks.cancel()
             await self._tasks.wait(_CANCEL_TIMEOUT)
 
-    def _close(self) -> None:
+    def _close(self, *, keep_progress: bool) -> None:
         self.is_closed = True
-        self._executor.cancel_waiting()
+        self._executor.cancel_waiting(keep_progress=keep_progress)
         for task, one in self.processing.items():
             one.wake.set()
             if one.indexed is not None and not one.indexed.is_on():  # the indices can't be completed any more
                 self._cancel(task)
 
     def _cancel_handlers(self) -> None:
-        self._close()
-        for task in (*self.processing, *self.engine.stop_daemons(), *self._calls.object_tasks.unfinished()):
+        self._close(keep_progress=False)
+        for task in (*self.processing, *self.engine.stop_daemons()):
             self._cancel(task)
 
     def _cancel(self, task: asyncio.Future[Any]) -> None:
-        """Cancel a task only once, so that its own cleanup can finish."""
+        """Cancel a task unless it has been cancelled, so that its own cleanup can finish."""
         if task not in self._cancelled:
             self._cancelled.add(task)
             task.cancel()

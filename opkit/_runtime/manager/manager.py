@@ -56,6 +56,9 @@ _PAUSE = 1.0
 # Below the generated liveness probe's timeout, so that a user's probe that hangs does not get the pod restarted.
 _PROBE_TIMEOUT = 2.0
 
+# Seconds after which a probe handler that has not returned counts as failed.
+_PROBE_HANGS = 30.0
+
 
 async def start_up(
     handlers: Iterable[Handler], arguments: Mapping[str, Any], invoker: Invoker, stop: ShutdownSignal
@@ -96,7 +99,7 @@ class Probes:
             name: functools.partial(call, name, handler) for name, handler in probes
         }
         self.errors: dict[str, str] = {}
-        """The error of each probe handler whose last call raised one."""
+        """The error of each probe handler whose last call raised one, or whose current call hangs."""
         self._calls: dict[str, asyncio.Task[Any]] = {}
         """The tasks of the probe handler calls whose results have not been returned yet, by probe name."""
 
@@ -122,11 +125,15 @@ class Probes:
         }
 
     async def _call(self, name: str, probe: Callable[[], Awaitable[Any]]) -> Any:
+        hangs = f"no result within {_PROBE_HANGS:g} s"
+        timer = asyncio.get_running_loop().call_later(_PROBE_HANGS, self.errors.__setitem__, name, hangs)
         try:
             result = await probe()
         except (Exception, SystemExit, asyncio.CancelledError) as error:  # nothing waits for a cancelled call
             self.errors[name] = describe(error)
             return self.errors[name]
+        finally:
+            timer.cancel()
         self.errors.pop(name, None)
         return result
 
@@ -288,6 +295,10 @@ class Manager:
         self._observer = observer
         self._counters = counters
         self._memo = Memo()
+        if plan.kopf_handlers:
+            from opkit._runtime.kopf.host import shared_memo
+
+            self._memo = shared_memo(Memo)
         self._arguments = {"settings": settings, "memo": self._memo, "logger": logging.getLogger("opkit.activities")}
         self._stop = ShutdownSignal(clock, lambda: settings.shutdown.grace)
         self._lead = LeaderState(moment or clock.now, counters.lease)
@@ -320,9 +331,9 @@ class Manager:
 
     async def _run(self) -> None:
         stop = self._stop
-        await stop.bound(start_up(self.plan.startup, self._arguments, self._invoker, stop), "A startup handler")
-        if self.plan.kopf_handlers and not stop.is_requested:
-            await stop.bound(self._start_up_kopf(), "A kopf startup handler")
+        await stop.bound(
+            self._start_up_with_kopf() if self.plan.kopf_handlers else self._start_up(), "A startup handler"
+        )
         if stop.is_requested:
             return
         try:
@@ -355,19 +366,26 @@ class Manager:
                 # Concurrently, so that a hanging server can't use up the pod's termination grace period.
                 await asyncio.gather(self._finish_writes(), self._shut_down())
 
-    async def _start_up_kopf(self) -> None:
-        """Create the host of the kopf handlers and call their startup handlers. Raises `StartupError`."""
+    async def _start_up(self) -> None:
+        await start_up(self.plan.startup, self._arguments, self._invoker, self._stop)
+
+    async def _start_up_with_kopf(self) -> None:
+        """Call opkit's startup handlers, then create the host of the kopf handlers and call theirs."""
+        from opkit._runtime.kopf.calls import Calls
+        from opkit._runtime.kopf.host import KopfHost, registering
+
+        with registering() as added:
+            await self._start_up()
+        if self._stop.is_requested:
+            return
         if self.settings.ignore_kopf_handlers:  # set by a startup handler
             if not self.plan.resources:
                 raise StartupError(
                     "no handlers: settings.ignore_kopf_handlers is set, and there are only kopf handlers"
                 )
             return
-        from opkit._runtime.kopf.calls import Calls
-        from opkit._runtime.kopf.host import KopfHost
-
         calls = Calls(self.settings.kopf, self._invoker.call_hosted, self._lead, self._observer, self.clock)
-        self.kopf = KopfHost(self.plan.kopf_handlers, self.settings, self._memo, calls, self._lead)
+        self.kopf = KopfHost([*self.plan.kopf_handlers, *added], self.settings, self._memo, calls, self._lead)
         await self.kopf.start_up()
         for handler, probe in self.kopf.activities("probe"):
             self._probes.add(handler.name, probe)
@@ -411,6 +429,8 @@ class Manager:
 
         with contextlib.suppress(Stopped):
             await self._stop.bound(call_handlers(), "A shutdown handler", at_least=_MIN_SHUTDOWN_TIME)
+        if self.kopf is not None:
+            await self.kopf.end_tasks(self._stop.remaining)
 
     async def _finish_writes(self) -> None:
         """Wait for the finalizer removals and Events that the last reconciles caused."""

@@ -60,6 +60,8 @@ class Link:
             "resource": secondary.served_as,
             "store": store,
             "controller": self.controller,
+            # The metadata alone does not show whether anything else has changed too.
+            "kopf_state": None if self.options.metadata_only else runtime.kopf_state(),
             "predicates": PredicateChain(
                 controller=self.controller.full_name,
                 filters=relation.filters if isinstance(relation, Secondary) else Filters(),

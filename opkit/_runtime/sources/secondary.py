@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.resource import Resource, TrackedResource
@@ -19,6 +19,9 @@ from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import Change, ChangeType, Origin, Store
 from opkit._runtime.controller.controller import Controller
 from opkit._runtime.observers.observer import Refusal
+
+if TYPE_CHECKING:
+    from opkit._registry.predicates.kopf_state import KopfState
 
 logger = logging.getLogger("opkit.secondary")
 
@@ -92,16 +95,18 @@ class Dependents:
         relate: Relate,
         predicates: PredicateChain,
         owner: str | None = None,
+        kopf_state: KopfState | None = None,
     ) -> None:
         """
         Create the index. `relate` finds a secondary object's primaries; if it follows owner references, `owner` is
-        their kind.
+        their kind. With `kopf_state`, updates that change only hosted kopf's state are ignored.
         """
         self._resource = resource
         self._store = store
         self._controller = controller
         self._relate = relate
         self._predicates = predicates
+        self._kopf_state = kopf_state
         self.owner = owner
         self._keys: dict[str, tuple[Key, ...]] = {}
         self._uids: dict[Key, set[str]] = {}
@@ -139,12 +144,19 @@ class Dependents:
         # Skip the primary object whose own reconcile wrote this change, but not the others.
         others = [key for key in concerned if not self._is_writer(key, change.origin)]
         by = result.by if not result.accepted else "write-echo" if not others else ""
+        if not by and self._is_kopf_update(change):
+            by = "kopf-state"
         if by:
             self._controller.refuse(
                 Refusal(_WIRE[change.type], by, self._controller.name, self.resource, change.uid, change.body)
             )
             return
         self._trigger(others, name, change)
+
+    def _is_kopf_update(self, change: Change) -> bool:
+        if self._kopf_state is None or change.type is not ChangeType.UPDATED or change.old is None:
+            return False
+        return self._kopf_state.is_only_change(change.body, change.old)
 
     def _trigger(self, primaries: Iterable[Key], source: Name, change: Change | None) -> None:
         for key in primaries:

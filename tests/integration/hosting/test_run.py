@@ -69,7 +69,9 @@ def configure(memo, **_):
     memo.token = {embedded_cluster.token!r}
 
 @kopf.on.login(param={embedded_cluster.url!r})
-def log_in(memo, param, **_):
+def log_in(memo, param, retry, **_):
+    if not retry:
+        raise kopf.TemporaryError("not yet", delay=0)
     say("login")
     return kopf.ConnectionInfo(server=param, token=memo.token)
 """

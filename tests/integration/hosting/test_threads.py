@@ -79,3 +79,36 @@ def created(name, **_):
     (second.folder / "go").touch()
     eventually(lambda: all("status" in one for one in api.get(WIDGETS).body["items"]))
     assert [(first.output + second.output).count(f"<create w{n}>") for n in (1, 2, 3)] == [1, 1, 1]
+
+
+@pytest.mark.rule("22.4")
+def test_a_waiting_call_still_starts_if_an_earlier_handlers_progress_depends_on_it(api, start):
+    source = """
+kopf.set_default_lifecycle(kopf.lifecycles.all_at_once)
+
+@kopf.on.create(*WIDGETS)
+async def first(name, **_):
+    settings.execution.max_workers = 1
+    say(f"first {name}")
+    return "done"
+
+@kopf.on.create(*WIDGETS)
+def second(name, **_):
+    say(f"second {name}")
+    while not os.path.exists("go"):
+        time.sleep(0.02)
+
+@kopf.on.startup()
+async def keep(**arguments):
+    global settings
+    settings = arguments["settings"]
+"""
+    operator = start(source)
+    operator.wait("<second w1>")
+    api.post(WIDGETS, {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w2"}}).ok(201)
+    operator.wait("<first w2>")
+    operator.process.send_signal(signal.SIGTERM)
+    assert "<second w2>" not in operator.wait("Stopping on SIGTERM")
+    (operator.folder / "go").touch()
+    assert operator.exit_status() == 0
+    assert [one["status"] for one in api.get(WIDGETS).body["items"]] == [{"first": "done"}] * 2

@@ -37,7 +37,7 @@ USED = {
     "kopf._core.engines.activities": ["run_activity", "ActivityError"],
     "kopf._core.engines.indexing": ["OperatorIndexers", "Index"],
     "kopf._core.engines.posting": ["poster", "settings_var"],
-    "kopf._core.intents.causes": ["Activity", "ActivityCause", "ChangingCause", "DaemonCause", "WebhookType"],
+    "kopf._core.intents.causes": ["Activity", "ActivityCause", "DaemonCause", "WebhookType"],
     "kopf._core.intents.handlers": [
         "ActivityHandler",
         "ChangingHandler",
@@ -135,7 +135,7 @@ def test_kopf_credentials_have_the_common_fields(name):
         ("kopf._core.intents.handlers.ChangingHandler", {"selector", "reason", "initial"}),
         ("kopf._core.intents.handlers.DaemonHandler", {"cancellation_backoff", "cancellation_timeout"}),
         ("kopf._core.engines.daemons.Daemon", {"task", "handler", "stopper"}),
-        ("kopf._core.engines.daemons.DaemonsMemory", {"running_daemons"}),
+        ("kopf._core.engines.daemons.DaemonsMemory", {"running_daemons", "idle_reset_time"}),
         (
             "kopf._cogs.structs.references.Insights",
             {"watched_resources", "namespaces", "backbone", "revised", "ready_resources", "ready_namespaces"},

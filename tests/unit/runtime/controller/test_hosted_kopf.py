@@ -106,8 +106,8 @@ def test_live_object_is_never_without_a_finalizer(start, shared, caplog, kind):
     op = start(MOVED, remaining(REMAINING[kind]))
     web = op.add("webapps", "shop", finalizers=[KOPF], labels={"paused": ""})
     op.advance(30)
-    needs_kopfs = kind in ("delete", "timer", "daemon")
-    assert op.get(web).metadata["finalizers"] == [KOPF if needs_kopfs else OURS]
+    expected = {"delete": [KOPF], "timer": [KOPF, OURS], "daemon": [KOPF, OURS]}.get(kind, [OURS])
+    assert op.get(web).metadata["finalizers"] == expected
     op.delete(web)
     op.advance(60)
     assert not op.exists(web) and shared.calls["cleanup"] == 1
@@ -262,4 +262,47 @@ def test_real_change_by_a_kopf_handler_triggers_a_reconcile(start, shared, stora
     web = op.add("configmaps", "shop", labels={"note": "hello"})
     op.advance(300)
     assert op.get(web).annotations["example.com/note"] == "hello"
+    assert shared.calls["reconcile"] == 2
+
+
+@pytest.mark.rule("22.10")
+@pytest.mark.parametrize("kind", ["create", "timer", "daemon"])
+def test_opkits_finalizer_is_attached_before_a_kopf_handler_is_called(start, shared, kind):
+    """Even if a filter rejects the object, and the first attempts fail."""
+    op = start(MOVED, remaining(REMAINING[kind][:-1] + ", retries=1)"))
+    op.fail("patch", "webapps").times(4, status=500)
+    web = op.add("webapps", "shop", labels={"paused": ""})
+    for _ in range(100):
+        op.advance(0.5)
+        assert not shared.calls["kopf"] or OURS in op.get(web).metadata["finalizers"]
+    assert shared.calls["kopf"] == 1
+
+
+@pytest.mark.rule("22.10")
+@pytest.mark.parametrize("finalizers", [[], ["example.org/other"]], ids=["gone", "terminating"])
+def test_create_handler_is_not_called_if_the_deletion_precedes_the_finalizer(start, shared, caplog, finalizers):
+    op = start(MOVED, remaining(REMAINING["create"]))
+    op.fail("patch", "webapps").delay(5)
+    web = op.add("webapps", "shop", labels={"paused": ""}, finalizers=finalizers)
+    op.advance(1)
+    op.delete(web)
+    op.settle()
+    assert not shared.calls and not kopf_complaints(caplog)
+
+
+@pytest.mark.rule("22.11")
+def test_kopfs_state_on_a_child_does_not_trigger_its_owner(start, shared):
+    source = """
+        @opkit.reconcile(*WEBAPPS, owns=["configmaps"])
+        async def reconcile(name, cluster):
+            calls["reconcile"] += 1
+            data = {"run": str(calls["reconcile"])}
+            await cluster.sync([{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data}])
+    """
+    op = start(source, remaining("kopf.on.create('configmaps')"), remaining("kopf.on.update('configmaps')"))
+    op.add("webapps", "shop")
+    op.settle()
+    assert shared.calls == {"reconcile": 1, "kopf": 1}
+    op.modify(("configmaps", "shop"), {"data": {"run": "edited"}})
+    op.settle()
     assert shared.calls["reconcile"] == 2

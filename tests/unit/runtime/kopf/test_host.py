@@ -7,6 +7,7 @@ import pytest
 
 import opkit
 import opkit.backlog
+from opkit._endpoints import health
 
 HEAD = """
 import asyncio, os
@@ -65,6 +66,7 @@ def test_startup_and_cleanup_handlers_run_once_inside_opkits_and_share_memo_and_
 
         @kopf.on.startup()
         def second(settings, memo, **_):
+            assert isinstance(memo, kopf.Memo) and isinstance(memo, opkit.Memo)
             memo.zone = "west"
             note(f"kopf startup {settings.persistence.finalizer}")
 
@@ -105,9 +107,13 @@ def test_a_failed_kopf_startup_handler_ends_the_operator(event_injector, write, 
 
 
 @pytest.mark.rule("22.1")
-def test_handlers_that_a_startup_handler_registers_are_hosted(event_injector, write, notes):
-    source = """
-        @kopf.on.startup()
+@pytest.mark.parametrize("decorator", ["kopf.on.startup", "opkit.startup"])
+def test_handlers_that_a_startup_handler_registers_are_hosted(event_injector, write, notes, decorator):
+    source = f"""
+        @kopf.on.cleanup()
+        def cleanup(**_): ...
+
+        @{decorator}()
         def register(**_):
             kopf.on.create(*THINGS, id="late")(lambda name, **_: note(name))
     """
@@ -165,6 +171,7 @@ def test_a_handler_is_cancelled_after_the_grace_period_and_cleanup_still_runs(ev
     [
         ("@kopf.on.create(*THINGS)\ndef f(**_): raise kopf.TemporaryError('later', delay=500)", 0),
         ("@kopf.timer(*THINGS, interval=500)\ndef f(**_): ...", 0),
+        ("@kopf.timer(*THINGS, idle=0.3)\ndef f(**_): ...", 0),
         ("@kopf.timer(*THINGS, interval=500)\nasync def f(**_): await asyncio.sleep(11)", 10),
         ("@kopf.daemon(*THINGS)\ndef f(stopped, **_): stopped.wait()", 0),
         ("@kopf.daemon(*THINGS)\nasync def f(**_): await asyncio.sleep(500)", 5),
@@ -176,7 +183,17 @@ def test_a_handler_is_cancelled_after_the_grace_period_and_cleanup_still_runs(ev
         ),
         ("@kopf.index(*THINGS)\nasync def f(name, **_): await asyncio.sleep(500 * (name == 'a'))" + CREATE, 0),
     ],
-    ids=["retry", "idle-timer", "running-timer", "daemon", "deaf-daemon", "timeout", "backoff", "unfilled-index"],
+    ids=[
+        "retry",
+        "waiting-timer",
+        "idle-timer",
+        "running-timer",
+        "daemon",
+        "deaf-daemon",
+        "timeout",
+        "backoff",
+        "unfilled-index",
+    ],
 )
 def test_shutdown_waits_only_for_work_in_progress(event_injector, write, source, seconds):
     op = event_injector(write(source))
@@ -362,3 +379,75 @@ def test_a_leader_that_is_cut_off_stops_its_daemons_before_the_next_one_starts_t
     assert group.leader not in (None, first) and first.is_running
     assert [one for one in notes() if one in ("start", "end")] == ["start", "end", "start"]
     assert notes().count("created") == 1
+
+
+@pytest.mark.rule("22.4")
+def test_cleanup_handlers_can_await_the_tasks_of_other_handlers(event_injector, write, notes):
+    source = """
+        done, tasks = asyncio.Event(), []
+
+        async def work(seconds):
+            await done.wait()
+            await asyncio.sleep(seconds)
+            note(f"worked {seconds}")
+
+        @kopf.on.create(*THINGS)
+        async def created(**_):
+            tasks.extend(asyncio.create_task(work(seconds)) for seconds in (1, 2, 3, 60))
+
+        @kopf.on.cleanup()
+        async def cleanup(**_):
+            done.set()
+            await tasks[0]
+            tasks[1].cancel()
+            await tasks[1]
+
+        @opkit.shutdown()
+        def shutdown():
+            note("shutdown")
+    """
+    op = event_injector(write(source))
+    op.add("things", "a")
+    op.drain()
+    op.close()
+    assert notes() == ["worked 1", "shutdown", "worked 3"]
+
+
+@pytest.mark.rule("22.5")
+def test_a_timer_without_an_interval_runs_again_after_a_change_of_leadership(event_injector, write, notes):
+    op = event_injector(write("@kopf.timer(*THINGS, idle=10)\nasync def tick(**_): note('tick')", CREATE))
+    op.add("things", "a")
+    op.advance(15)
+    op.lose_leadership()
+    op.gain_leadership()
+    op.advance(15)
+    assert notes().count("tick") == 2
+
+
+@pytest.mark.rule("22.5")
+def test_the_leader_exits_if_a_thread_keeps_kopf_from_starting_again(event_injector, write):
+    op = event_injector(write("import time\n@kopf.daemon(*THINGS)\ndef deaf(**_): time.sleep(9999)"))
+    op.add("things", "a")
+    op.lose_leadership()
+    op.advance(600)
+    op.gain_leadership()
+    with pytest.raises(opkit.StartupError, match="has not ended: the kopf handler deaf on default/a"):
+        op.advance(120)
+
+
+@pytest.mark.rule("22.9")
+def test_a_kopf_probe_that_hangs_fails_the_liveness_check(event_injector, write):
+    op = event_injector(write("@kopf.on.probe()\nasync def database(**_): await asyncio.sleep(100)", CREATE))
+    op.drain()
+    process = op._process
+
+    def failed():
+        return [one.name for one in health.check(process.operator, process.clock, 0) if not one.ok]
+
+    probing = process.loop.create_task(process.operator.probe())
+    op.advance(29)
+    assert probing.result() == {"database": "no result within 2 s"} and not failed()
+    op.advance(2)
+    assert failed() == ["kopf probe database"]
+    op.advance(70)
+    assert not failed()
