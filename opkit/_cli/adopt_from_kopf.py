@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import json
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 
 import click
@@ -25,6 +26,11 @@ PREFIXES = ("kopf.zalando.org", "kopf.dev")
 # kopf adds an annotation with this name to mark its prefix as kopf's own.
 _MARKER = "kopf-managed"
 
+_NAMES = (_MARKER, "last-handled-configuration", "touch-dummy")
+
+# The keys of a custom resource's last-handled configuration, whose annotation can be renamed.
+_ESSENCE = frozenset({"metadata", "spec", "status"})
+
 Patch = list[Raw]
 
 
@@ -35,10 +41,27 @@ class KopfNames:
     finalizers: Collection[str] = (KOPF_FINALIZER,)
     prefixes: Collection[str] = PREFIXES
 
-    def owns(self, annotation: str) -> bool:
+    def owns(self, annotation: str, text: str) -> bool:
         """Return whether an annotation belongs to kopf."""
-        prefix, slash, _ = annotation.partition("/")
-        return bool(slash) and any(prefix == one or prefix.endswith(f".{one}") for one in self.prefixes)
+        if _has_prefix(annotation, PREFIXES):
+            return True
+        # A custom prefix is often the operator's own domain, which other annotations use too.
+        is_named = annotation.partition("/")[2].startswith(_NAMES)
+        return _has_prefix(annotation, self.prefixes) and (is_named or _is_kopf_record(text))
+
+
+def _has_prefix(annotation: str, prefixes: Collection[str]) -> bool:
+    prefix, slash, _ = annotation.partition("/")
+    return bool(slash) and any(prefix == one or prefix.endswith(f".{one}") for one in prefixes)
+
+
+def _is_kopf_record(text: str) -> bool:
+    """Return whether an annotation's value is a handler's progress, or a last-handled configuration."""
+    try:
+        record = json.loads(text)
+    except (ValueError, RecursionError):
+        return False
+    return isinstance(record, dict) and ({"started", "retries"} <= record.keys() or record.keys() <= _ESSENCE)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -55,7 +78,7 @@ class KopfMetadata:
     def of(cls, raw: Raw, names: KopfNames) -> KopfMetadata:
         return cls(
             {place: one for place, one in enumerate(finalizers(raw)) if one in names.finalizers},
-            {key: text for key, text in _annotations(raw).items() if names.owns(key)},
+            {key: text for key, text in _annotations(raw).items() if names.owns(key, text)},
             (raw.get("status") or {}).get("kopf"),
         )
 
@@ -98,7 +121,7 @@ def unknown_prefixes(raw: Raw, names: KopfNames) -> set[str]:
 
     They are not removed automatically, because unrelated annotations may have the same prefix.
     """
-    parts = [key.partition("/") for key in _annotations(raw) if not names.owns(key)]
+    parts = [key.partition("/") for key, text in _annotations(raw).items() if not names.owns(key, text)]
     return {prefix for prefix, _, name in parts if name == _MARKER}
 
 
@@ -150,7 +173,12 @@ _TRIES = 10
     multiple=True,
     help="Also remove this finalizer (kopf's settings.persistence.finalizer). May be repeated.",
 )
-@click.option("--prefix", "prefixes", multiple=True, help="Also remove annotations with this prefix. May be repeated.")
+@click.option(
+    "--prefix",
+    "prefixes",
+    multiple=True,
+    help="Also remove kopf's annotations under this prefix. Others with the prefix stay. May be repeated.",
+)
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
 def adopt_from_kopf(

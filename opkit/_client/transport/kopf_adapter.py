@@ -34,6 +34,7 @@ from opkit._client.transport.http import Response
 from opkit._client.transport.kopf_watch_session import Send, WatchSession
 from opkit._core.api.protocol import Batch, WatchEvent, WatchScope
 from opkit._core.api.resource import ResourceSelector, path_segment
+from opkit._core.timing.clock import time_of_day
 from opkit.errors import ApiError, CredentialsError, Unreachable
 
 logger = logging.getLogger("opkit.cluster")
@@ -285,7 +286,7 @@ class Shared:
             indices=self.indexers.indices,
             memo=self.memo,
         )
-        now = datetime.datetime.now(datetime.UTC)
+        now = time_of_day()
         return {"param": one.handler.param, "retry": 0, "started": now, "runtime": now - now, **cause.kwargs}
 
 

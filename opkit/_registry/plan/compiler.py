@@ -186,12 +186,24 @@ def compile_plan(
     for mistake in mistakes:
         compiler.problems.add(mistake.place, mistake.message)
     plan = compiler.plan()
-    if found := [*compiler.problems, *find_problems(plan.resources, settings or Settings())]:
+    if found := [*compiler.problems, *_index_problems(plan), *find_problems(plan.resources, settings or Settings())]:
         raise RegistrationError(found)
     # An operator without handlers would start, do nothing, and look healthy.
     if not plan.resources and not plan.kopf_handlers:
         raise RegistrationError([_nothing_to_reconcile(declarations)])
     return plan
+
+
+def _index_problems(plan: Plan) -> Iterator[Problem]:
+    """Report opkit handlers that still request a kopf index, because that parameter would receive the object."""
+    indices = {one.name for one in plan.kopf_handlers if one.kind == "index"}
+    for handler in plan.handlers() if indices else ():
+        if (name := handler.object_argument) in indices:
+            message = (
+                f"{handler.name}() takes {name}, which is a kopf index, and opkit's handlers can't receive one; use "
+                "@opkit.secondary, or rename the parameter if it is meant to be the object"
+            )
+            yield Problem(handler.file, handler.line, message)
 
 
 def _nothing_to_reconcile(declarations: tuple[Declaration, ...]) -> Problem:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import datetime
 import functools
 import os
 import random
@@ -17,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 import yaml
 
 from opkit._apiserver.store import ClusterStore
+from opkit._core.timing.clock import time_of_day
 from opkit.testing._developer import KUBECONFIG
 from opkit.testing._virtual_time import in_handler_thread
 
@@ -126,7 +126,7 @@ def _during_import(request: Request) -> Response:
     """Answer a request that is sent before the operator runs from an empty cluster, which suffices for discovery."""
     from opkit.testing._http.messages import respond
 
-    store = ClusterStore(lambda: datetime.datetime.now(datetime.UTC), random.Random(0))
+    store = ClusterStore(time_of_day, random.Random(0))
     if (route := request.route(store)) is not None and (verb := request.verb(route)) not in ("get", "list"):
         raise RuntimeError(
             f"can't {verb} {route.endpoint.kind.plural} while the handlers are imported, because the simulated "

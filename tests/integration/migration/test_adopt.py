@@ -168,6 +168,19 @@ def test_custom_prefix_is_suggested_and_removed_only_on_request(side, adopt):
     assert left(side) == ([], {"example.com/mine": ""})
 
 
+def test_other_annotations_under_the_custom_prefix_stay(side, adopt):
+    kopfs = {
+        "example.com/kopf-managed": "yes",
+        "example.com/last-handled-configuration": '{"data":{}}',
+        "example.com/renamed": '{"spec":{"host":"a"}}',
+        "example.com/create": '{"started":"2030-01-01T00:00:00","retries":1}',
+    }
+    others = {"example.com/paused": "true", "example.com/limits": '{"retries":3}', "team.example.com/owner": "x"}
+    side.create("WebApp", "shop", annotations=kopfs | others)
+    assert adopt("-n", side.namespace, "--yes", "--prefix", "example.com")[0] == 0
+    assert left(side) == ([], others)
+
+
 def test_failed_patch_is_reported_and_other_objects_are_processed(side, adopt):
     for name in ("a", "b"):
         side.create("WebApp", name, annotations={LAST: "{}"})

@@ -200,3 +200,10 @@ def test_a_load_has_only_the_kopf_handlers_of_its_own_files(write, opkit_command
     write(a=KOPF, b=GOOD)
     assert "kopf" in opkit_command("check", "a.py").stdout
     assert "kopf" not in opkit_command("check", "b.py").stdout
+
+
+def test_an_opkit_handler_that_takes_a_kopf_index_is_rejected(write, opkit_command):
+    write(handlers=GOOD + "import kopf\n@kopf.index('pods', id='webapp')\ndef pods(**_): ...\n")
+    result = opkit_command("check", "handlers.py")
+    assert result.exit_code == 1
+    assert "web() takes webapp, which is a kopf index" in result.stdout
