@@ -39,6 +39,8 @@ OPTIONAL_MODULES = {
     "opkit.backlog",
     "opkit._cli.summary",
     "opkit._cli.until_idle",
+    "opkit._runtime.kopf",
+    "opkit._registry.predicates.kopf_state",
     "opkit._runtime.manager.cached_shards",
     "opkit._runtime.manager.handover",
     "opkit._leaderelection.custom",
