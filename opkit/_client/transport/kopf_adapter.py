@@ -280,7 +280,7 @@ class Shared:
     def activity_arguments(self, one: Registered) -> dict[str, Any]:
         """Return the arguments for the first attempt of a login or probe handler."""
         cause = causes.ActivityCause(
-            logger=logging.getLogger(f"kopf.activities.{one.handler.activity.value}"),
+            logger=logging.getLogger("kopf.activities").getChild(one.handler.activity.value),
             activity=one.handler.activity,
             settings=self.settings,
             indices=self.indexers.indices,

@@ -2,7 +2,7 @@
 Record on a terminating object which cleanups have succeeded, while kopf's finalizer holds it.
 
 A finalizer can't be added to a terminating object, so kopf's finalizer stands in for those of opkit's that the object
-never got. Without the record, they could not be told from those that have succeeded and were removed.
+never got. Without the record, they could not be distinguished from those that have succeeded and were removed.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import resource
 import subprocess
 import sys
@@ -92,6 +93,7 @@ def run(folder, *options):
         capture_output=True,
         text=True,
         timeout=120,
+        env={**os.environ, "MALLOC_ARENA_MAX": "1"},  # glibc would reserve 64 MB of it for each thread
         preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_AS, (10**9, 10**9)),
     )
 
