@@ -24,8 +24,9 @@ SEED = os.environ.get("OPKIT_APPLY_SEED", "0")
 RESTARTS, CASES = 10, 25
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def custom_kinds(prepared):
+    """Install the CRDs once per server: a worker may return to this module after it has run others."""
     parts, blobs = definition("parts", "Part"), definition("blobs", "Blob")
     parts["spec"]["versions"][0].update(schema={"openAPIV3Schema": PART_SCHEMA}, subresources={"status": {}})
     blobs["spec"]["versions"][0].pop("subresources", None)
