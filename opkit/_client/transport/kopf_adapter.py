@@ -26,7 +26,7 @@ from kopf._cogs.aiokits import aioenums, aiotoggles
 from kopf._cogs.clients import api, auth, errors, watching
 from kopf._cogs.structs import credentials, ephemera, references
 from kopf._core.actions import execution, invocation, lifecycles, progression
-from kopf._core.engines import activities, indexing, posting
+from kopf._core.engines import activities, daemons, indexing, posting
 from kopf._core.intents import causes, handlers, registries
 from kopf._core.reactor import inventory, orchestration, processing
 
@@ -302,6 +302,8 @@ class Engine:
         self._insights = references.Insights()
         self._command: Coroutine[Any, Any, None] | None = None
         self._memories = inventory.ResourceMemories()
+        self._forgotten: dict[int, daemons.DaemonsMemory] = {}
+        """The daemons and timers of deleted objects, until they have ended."""
 
     async def spawn(
         self,
@@ -326,7 +328,7 @@ class Engine:
         identity: Any = "opkit"  # used only for peering
         # kopf has no other way to pass a processor than to replace its orchestrator with a "command".
         self._command = command = orchestration.orchestrator(
-            processor=wrap(process),
+            processor=wrap(functools.partial(self._process, process)),
             settings=shared.settings,
             identity=identity,
             insights=self._insights,
@@ -351,6 +353,31 @@ class Engine:
             vars(loop).pop("add_signal_handler", None)
         poster = posting.poster(settings=shared.settings, backbone=self._insights.backbone, event_queue=events)
         return [*tasks, loop.create_task(poster, name="poster of events")]
+
+    async def _process(self, process: Process, **options: Any) -> str | None:
+        """
+        Let kopf handle a watch event, and stop the daemons and timers of a deleted object.
+
+        kopf stops them only if it sees a deletion timestamp, and otherwise forgets them while they are running.
+        """
+        event = options["raw_event"]
+        if event["type"] != "DELETED":
+            return await process(**options)
+        memory = (await self._memories.recall(event["object"], memobase=self._shared.memo)).daemons_memory
+        self._forgotten[id(memory)] = memory
+
+        def forget(_: object = None) -> None:
+            if all(daemon.task.done() for daemon in memory.running_daemons.values()):
+                self._forgotten.pop(id(memory), None)
+
+        try:
+            return await process(**options)  # it may start daemons even for this event
+        finally:
+            for task, delay in _stop(memory, kopf.DaemonStoppingReason.RESOURCE_DELETED, math.inf).items():
+                task.add_done_callback(forget)
+                if delay is not None and delay < math.inf:
+                    task.get_loop().call_later(delay, _cancel_once, task)
+            forget()
 
     @property
     def resources(self) -> Collection[kopf.Resource] | None:
@@ -385,16 +412,33 @@ class Engine:
         Each has the seconds after which kopf would cancel it when exiting, or `None` for a timer.
         """
         found: dict[asyncio.Task[Any], float | None] = {}
-        for memory in self._memories.iter_all_daemon_memories():
-            memory.idle_reset_time = math.inf  # a timer without an interval waits for this, even once it is stopped
-            for daemon in memory.running_daemons.values():
-                daemon.stopper.set(reason=kopf.DaemonStoppingReason.OPERATOR_EXITING)
-                handler, delay = daemon.handler, None
-                if isinstance(handler, handlers.DaemonHandler):
-                    is_cancelled = handler.cancellation_timeout is not None
-                    delay = (handler.cancellation_backoff or 0) + (0 if is_cancelled else HUNG_TASK_TIMEOUT)
-                found[daemon.task] = delay
+        for memory in (*self._memories.iter_all_daemon_memories(), *self._forgotten.values()):
+            found |= _stop(memory, kopf.DaemonStoppingReason.OPERATOR_EXITING, HUNG_TASK_TIMEOUT)
         return found
+
+
+def _stop(
+    memory: daemons.DaemonsMemory, reason: kopf.DaemonStoppingReason, timeout: float
+) -> dict[asyncio.Task[Any], float | None]:
+    """
+    Set `stopped` for an object's daemons and timers, and return their tasks with the seconds until they are cancelled.
+
+    A daemon without a `cancellation_timeout` gets `timeout` more seconds. A timer has `None`.
+    """
+    found: dict[asyncio.Task[Any], float | None] = {}
+    memory.idle_reset_time = math.inf  # a timer without an interval waits for this, even once it is stopped
+    for daemon in memory.running_daemons.values():
+        daemon.stopper.set(reason=reason)
+        handler, delay = daemon.handler, None
+        if isinstance(handler, handlers.DaemonHandler):
+            delay = (handler.cancellation_backoff or 0) + (timeout if handler.cancellation_timeout is None else 0)
+        found[daemon.task] = delay
+    return found
+
+
+def _cancel_once(task: asyncio.Task[Any]) -> None:
+    if not task.cancelling():
+        task.cancel()
 
 
 HUNG_TASK_TIMEOUT = 5.0

@@ -35,6 +35,7 @@ USED = {
     "kopf._core.actions.lifecycles": ["all_at_once"],
     "kopf._core.actions.progression": ["_get_basetime"],
     "kopf._core.engines.activities": ["run_activity", "ActivityError"],
+    "kopf._core.engines.daemons": ["DaemonsMemory"],
     "kopf._core.engines.indexing": ["OperatorIndexers", "Index"],
     "kopf._core.engines.posting": ["poster", "settings_var"],
     "kopf._core.intents.causes": ["Activity", "ActivityCause", "DaemonCause", "WebhookType"],

@@ -204,6 +204,62 @@ def test_shutdown_waits_only_for_work_in_progress(event_injector, write, source,
     assert op.now == 1 + seconds
 
 
+def force_delete(op, thing):
+    """Delete an object so that no watch event has a deletion timestamp."""
+    with op.burst():
+        op.modify(thing, {"metadata": {"finalizers": None}})
+        op.delete(thing)
+
+
+@pytest.mark.parametrize(
+    ("source", "seconds"),
+    [
+        ("@kopf.daemon(*THINGS)\ndef f(stopped, **_): stopped.wait(); note('end')", 0),
+        ("@kopf.daemon(*THINGS)\nasync def f(stopped, **_): await stopped.wait(); note('end')", 0),
+        ("@kopf.daemon(*THINGS)\nasync def f(stopped, **_): await stopped.wait(); await slowly(20)", 20),
+        (
+            "@kopf.daemon(*THINGS, cancellation_backoff=7, cancellation_timeout=9)\nasync def f(**_): await slowly(99)",
+            7,
+        ),
+    ],
+    ids=["sync", "async", "slow", "cancelled"],
+)
+def test_daemons_stop_if_their_object_is_deleted_without_a_deletion_timestamp(
+    event_injector, write, notes, source, seconds
+):
+    slowly = """
+        async def slowly(seconds):
+            try:
+                await asyncio.sleep(seconds)
+            finally:
+                note("end")
+    """
+    op = event_injector(write(slowly, source))
+    force_delete(op, op.add("things", "a"))
+    if seconds:
+        op.advance(seconds - 1)
+        assert notes() == []
+    op.advance(1.5)
+    assert notes() == ["end"]
+
+
+def test_timers_stop_if_their_object_is_deleted_without_a_deletion_timestamp(event_injector, write, notes):
+    op = event_injector(write("@kopf.timer(*THINGS, interval=10)\ndef f(**_): note('tick')"))
+    force_delete(op, op.add("things", "a"))
+    op.advance(60)
+    assert notes() == ["tick"]
+
+
+def test_shutdown_waits_for_the_daemon_of_a_deleted_object(event_injector, write, notes, caplog):
+    source = (
+        "@kopf.daemon(*THINGS)\nasync def f(stopped, **_): await stopped.wait(); await asyncio.sleep(4); note('end')"
+    )
+    op = event_injector(write(source))
+    force_delete(op, op.add("things", "a"))
+    op.close()
+    assert notes() == ["end"] and warnings(caplog) == []
+
+
 @pytest.mark.rule("22.5")
 def test_losing_leadership_cancels_handlers_daemons_and_their_tasks_but_not_those_of_startup(
     event_injector, write, notes
