@@ -13,12 +13,13 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.triggers import Trigger
 from opkit.testing._cluster_edits import as_received, describe
+from opkit.testing._connection import ProcessConnection
 from opkit.testing._convergence import check, recorded
 from opkit.testing._failures import NotSettled
 from opkit.testing._gates import Gate, Gates
 from opkit.testing._harness import Harness
 from opkit.testing._observations import Observations
-from opkit.testing._process import Process, ProcessConnection, copy_of
+from opkit.testing._process import Process, copy_of
 from opkit.testing._recorder import KOPF
 from opkit.testing._references import Reference, ResourceName, UnknownResource
 from opkit.testing._sources import HandlerModules, Handlers

@@ -8,7 +8,7 @@ import pytest
 
 import opkit
 from opkit.testing import FakeEventInjector
-from opkit.testing._process import ProcessConnection
+from opkit.testing._connection import ProcessConnection
 from tests.support import ROOT
 
 FAULTS = ["error", "lost response", "kill before", "kill after"]

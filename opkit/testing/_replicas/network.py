@@ -31,8 +31,8 @@ from opkit._core.api.protocol import Batch, Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.handlers.run import current_run
 from opkit.errors import ApiError
+from opkit.testing._connection import ProcessConnection
 from opkit.testing._guesses import PlaceholderCrds
-from opkit.testing._process import ProcessConnection
 from opkit.testing._usage import REQUESTS
 
 

@@ -4,8 +4,9 @@ import pytest
 
 import opkit
 from opkit.errors import ApiError
+from opkit.testing._connection import ProcessConnection
 from opkit.testing._gates import Gates
-from opkit.testing._process import Process, ProcessConnection
+from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
 
 WEBAPPS = ("example.com", "v1", "webapps")

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import opkit
-from opkit.testing._process import ProcessConnection
+from opkit.testing._connection import ProcessConnection
 from tests.unit.runtime.sources.test_references import triggered_by
 from tests.unit.workqueue.backends.group import Group
 

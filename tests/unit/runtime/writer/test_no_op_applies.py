@@ -11,7 +11,7 @@ import opkit
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.writes.options import Options
 from opkit._client.injected.writes import parse_write
-from opkit.testing._process import ProcessConnection
+from opkit.testing._connection import ProcessConnection
 
 APPS = ("example.com", "v1", "apps")
 APP = ("apps", "a")

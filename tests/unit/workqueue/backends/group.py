@@ -10,8 +10,9 @@ from opkit import Settings
 from opkit._core.config.settings import Role
 from opkit._workqueue.backends.memory import Data, MemoryBacklog
 from opkit.testing import FakeEventInjector
+from opkit.testing._connection import ProcessConnection
 from opkit.testing._gates import Gates
-from opkit.testing._process import Process, ProcessConnection
+from opkit.testing._process import Process
 
 _OWNER = contextvars.ContextVar("owner", default=None)
 

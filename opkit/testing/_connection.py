@@ -1,0 +1,91 @@
+"""Connect a simulated operator process to the simulated API server."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from opkit._apiserver.cluster import SimulatedCluster
+from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.store import ClusterStore
+from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._runtime.observers.observer import Write
+from opkit.errors import ApiError
+from opkit.testing._guesses import PlaceholderCrds
+from opkit.testing._usage import REQUESTS
+
+if TYPE_CHECKING:
+    from opkit.testing._http.messages import Response
+
+T = TypeVar("T")
+
+
+class ProcessConnection(SimulatedCluster):
+    """Act as one simulated operator process's client of the simulated API server, until that process is killed."""
+
+    is_cut = False
+
+    pending_watches = 0
+    """The number of watch requests that are still awaiting their response."""
+
+    def __init__(self, store: ClusterStore, guesses: PlaceholderCrds | None = None, **options: Any) -> None:
+        super().__init__(store, **options)
+        self._guesses = guesses
+        self.http_watches: set[asyncio.Task[None]] = set()
+        """The tasks that serve the watches of kopf and of handlers' own clients."""
+        self.on_write: Callable[[Write], None] = lambda write: None
+        """A callback for the writes of kopf and of handlers' own clients."""
+
+    def learn(self, selector: ResourceSelector) -> None:
+        """Correct the guessed names of a placeholder CRD, so that the simulated cluster serves this resource."""
+        if self._guesses is not None:
+            self._guesses.learn(selector)
+
+    async def resolve(self, selector: ResourceSelector) -> Resource:
+        self.learn(selector)
+        return await super().resolve(selector)
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        payload: Any = None,
+        params: Mapping[str, str] | None = None,
+        media_type: str = "application/json",
+        user_agent: str | None = None,
+        backoffs: Sequence[float] | None = None,
+        total: float | None = None,
+    ) -> Response:
+        """Send one of kopf's HTTP requests, once, and return the response. Raises `ApiError`."""
+        from opkit.testing._http import client  # imports aiohttp, which only such operators need
+
+        headers = {"Content-Type": media_type, "User-Agent": user_agent or "opkit"}
+        return await client.request(self, method, path, payload, params, headers, total)
+
+    async def discover(self, read: Callable[[], T]) -> T:
+        """Send a request that names no resource, and return what `read` returns when it arrives."""
+        await asyncio.sleep(0)
+        return read()
+
+    def request_now(
+        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T]
+    ) -> T:
+        """Execute a request for a caller that blocks the event loop, and for which no time can pass."""
+        REQUESTS.note(verb, resource, subresource)
+        return self._execute(self.faults.take(verb, resource.plural, subresource), resource, request)
+
+    def cut(self) -> None:
+        """Make all further API requests fail, because the simulated process was killed."""
+        self.is_cut = True
+
+    async def _request(self, verb: str, resource: Resource, subresource: str | None, request: Any) -> Any:
+        self.check()
+        REQUESTS.note(verb, resource, subresource)
+        return await super()._request(verb, resource, subresource, request)
+
+    def check(self) -> None:
+        """Raise `ApiError` if the process was killed."""
+        if self.is_cut:
+            raise ApiError.of(0, message="the simulated operator process was killed")
