@@ -11,8 +11,6 @@ from opkit._registry.plan.parts import KopfHandler
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path
 
-_WEBHOOKS = ("validate", "mutate")
-
 
 def watched_kinds(plan: Plan, kinds: Kinds) -> Iterator[tuple[KopfHandler, RbacKind]]:
     """Yield each kopf handler with the resource that kopf watches for it, if that is known without a cluster."""
@@ -32,7 +30,7 @@ def notes(plan: Plan, kinds: Kinds, installation: Installation) -> Iterator[str]
             unknown.setdefault(handler.target, (handler, reason))
     for handler, reason in unknown.values():
         yield f"{short_path(handler.file)}:{handler.line}: no RBAC rules for the kopf handler {handler.name}: {reason}"
-    if any(handler.kind in _WEBHOOKS for handler in plan.kopf_handlers):
+    if any(handler.is_webhook for handler in plan.kopf_handlers):
         yield (
             "kopf's admission webhooks need a Service, a certificate and a webhook configuration, which are not "
             "generated; with settings.admission.managed, declare create and patch on both kinds of webhook "
@@ -48,7 +46,7 @@ def notes(plan: Plan, kinds: Kinds, installation: Installation) -> Iterator[str]
 
 
 def _watching(plan: Plan) -> list[KopfHandler]:
-    return [handler for handler in plan.kopf_handlers if handler.target and handler.kind not in _WEBHOOKS]
+    return [handler for handler in plan.kopf_handlers if handler.needs_watch]
 
 
 def _why_unknown(handler: KopfHandler, kinds: Kinds) -> str | None:

@@ -225,6 +225,16 @@ class KopfHandler:
             source.kind, name, declaration.function, place.file, place.line, source.resource, source.target, source
         )
 
+    @property
+    def is_webhook(self) -> bool:
+        """Return whether kopf calls the handler for admission requests."""
+        return self.kind in ("validate", "mutate")
+
+    @property
+    def needs_watch(self) -> bool:
+        """Return whether kopf watches the handler's resources."""
+        return bool(self.target) and not self.is_webhook
+
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Parts:

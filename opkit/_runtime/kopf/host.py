@@ -41,8 +41,6 @@ logger = logging.getLogger("opkit.operator")
 
 T = TypeVar("T")
 
-_WEBHOOKS = ("validate", "mutate")
-
 # After these errors, `kopf run` exits and relies on the kubelet to restart it.
 _API_ERRORS = (*kopf_adapter.API_ERRORS, aiohttp.ClientError, TimeoutError)
 
@@ -93,7 +91,7 @@ class KopfHost:
     ) -> None:
         self.handlers = list(handlers)
         self.settings: kopf.OperatorSettings = settings.kopf
-        self.registry = kopf.OperatorRegistry()
+        self._registry = kopf.OperatorRegistry()
         """The handlers of objects, which every reactor uses."""
         self.calls = calls
         self._own_settings = settings
@@ -118,7 +116,7 @@ class KopfHost:
                 raise StartupError(message) from error
         self.handlers += added
         self._shared.add_indices(one.source for one in self.handlers)
-        self.registry = self._registry_of(one for one in self.handlers if one.target)
+        self._registry = self._registry_of(one for one in self.handlers if one.target)
         if conflicts.relies_on_peering(self._own_settings):
             conflicts.check_peering_settings(self.settings.peering)
         self._announce()
@@ -138,7 +136,8 @@ class KopfHost:
     def _announce(self) -> None:
         names = [f"{one.name} ({one.kind})" for one in self.handlers]
         logger.info("Hosting %d kopf handler%s: %s.", len(names), "" if len(names) == 1 else "s", ", ".join(names))
-        if self._of_kind(*_WEBHOOKS) and self._own_settings.leader_election.mode is not LeaderElectionMode.NONE:
+        has_webhooks = any(one.is_webhook for one in self.handlers)
+        if has_webhooks and self._own_settings.leader_election.mode is not LeaderElectionMode.NONE:
             logger.warning(
                 "Only the leader serves kopf's admission webhooks, so requests that reach a standby replica fail; "
                 "run one replica, or move the webhooks to a separate deployment."
@@ -186,7 +185,7 @@ class KopfHost:
             self._reactor = reactor = Reactor(
                 self._shared, self.calls, executor, self._lead, cluster, guard, self._listed.add
             )
-            error = await reactor.run(self.registry, namespaces)
+            error = await reactor.run(self._registry, namespaces)
             if error is not None and not isinstance(error, _API_ERRORS):
                 raise StartupError(f"kopf has stopped: {describe(error)}") from error
             if error is not None:
@@ -266,7 +265,7 @@ class KopfHost:
         )
 
     def _watching(self) -> list[KopfHandler]:
-        return [one for one in self.handlers if one.target and one.kind not in _WEBHOOKS]
+        return [one for one in self.handlers if one.needs_watch]
 
     def unserved(self) -> list[str]:
         """Return the resources that handlers name, but that kopf's API discovery has not found."""
