@@ -99,6 +99,15 @@ def test_terminating_object_stays_until_the_moved_cleanup_has_succeeded(start, s
     assert not kopf_complaints(caplog)
 
 
+def test_rolled_back_finalizer_still_runs_for_the_objects_that_have_it(start, shared):
+    op = start(MOVED, remaining(REMAINING["delete"]))
+    web = op.add("webapps", "shop", finalizers=[OURS], labels={"no-cleanup": ""})
+    op.settle()
+    op.delete(web)
+    op.settle()
+    assert not op.exists(web) and shared.calls == {"cleanup": 1, "kopf": 1}
+
+
 @pytest.mark.parametrize("kind", REMAINING)
 @pytest.mark.rule("22.10")
 def test_live_object_is_never_without_a_finalizer(start, shared, caplog, kind):
