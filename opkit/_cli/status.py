@@ -42,7 +42,8 @@ def status(client: StatusClient, output: str) -> None:
 def status_sections(found: dict[str, Any]) -> Iterator[str]:
     """Yield the text sections that `opkit status` prints, most important first."""
     yield "\n".join(_headline(found["operator"]))
-    yield table([_HEAD, *map(_controller, found["controllers"])])
+    if found["controllers"]:
+        yield table([_HEAD, *map(_controller, found["controllers"])])
     if found["running"]:
         now = datetime.datetime.fromisoformat(found["operator"]["time"])
         rows = [_run(one, now) for one in sorted(found["running"], key=lambda one: str(one["since"]))]
@@ -64,6 +65,8 @@ def _headline(operator: dict[str, Any]) -> Iterator[str]:
         f"Up {duration(operator['uptime'])}."
     )
     yield from (f"Process {one['process']} {one['silence']}." for one in several if one["silence"])
+    if hosted := operator.get("kopf_handlers"):  # older operators don't send it
+        yield f"It hosts {hosted} kopf handler{'' if hosted == 1 else 's'}, whose work appears only in the log."
     if operator["lag"] >= _LATE:
         yield f"The event loop lags by {duration(operator['lag'])}; see the log for the code that blocks it."
 

@@ -59,11 +59,13 @@ def _version() -> str:
 
 def _operator(operator: Operator, started_at: float, lag: float) -> dict[str, Any]:
     now = readiness(operator)
+    hosted = operator._internals.kopf.handlers if operator._internals.kopf is not None else []
+    files = [handler.file for handler in operator.plan.handlers()] + [handler.file for handler in hosted]
     return {
         "name": operator.settings.name,
         "version": _version(),
         "pid": os.getpid(),
-        "files": sorted({short_path(handler.file) for handler in operator.plan.handlers()}),
+        "files": sorted({short_path(file) for file in files}),
         "ready": now.is_ready,
         "phase": now.phase,
         "reason": now.reason,
@@ -72,6 +74,7 @@ def _operator(operator: Operator, started_at: float, lag: float) -> dict[str, An
         "time": operator.clock.wall().isoformat(timespec="milliseconds"),
         "uptime": round(operator.clock.now() - started_at, 3),
         "lag": round(lag, 4),
+        "kopf_handlers": len(hosted),
     }
 
 

@@ -8,6 +8,7 @@ import pytest
 
 import opkit
 from opkit.testing._ports import free_port
+from tests.integration.cli.test_run import run
 from tests.integration.hosting.conftest import ELECTED, WIDGETS, http
 from tests.support.client import eventually
 
@@ -171,6 +172,13 @@ def show(memo, **_):
 
 
 @pytest.mark.rule("22.9")
+def test_status_counts_the_kopf_handlers(start, tmp_path):
+    port = free_port()
+    start(CREATE, "--page", f"127.0.0.1:{port}").wait("<create w1>")
+    output = run(tmp_path, "status", "--url", f"http://127.0.0.1:{port}").stdout
+    assert "(handlers.py, " in output and "It hosts 1 kopf handler," in output and "CONTROLLER" not in output
+
+
 def test_until_idle_waits_for_kopfs_retries_but_not_for_timers_or_daemons(start):
     source = """
 @kopf.on.create(*WIDGETS)
