@@ -11,8 +11,9 @@ from typing import Any, Self
 import aiohttp
 
 from opkit._client.injected.clients import OnWrite
-from opkit._client.injected.writes import parse_write
+from opkit._client.injected.writes import is_rejection, parse_write
 from opkit._client.transport.fence import Fence, is_write
+from opkit._core.api.secret_errors import is_secret_path, redacted_response
 from opkit.testing._http.messages import Response
 from opkit.testing._libraries.destination import SERVER, Destination, destination_of, no_connections
 
@@ -53,7 +54,7 @@ def injected_client(fence: Fence, on_write: OnWrite) -> Any:
 
 
 class _SharedSession:
-    """Check the leadership before each write, and report the write afterwards, as the client in production does."""
+    """Check the leadership before each write, report the write, and redact errors, as the client in production does."""
 
     def __init__(self, fence: Fence, on_write: OnWrite) -> None:
         self._fence = fence
@@ -70,9 +71,12 @@ class _SharedSession:
             status = response.status
             if write is not None and status < 300:
                 write.confirm(await response.read())
+            elif status >= 400 and is_secret_path(url):
+                body = redacted_response(await response.read(), options.get("data")).encode()
+                return _Response(method, Response(status, body, response.headers))
             return response
         finally:
-            if write is not None and not 300 <= status < 500:
+            if write is not None and not is_rejection(status):
                 self._on_write(write)
 
     async def close(self) -> None:

@@ -397,6 +397,23 @@ def test_an_injected_async_client_uses_the_simulated_cluster(start):
     assert configmaps(op) == ["a", "b"]
 
 
+@pytest.mark.rule("21.1")
+def test_an_injected_async_client_redacts_errors_for_secrets(start):
+    pytest.importorskip("kubernetes_asyncio")
+    op, _ = start("""
+        from kubernetes_asyncio import client
+
+        @opkit.reconcile(*THINGS)
+        async def reconcile(api: client.ApiClient):
+            core = client.CoreV1Api(api)
+            await core.create_namespaced_secret("default", {"metadata": {"name": "db"}, "data": {"a": "c3dvcmRmaXNo"}})
+            await core.patch_namespaced_secret("db", "default", {"metadata": {"annotations": {"a": 1}}})
+    """)
+    op.drain()
+    error = op.calls()[0].error
+    assert error.status == 422 and "<redacted>" in str(error) and "c3dvcmRmaXNo" not in str(vars(error))
+
+
 def test_without_kopf_handlers_a_test_can_choose_the_server(start, embedded_cluster, monkeypatch):
     monkeypatch.setenv("KUBECONFIG", str(embedded_cluster.kubeconfig))
     op, _ = start(connect("pykube from_file"), MIGRATED)
