@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Collection, Iterable
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.resource import TrackedResource
@@ -47,9 +47,6 @@ from opkit._workqueue.coordinator import ControllerQueue, Serve
 from opkit._workqueue.queue import Added, InMemoryQueue, Queue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 from opkit.errors import ApiError, is_not_leading
-
-if TYPE_CHECKING:
-    pass
 
 # Seconds to wait for our watch to deliver an object that another process has already seen.
 _WATCH_LAG = 1.0
