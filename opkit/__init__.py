@@ -52,12 +52,14 @@ from opkit._registry.decorators import (
 )
 from opkit._registry.plan.plan import Plan
 from opkit._registry.registry import Registry
+from opkit._registry.webhook_decorators import convert, mutate, validate
 from opkit.errors import (
     AlreadyExists,
     AlreadyOwned,
     ApiError,
     Conflict,
     CredentialsError,
+    Denied,
     Forbidden,
     Invalid,
     InvalidObject,
@@ -81,7 +83,7 @@ if TYPE_CHECKING:
     from opkit._leaderelection.shard_ownership import Scope, Shards
     from opkit._runtime.handlers.blocking_cluster import BlockingCluster
     from opkit._runtime.handlers.cluster import Cluster
-    from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Secondary, Stopping
+    from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Secondary, Stopping, UserInfo
     from opkit._runtime.operator import Operator
 
 __all__ = [
@@ -98,6 +100,7 @@ __all__ = [
     "CredentialsError",
     "CustomLead",
     "DeleteReason",
+    "Denied",
     "Elector",
     "Event",
     "Forbidden",
@@ -138,8 +141,10 @@ __all__ = [
     "TooManyRequests",
     "Trigger",
     "Unreachable",
+    "UserInfo",
     "WatchStrategy",
     "column",
+    "convert",
     "create_only",
     "delete",
     "failure",
@@ -147,6 +152,7 @@ __all__ = [
     "finalizer",
     "is_ready",
     "login",
+    "mutate",
     "poll",
     "probe",
     "rbac",
@@ -159,6 +165,7 @@ __all__ = [
     "shutdown",
     "startup",
     "success",
+    "validate",
     "watch",
 ]
 
@@ -174,6 +181,7 @@ _ON_DEMAND = {
     **dict.fromkeys(("column", "scale"), "opkit._core.crd.columns"),
     **dict.fromkeys(("Scope", "Shards"), "opkit._leaderelection.shard_ownership"),
     **dict.fromkeys(("Event", "Memo", "Patch", "Requeue", "Secondary", "Stopping"), "opkit._runtime.handlers.values"),
+    "UserInfo": "opkit._runtime.handlers.values",
 }
 _SUBMODULES = ("backlog", "metrics", "observer", "queue", "settings")
 

@@ -450,6 +450,32 @@ class PermanentError(Exception):
     """
 
 
+class Denied(Exception):
+    """
+    Reject an admission request. Raise this in a function decorated with `@opkit.validate` or `@opkit.mutate`.
+
+    The client gets `message` and the HTTP `status`, which must be from 400 to 499. `causes` are pairs of field path and
+    message, for clients that show errors by field.
+
+    ```python
+    def check(spec):
+        if spec["replicas"] % 2 == 0:
+            raise opkit.Denied("replicas must be odd", status=422, causes=[("spec.replicas", "must be odd")])
+    ```
+    """
+
+    def __init__(self, message: str, status: int = 403, causes: Iterable[tuple[str, str]] = ()) -> None:
+        if not isinstance(status, int) or not 400 <= status <= 499:
+            raise ValueError(f"the status of opkit.Denied must be from 400 to 499, not {status!r}")
+        pairs = list(causes)
+        if not all(isinstance(one, tuple | list) and len(one) == 2 for one in pairs):
+            raise TypeError("the causes of opkit.Denied must be a list of (field, message) pairs")
+        super().__init__(message)
+        self.message = str(message)
+        self.status = int(status)
+        self.causes = tuple((str(field), str(text)) for field, text in pairs)
+
+
 def is_temporary(error: BaseException | None) -> bool:
     """Return whether an error is opkit's or kopf's `TemporaryError`."""
     return _is_named(error, "TemporaryError")

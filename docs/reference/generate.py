@@ -34,6 +34,9 @@ ROLES = {
     "poll": HandlerRole.POLL,
     "poll with each": HandlerRole.POLL_EACH,
     "startup, shutdown, probe": HandlerRole.ACTIVITY,
+    "validate": HandlerRole.VALIDATE,
+    "mutate": HandlerRole.MUTATE,
+    "convert": HandlerRole.CONVERT,
 }
 # The other members of these classes serve opkit itself, or are described elsewhere.
 MEMBERS = {

@@ -82,7 +82,7 @@ _OPKIT_LOGGERS = (
     "opkit.cluster", "opkit.coordinator", "opkit.discovery", "opkit.doors", "opkit.events",
     "opkit.finalizers", "opkit.lease", "opkit.metrics", "opkit.objects", "opkit.operator", "opkit.polling",
     "opkit.run", "opkit.secondary", "opkit.sieve", "opkit.simulation", "opkit.store", "opkit.stream", "opkit.testing",
-    "opkit.watchdog", "opkit.watches",
+    "opkit.watchdog", "opkit.watches", "opkit.webhooks",
 )  # fmt: skip
 
 

@@ -78,9 +78,19 @@ _KNOWN_ELSEWHERE = {
     "kind": "positional arguments, as in ('example.com', 'v1', 'WebApp')",
 }
 
+_KOPF_WEBHOOK_OPTIONS = {
+    "id": "name=",
+    "ignore_failures": 'on_failure="ignore"',
+    "side_effects": "dry_run_safe=False",
+    **dict.fromkeys(("annotations", "field", "value"), "when=, with a function that checks the object"),
+}
 
 # Example arguments for decorators that do not name a reconciled resource.
-_EXAMPLES = {"rbac": "('secrets', verbs=['get'])", "references": "('secrets', of='webapps')"}
+_EXAMPLES = {
+    "rbac": "('secrets', verbs=['get'])",
+    "references": "('secrets', of='webapps')",
+    "convert": "('example.com', 'webapps', from_='v1alpha1', to='v1')",
+}
 
 
 def recording_mistakes(decorator: Callable[P, R]) -> Callable[P, R]:
@@ -164,7 +174,7 @@ def reconcile(
         patch.status["url"] = f"https://{spec['host']}"
     ```
     """
-    return _declaring(ReconcileDeclaration, locals())
+    return declaring(ReconcileDeclaration, locals())
 
 
 @recording_mistakes
@@ -185,7 +195,7 @@ def delete(
         logger.info("%s is gone (%s)", name, reason)
     ```
     """
-    return _declaring(DeleteDeclaration, locals())
+    return declaring(DeleteDeclaration, locals())
 
 
 @recording_mistakes
@@ -213,7 +223,7 @@ def finalizer(
         await cluster.delete("configmaps", f"route-{name}", namespace="gateway", missing_ok=True)
     ```
     """
-    return _declaring(FinalizerDeclaration, locals())
+    return declaring(FinalizerDeclaration, locals())
 
 
 @recording_mistakes
@@ -245,7 +255,7 @@ def secondary(
         return [labels["example.com/webapp"]] if "example.com/webapp" in labels else []
     ```
     """
-    return _declaring(SecondaryDeclaration, locals())
+    return declaring(SecondaryDeclaration, locals())
 
 
 @recording_mistakes
@@ -270,7 +280,7 @@ def references(
         return spec.get("tlsSecretName")
     ```
     """
-    return _declaring(ReferenceDeclaration, locals())
+    return declaring(ReferenceDeclaration, locals())
 
 
 @recording_mistakes
@@ -300,7 +310,7 @@ def poll(
         return socket.gethostbyname(spec["host"])
     ```
     """
-    return _declaring(PollDeclaration, locals())
+    return declaring(PollDeclaration, locals())
 
 
 @recording_mistakes
@@ -318,7 +328,7 @@ def startup(*, registry: Registry | None = None) -> Callable[[F], F]:
         settings.parallel.limit = 20
     ```
     """
-    return _declaring(ActivityDeclaration, locals(), activity=Activity.STARTUP)
+    return declaring(ActivityDeclaration, locals(), activity=Activity.STARTUP)
 
 
 @recording_mistakes
@@ -334,7 +344,7 @@ def shutdown(*, registry: Registry | None = None) -> Callable[[F], F]:
         await memo.session.close()
     ```
     """
-    return _declaring(ActivityDeclaration, locals(), activity=Activity.SHUTDOWN)
+    return declaring(ActivityDeclaration, locals(), activity=Activity.SHUTDOWN)
 
 
 @recording_mistakes
@@ -357,7 +367,7 @@ def login(*, registry: Registry | None = None) -> Callable[[F], F]:
         return kopf.ConnectionInfo(server=os.environ["API_URL"], token=os.environ["API_TOKEN"])
     ```
     """
-    return _declaring(ActivityDeclaration, locals(), activity=Activity.LOGIN)
+    return declaring(ActivityDeclaration, locals(), activity=Activity.LOGIN)
 
 
 @recording_mistakes
@@ -374,7 +384,7 @@ def probe(*, id: str | None = None, registry: Registry | None = None) -> Callabl
         return "1.4.2"
     ```
     """
-    return _declaring(ActivityDeclaration, locals(), activity=Activity.PROBE)
+    return declaring(ActivityDeclaration, locals(), activity=Activity.PROBE)
 
 
 @recording_mistakes
@@ -417,13 +427,13 @@ def event_filter(kind: FilterKind) -> Callable[..., Callable[[F], F]]:
     def declare(
         *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None
     ) -> Callable[[F], F]:
-        return _declaring(FilterDeclaration, locals(), kind=kind)
+        return declaring(FilterDeclaration, locals(), kind=kind)
 
     declare.__name__ = f"filter.{kind}"
     return recording_mistakes(declare)
 
 
-def _declaring(form: type[Declaration], given: dict[str, Any], **fixed: Any) -> Callable[[F], F]:
+def declaring(form: type[Declaration], given: dict[str, Any], **fixed: Any) -> Callable[[F], F]:
     """
     Return a decorator that adds the decorated function to the registry, as a `Declaration` of the class `form`.
 
@@ -460,6 +470,8 @@ def _unknown_option(decorator: str, name: str, options: list[str]) -> str:
     close = difflib.get_close_matches(name, options, n=1)
     if decorator in ("secondary", "references") and name in ("label_selector", "field_selector", "metadata_only"):
         return f"{message}; pass it to opkit.watch, as in @opkit.{decorator}(opkit.watch('secrets', {name}=...), ...)"
+    if decorator in ("validate", "mutate") and name in _KOPF_WEBHOOK_OPTIONS:
+        return f"{message}; you may be looking for {_KOPF_WEBHOOK_OPTIONS[name]}"
     if name in _KNOWN_ELSEWHERE:
         return f"{message}; you may be looking for {_KNOWN_ELSEWHERE[name]}"
     if close:

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from opkit._runtime.controller.served_resource import ServedResource
     from opkit._runtime.kopf.host import KopfHost
     from opkit._runtime.manager.manager import Manager
+    from opkit._runtime.webhooks.host import WebhookHost
     from opkit._workqueue.queue_client import QueueClient
 
 ResourceName = str | Collection[str] | type
@@ -26,6 +27,8 @@ class Internals:
         self.counters = counters
         self.manager: Manager | None = None
         """The manager that runs the operator's components, or `None` until `Operator.run` is called."""
+        self.webhooks: WebhookHost | None = None
+        """The host of the operator's admission and conversion webhooks, if it has any."""
 
     @property
     def queue_client(self) -> QueueClient | None:

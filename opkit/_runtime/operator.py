@@ -295,6 +295,10 @@ class Operator:
             (one.metrics_name, one.reconcile.name) for resource in self.plan.resources for one in resource.controllers
         )
         self._internals = Internals(counters)
+        if self.plan.has_webhooks:
+            from opkit._runtime.webhooks.host import WebhookHost
+
+            self._internals.webhooks = WebhookHost(self.plan)
         self._make_invoker = make_invoker
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stop_called = False
@@ -338,6 +342,7 @@ class Operator:
             # An injected clock also drives the election.
             moment=moment if self._clock is None else self._clock.now,
             give_up=self._give_up,
+            webhooks=self._internals.webhooks,
         )
         # Another thread or a signal may have called `stop` before the manager existed.
         if self._stop_called:

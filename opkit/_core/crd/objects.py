@@ -81,8 +81,8 @@ class Object:
 
     @property
     def name(self) -> str:
-        """Return the object's name."""
-        return str(self._source.meta["name"])
+        """Return the object's name. It is empty in a mutating webhook if the server has yet to generate it."""
+        return str(self._source.meta.get("name", ""))
 
     @property
     def namespace(self) -> str | None:
@@ -92,7 +92,7 @@ class Object:
     @property
     def uid(self) -> str:
         """Return the object's UID, which differs for a recreated object with the same name."""
-        return str(self._source.meta["uid"])
+        return str(self._source.meta.get("uid", ""))
 
     @property
     def labels(self) -> dict[str, str]:

@@ -20,6 +20,7 @@ class ArgumentGroup(enum.Enum):
     API = "the API"
     DELETE = "the deletion"
     INVALID = "the validation failure"
+    ADMISSION = "the admission request"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -183,6 +184,28 @@ _ALL = (
         "The errors from validating the object against the reconcile handler's models, as pairs of field "
         "path and message.",
         ArgumentGroup.INVALID,
+    ),
+    Argument(
+        "old",
+        "opkit.Body | None",
+        "The stored object, or `None` for a create. Annotated with the resource's class, it is also `None` if the "
+        "stored object fails validation. For a delete, `body` is the stored object too.",
+        ArgumentGroup.ADMISSION,
+    ),
+    Argument("operation", "str", '`"create"`, `"update"` or `"delete"`.', ArgumentGroup.ADMISSION),
+    Argument(
+        "user", "opkit.UserInfo", "Who sent the request: `username`, `uid`, `groups`, `extra`.", ArgumentGroup.ADMISSION
+    ),
+    Argument("dry_run", "bool", "Whether the request is a dry run, which stores nothing.", ArgumentGroup.ADMISSION),
+    Argument(
+        "subresource", "str | None", 'The subresource that is written, such as `"status"`.', ArgumentGroup.ADMISSION
+    ),
+    Argument(
+        "warn",
+        "Callable[[str], None]",
+        "`warn(message)` returns a warning to the client, which kubectl prints. Each is cut to 120 characters, and "
+        "those beyond 4,096 in total are dropped.",
+        ArgumentGroup.ADMISSION,
     ),
 )
 

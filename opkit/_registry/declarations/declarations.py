@@ -121,6 +121,22 @@ class FilterDeclaration(ResourceDeclaration):
     kind: FilterKind
 
 
+class AdmissionDeclaration(ResourceDeclaration):
+    """Record a handler of admission requests."""
+
+
+class ValidateDeclaration(AdmissionDeclaration):
+    """Record a validating webhook."""
+
+
+class MutateDeclaration(AdmissionDeclaration):
+    """Record a mutating webhook."""
+
+
+class ConvertDeclaration(ResourceDeclaration):
+    """Record a function that converts an object between two API versions."""
+
+
 class PollDeclaration(Declaration):
     """Record a function that polls external state."""
 

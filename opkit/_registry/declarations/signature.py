@@ -19,7 +19,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from opkit._core.crd.objects import Object, is_model
-from opkit._registry.declarations.arguments import ArgumentGroup, names
+from opkit._registry.declarations.arguments import ARGUMENTS, ArgumentGroup, names
 from opkit._registry.declarations.binding import bound_names, keeps_default, parameters_of
 from opkit._registry.predicates.expressions import FilterKind, FunctionFilter, function_name
 
@@ -236,12 +236,12 @@ _KNOWN_ELSEWHERE = {
     "param": "handlers take no custom parameters: use functools.partial, or a parameter with a default",
     "started": "opkit passes no start time: use 'attempt' to count attempts, or store the time in the status",
     "runtime": "opkit passes no elapsed time: use 'attempt' to count attempts, or timeout= to limit their duration",
-    "dryrun": "opkit has no admission handlers, so there are no dry runs",
-    "operation": "handlers get the current object, not an operation, and opkit has no admission handlers",
-    "warnings": "opkit has no admission handlers",
-    "userinfo": "opkit has no admission handlers",
-    "sslpeer": "opkit has no admission handlers",
-    "headers": "opkit has no admission handlers",
+    "dryrun": "admission webhooks have 'dry_run'",
+    "operation": "only admission webhooks have it; other handlers get the current object, not an operation",
+    "warnings": "admission webhooks have 'warn', a function",
+    "userinfo": "admission webhooks have 'user'",
+    "sslpeer": "opkit passes no details of a webhook's connection",
+    "headers": "opkit passes no details of a webhook's connection",
     "stopped": "did you mean 'stopping'?",
     "indexes": "opkit has no indices: use 'cluster' to read other objects",
     "indices": "opkit has no indices: use 'cluster' to read other objects",
@@ -257,6 +257,9 @@ _KNOWN_ELSEWHERE = {
     "log": "did you mean 'logger'?",
     "metadata": "did you mean 'meta'?",
 }
+
+# The parameter names that, in a webhook, must not receive the object.
+_NOT_THE_OBJECT = {*ARGUMENTS, "diff", "dryrun", "warnings", "userinfo", "sslpeer", "headers"} - {"old"}
 
 # The minimum similarity for treating a name as a typo of a known argument.
 _ALIKE = 0.7
@@ -294,6 +297,14 @@ class HandlerRole(enum.Enum):
     POLL = "poll"
     POLL_EACH = "per-object poll"
     ACTIVITY = "startup, shutdown, login or probe handler"
+    VALIDATE = "validating webhook"
+    MUTATE = "mutating webhook"
+    CONVERT = "conversion function"
+
+    @property
+    def is_webhook(self) -> bool:
+        """Return whether this type of handler is called by the API server."""
+        return self in (HandlerRole.VALIDATE, HandlerRole.MUTATE, HandlerRole.CONVERT)
 
     @property
     def known(self) -> frozenset[str]:
@@ -308,15 +319,20 @@ class HandlerRole(enum.Enum):
     @property
     def is_lenient(self) -> bool:
         """Return whether this type of handler is also called for objects that fail validation against its models."""
-        return self not in (HandlerRole.RECONCILE, HandlerRole.REFERENCES)
+        return self not in (HandlerRole.RECONCILE, HandlerRole.REFERENCES) and not self.is_webhook
 
     @property
     def has_clients(self) -> bool:
         """Return whether this type of handler can request the client of a library such as `kubernetes`."""
-        return self not in (HandlerRole.SECONDARY, HandlerRole.REFERENCES, HandlerRole.ACTIVITY)
+        return self not in (HandlerRole.SECONDARY, HandlerRole.REFERENCES, HandlerRole.ACTIVITY, HandlerRole.CONVERT)
 
+
+_WEBHOOK = names(ArgumentGroup.OBJECT) | {"logger", "settings"}
 
 _KNOWN = {
+    HandlerRole.VALIDATE: _WEBHOOK | names(ArgumentGroup.ADMISSION) | {"cluster"},
+    HandlerRole.MUTATE: _WEBHOOK | names(ArgumentGroup.ADMISSION) | {"cluster", "patch"},
+    HandlerRole.CONVERT: _WEBHOOK,
     HandlerRole.RECONCILE: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API),
     HandlerRole.INVALID: names(
         ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API, ArgumentGroup.INVALID
@@ -506,6 +522,11 @@ class _SignatureReader:
         except AnnotationError as error:
             self._problem(f"has the parameter {parameter.name!r} {error}")
             return True
+        if found is not None and parameter.name == "old" and "old" in self.role.known and not found.takes_none:
+            self._problem(
+                f"has the parameter 'old' annotated with {found.type.__name__}: add `| None`, because it receives None "
+                "for a create, and for a stored object that fails validation"
+            )
         if found is not None:
             self.typed.append(found)
         return found is not None
@@ -527,8 +548,15 @@ class _SignatureReader:
 
     def _take_name(self, parameter: inspect.Parameter) -> None:
         name, optional = parameter.name, parameter.default is not parameter.empty
-        if name in self.role.known and not keeps_default(parameter):
+        # No webhook is older than its arguments, so `dry_run=False` is never a parameter of the user's own.
+        if name in self.role.known and (self.role.is_webhook or not keeps_default(parameter)):
             self.arguments.append(name)
+        elif self.role is HandlerRole.VALIDATE and name == "patch":
+            self._problem("asks for 'patch', but a validating webhook can't change the object; use @opkit.mutate")
+        elif self.role.is_webhook and name in _NOT_THE_OBJECT and not optional:
+            self._problem(f"asks for {name!r}, which is not available to a {self.role.value}; {self._known()}")
+        elif self.role.is_webhook and name in ("old", "new"):
+            self.others += [] if optional else [name]
         elif name in _EDGE_TRIGGERED and self.role is not HandlerRole.ACTIVITY:
             self._problem(
                 f"asks for {name!r}, but reconciliation is level-triggered: a handler gets the current "

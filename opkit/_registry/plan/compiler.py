@@ -18,7 +18,9 @@ from opkit._core.config.settings import Settings
 from opkit._registry.declarations.declarations import (
     Activity,
     ActivityDeclaration,
+    AdmissionDeclaration,
     ClassDeclaration,
+    ConvertDeclaration,
     Declaration,
     DeleteDeclaration,
     FilterDeclaration,
@@ -34,15 +36,17 @@ from opkit._registry.declarations.declarations import (
 )
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options, resources
+from opkit._registry.plan.conversions import compile_conversions
 from opkit._registry.plan.crds import compile_definitions, declared_classes
 from opkit._registry.plan.functions import compile_handler
 from opkit._registry.plan.group import ResourceGroup
-from opkit._registry.plan.parts import ControllerPlan, Handler, KopfHandler, Permission, ResourcePlan
+from opkit._registry.plan.parts import AdmissionWebhook, ControllerPlan, Handler, KopfHandler, Permission, ResourcePlan
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.resource_names import group_of
 from opkit._registry.plan.resources import named
 from opkit._registry.plan.shared_queue import find_problems
+from opkit._registry.plan.webhooks import compile_webhooks
 from opkit.errors import Problem, RegistrationError
 
 
@@ -167,8 +171,19 @@ _NOUNS: dict[type[Declaration], str] = {
     PollDeclaration: "poll",
 }
 
+# Declarations whose positional arguments have a syntax of their own.
+_NAMED_ELSEWHERE = (ClassDeclaration, ConvertDeclaration)
+
 # Declarations that do not depend on a reconcile handler.
-_APART = (ReconcileDeclaration, ActivityDeclaration, ClassDeclaration, PermissionDeclaration, KopfDeclaration)
+_APART = (
+    ReconcileDeclaration,
+    ActivityDeclaration,
+    ClassDeclaration,
+    PermissionDeclaration,
+    KopfDeclaration,
+    AdmissionDeclaration,
+    ConvertDeclaration,
+)
 
 
 def compile_plan(
@@ -189,7 +204,7 @@ def compile_plan(
     if found := [*compiler.problems, *_index_problems(plan), *find_problems(plan.resources, settings or Settings())]:
         raise RegistrationError(found)
     # An operator without handlers would start, do nothing, and look healthy.
-    if not plan.resources and not plan.kopf_handlers:
+    if not (plan.resources or plan.kopf_handlers or plan.has_webhooks):
         raise RegistrationError([_nothing_to_reconcile(declarations)])
     return plan
 
@@ -233,6 +248,7 @@ class _Compiler:
         for strays in self._strays:
             strays.plan()
         definitions = compile_definitions(declared_classes(self._declarations), self.problems)
+        converters = [one for one in self._declarations if isinstance(one, ConvertDeclaration)]
         return Plan(
             resources=named_for_metrics([group.plan() for group in self._groups]),
             startup=self._activities(Activity.STARTUP),
@@ -243,11 +259,18 @@ class _Compiler:
             definitions=definitions.bodies,
             notes=definitions.notes,
             kopf_handlers=tuple(KopfHandler.of(one) for one in self._declarations if isinstance(one, KopfDeclaration)),
+            webhooks=self._webhooks(),
+            conversions=compile_conversions(converters, definitions.bodies, self.problems),
         )
+
+    def _webhooks(self) -> tuple[AdmissionWebhook, ...]:
+        found = [one for one in self._declarations if isinstance(one, AdmissionDeclaration)]
+        selectors = [(one, self._named.get(id(one), _UNREADABLE)) for one in found]
+        return compile_webhooks(selectors, [group.resource for group in self._groups], self.problems)
 
     def _name_resources(self) -> None:
         for declaration in self._declarations:
-            if isinstance(declaration, ResourceDeclaration) and not isinstance(declaration, ClassDeclaration):
+            if isinstance(declaration, ResourceDeclaration) and not isinstance(declaration, _NAMED_ELSEWHERE):
                 is_secondary = isinstance(declaration, (SecondaryDeclaration, ReferenceDeclaration))
                 words = resources.without_watch(declaration.resource) if is_secondary else declaration.resource
                 named = self.problems.attempt(declaration.place, resources.named, words)

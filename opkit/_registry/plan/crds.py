@@ -37,7 +37,7 @@ def declared_classes(declarations: Iterable[Declaration]) -> list[ClassDeclarati
         if isinstance(declaration, ClassDeclaration):
             found[id(declaration.function)] = declaration
             continue
-        named = [getattr(declaration, "resource", ()), declaration.options.get("of"), declaration.options.get("owns")]
+        named = [getattr(declaration, "resource", ()), *map(declaration.options.get, ("of", "owns", "from_", "to"))]
         for cls in _flattened(named):
             of_class = getattr(cls, "__opkit_declaration__", None) if isinstance(cls, type) else None
             if of_class is not None and of_class.function is cls:

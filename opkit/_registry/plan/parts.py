@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.selector import LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
@@ -237,6 +238,77 @@ class KopfHandler:
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class AdmissionWebhook:
+    """Describe a validating or mutating handler, with the options of its decorator."""
+
+    kind: str
+    """`validate` or `mutate`."""
+    name: str
+    resource: ResourceSelector
+    handler: Handler
+    operations: tuple[str, ...] = ("create", "update")
+    subresource: str | None = None
+    on_failure: str = "fail"
+    timeout: int = 5
+    when: Filter | None = None
+    label_selector: LabelSelector | None = None
+    namespace_selector: LabelSelector | None = None
+    """The namespaces in which the webhook applies. `None` selects the default ones, and an empty selector all."""
+    match: tuple[str, ...] = ()
+    dry_run_safe: bool = True
+    again: bool = False
+
+    @property
+    def path(self) -> str:
+        """Return the URL path at which the webhook is served."""
+        return f"/{self.kind}/{self.name}"
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Converter:
+    """Describe a function that converts an object from the API version `source` to `target`."""
+
+    source: str
+    target: str
+    handler: Handler
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class ConversionWebhook:
+    """Describe the conversion functions of one CRD."""
+
+    group: str
+    plural: str
+    converters: tuple[Converter, ...]
+
+    @property
+    def name(self) -> str:
+        """Return the name of the CRD."""
+        return f"{self.plural}.{self.group}"
+
+    @property
+    def path(self) -> str:
+        """Return the URL path at which the webhook is served."""
+        return f"/convert/{self.name}"
+
+    @property
+    def versions(self) -> list[str]:
+        """Return the API versions that the functions name."""
+        return list(dict.fromkeys(version for one in self.converters for version in (one.source, one.target)))
+
+    def route(self, source: str, target: str) -> tuple[Converter, ...] | None:
+        """Return the shortest chain of functions from one version to another, or `None` if there is none."""
+        routes: dict[str, tuple[Converter, ...]] = {source: ()}
+        reached = [source]
+        for version in reached:
+            for one in self.converters:
+                if one.source == version and one.target not in routes:
+                    routes[one.target] = (*routes[version], one)
+                    reached.append(one.target)
+        return routes.get(target)
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Parts:
     """Define the fields of `Plan`, in a base class that the printing code can import without a cycle."""
 
@@ -252,6 +324,14 @@ class Parts:
     """Warnings for the user about the generated CRDs."""
     kopf_handlers: tuple[KopfHandler, ...] = ()
     """The hosted kopf handlers."""
+    webhooks: tuple[AdmissionWebhook, ...] = ()
+    """The admission webhooks, in declaration order."""
+    conversions: tuple[ConversionWebhook, ...] = ()
+
+    @property
+    def has_webhooks(self) -> bool:
+        """Return whether there are admission or conversion webhooks, not counting those of kopf."""
+        return bool(self.webhooks or self.conversions)
 
     def named_resources(self) -> Iterator[ResourceSelector]:
         """Yield all watched resources, primary and secondary."""
@@ -262,7 +342,7 @@ class Parts:
             yield from (relation.resource for relation in plan.relations)
 
     def handlers(self) -> Iterator[Handler]:
-        """Yield the reconcile, delete, finalizer and poll handlers, which may request third-party clients."""
+        """Yield the reconcile, delete, finalizer, poll and webhook handlers."""
         for plan in self.resources:
             for controller in plan.controllers:
                 yield controller.reconcile
@@ -270,3 +350,5 @@ class Parts:
                     yield controller.delete
             yield from (finalizer.handler for finalizer in plan.finalizers)
             yield from (poll.handler for poll in plan.polls)
+        yield from (one.handler for one in self.webhooks)
+        yield from (one.handler for conversion in self.conversions for one in conversion.converters)

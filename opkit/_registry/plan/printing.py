@@ -17,6 +17,7 @@ from opkit._core.config.settings import WatchStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
 from opkit._registry.plan.parts import (
+    AdmissionWebhook,
     ControllerPlan,
     Filters,
     Finalizer,
@@ -43,6 +44,7 @@ def as_text(plan: Parts) -> str:
     lines: list[str] = []
     for resource in plan.resources:
         lines += [f"resource {resource.resource}", *_indented(_resource_lines(resource)), ""]
+    lines += _webhook_lines(plan)
     lines += _kopf_lines(plan)
     lines += _activity_lines(plan)
     lines += _definition_lines(plan)
@@ -124,6 +126,31 @@ def _finalizer_lines(finalizers: tuple[Finalizer, ...]) -> Iterator[str]:
         yield f"{number}. {finalizer.name}: {_handler(finalizer.handler)}{when}"
 
 
+def _webhook_lines(plan: Parts) -> Iterator[str]:
+    for webhook in plan.webhooks:
+        yield f"{'mutating' if webhook.kind == 'mutate' else 'validating'} webhook {webhook.name}"
+        yield from _indented(_admission_lines(webhook))
+        yield ""
+    for conversion in plan.conversions:
+        yield f"conversion webhook {conversion.name}"
+        yield from _indented(f"{one.source} to {one.target}: {_handler(one.handler)}" for one in conversion.converters)
+        yield ""
+
+
+def _admission_lines(webhook: AdmissionWebhook) -> Iterator[str]:
+    yield _row("handler", _handler(webhook.handler))
+    subresource = f", subresource {webhook.subresource}" if webhook.subresource else ""
+    yield _row("requests", f"{', '.join(webhook.operations)} of {webhook.resource}{subresource}")
+    for what, value in (("labels", webhook.label_selector), ("namespaces", webhook.namespace_selector)):
+        if value is not None:
+            yield _row(what, str(value) or "all")
+    yield from (_row("match", one) for one in webhook.match)
+    if webhook.when is not None:
+        yield _row("when", str(webhook.when))
+    outcome = "is allowed" if webhook.on_failure == "ignore" else "fails"
+    yield _row("failure", f"the write {outcome} after an error or {_time(webhook.timeout)}")
+
+
 def _kopf_lines(plan: Parts) -> list[str]:
     rows = (
         _row(one.kind, f"{one.name} ({short_path(one.file)}:{one.line}){f' for {one.target}' if one.target else ''}")
@@ -165,10 +192,9 @@ def _summary(plan: Parts) -> str:
         f"{_count(each, 'watch', 'watches')} (cluster-wide or in each namespace)",
     ]
     own = ", ".join(counts) + (f"; {shared} if watches are shared" if shared != each else "")
-    if not plan.kopf_handlers:
-        return own
-    hosted = _count(len(plan.kopf_handlers), "kopf handler")
-    return f"{own}; {hosted}" if plan.resources else hosted
+    others = {"webhook": len(plan.webhooks) + len(plan.conversions), "kopf handler": len(plan.kopf_handlers)}
+    found = [_count(number, what) for what, number in others.items() if number]
+    return "; ".join([own, *found] if plan.resources or not found else found)
 
 
 def watches(plan: Parts, strategy: WatchStrategy = WatchStrategy.PER_CONTROLLER) -> list[tuple[str, WatchOptions]]:
@@ -215,6 +241,14 @@ def as_dict(plan: Parts) -> dict[str, Any]:
                 "line": one.line,
             }
             for one in plan.kopf_handlers
+        ],
+        "webhooks": [
+            {field.name: _plain(getattr(one, field.name)) for field in dataclasses.fields(one)} for one in plan.webhooks
+        ],
+        "conversions": [
+            {"crd": conversion.name, "from": one.source, "to": one.target, **_handler_dict(one.handler)}
+            for conversion in plan.conversions
+            for one in conversion.converters
         ],
     }
 

@@ -64,6 +64,9 @@ T = TypeVar("T")
 # Threads for startup handlers, polls and probes. They mostly wait for the network, so they may outnumber the cores.
 _ACTIVITIES = 16
 
+# Threads for each kind of webhook.
+_WEBHOOKS = 32
+
 
 class Threads:
     """Run functions in a fixed number of lazily started threads."""
@@ -112,22 +115,26 @@ class Threads:
 
 class Pool:
     """
-    Own the operator's two thread pools: one for handlers of objects, and one for polls and probes, so that these never
-    wait.
+    Own the operator's thread pools, which are separate so that polls, probes and webhooks never wait for reconciles.
     """
 
     def __init__(self, handlers: int | Callable[[], int]) -> None:
         self.handlers = Threads(handlers, "opkit-handler")
         self.activities = Threads(_ACTIVITIES, "opkit-activity")
+        # Two pools, because the read of an admission handler may need a conversion.
+        self.webhooks = {name: Threads(_WEBHOOKS, f"opkit-{name}") for name in ("admission", "conversion")}
+
+    def _all(self) -> list[Threads]:
+        return [self.handlers, self.activities, *self.webhooks.values()]
 
     def working(self) -> list[str]:
-        """Return the display names of the functions that are running in either thread pool."""
-        return self.handlers.working() + self.activities.working()
+        """Return the display names of the functions that are running in any thread pool."""
+        return [name for threads in self._all() for name in threads.working()]
 
     def close(self) -> None:
-        """Shut down both pools without waiting for running functions."""
-        self.handlers.close()
-        self.activities.close()
+        """Shut down all pools without waiting for running functions."""
+        for threads in self._all():
+            threads.close()
 
 
 def call_in_thread(function: Callable[..., Any], arguments: dict[str, Any]) -> Any:
@@ -168,7 +175,7 @@ _NO_LOOP = re.compile(r"no (running|current) event loop")
 
 
 class Invoker:
-    """Call handlers, finalizers, polls, mappers, and startup, shutdown and probe handlers."""
+    """Call handlers, finalizers, polls, mappers, webhooks, and startup, shutdown and probe handlers."""
 
     def __init__(self, pool: Pool, clients: Callable[[str], Any] | None = None) -> None:
         """Create the invoker. `clients` returns a third-party client that uses the operator's credentials."""
@@ -247,7 +254,7 @@ class Invoker:
             kept = self._kept[handler] = preserved_arguments(handler.function)
         names = handler.arguments
         if handler.takes_all:
-            names = frozenset(source.names()) - kept.always
+            names = names | (frozenset(source.names()) - kept.always)
         made, makers = source.__dict__, source.makers
         arguments = {}
         for name in names:
@@ -299,15 +306,19 @@ class Invoker:
         source: Source,
         timeout: float | None,
     ) -> Any:
+        is_abandoned = False
+
         def call() -> Any:
-            return call_in_thread(function, arguments)
+            # A webhook request may time out while it waits for a thread.
+            return None if is_abandoned else call_in_thread(function, arguments)
 
         if isinstance(source, Run):
             where = f"{source.namespace}/{source.name}" if source.namespace else source.name
             future = self.pool.handlers.start(call, f"{handler.name} on {where}")
         else:
             # After a cancellation the thread keeps running, and stays listed under this name.
-            future = self.pool.activities.start(call, source.what or handler.name)
+            threads = self.pool.webhooks[source.threads] if source.threads else self.pool.activities
+            future = threads.start(call, source.what or handler.name)
         try:
             return await (
                 _await_thread_with_timeout(future, source, timeout)
@@ -315,6 +326,7 @@ class Invoker:
                 else asyncio.shield(future)
             )
         except BaseException:
+            is_abandoned = source.threads is not None
             future.add_done_callback(_close_coroutine)
             raise
 

@@ -23,7 +23,7 @@ from opkit._core.config.settings import Settings
 from opkit._core.crd.objects import Object, read
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
-from opkit._registry.declarations.arguments import ARGUMENTS
+from opkit._registry.declarations.arguments import ArgumentGroup, names
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Secondary, Stopping
@@ -81,6 +81,9 @@ class Source:
     """Provide a handler's arguments by name: the values passed in, and those that `makers` builds on first use."""
 
     makers: ClassVar[Makers] = {}
+
+    threads: str | None = None
+    """The thread pool for a synchronous webhook handler: `admission` or `conversion`."""
 
     calls: Calls
     """
@@ -337,8 +340,8 @@ _MAKERS: Makers = {
 
 Run.makers = _MAKERS
 
-# The arguments of every handler call. `reason` and `errors` are specific to one kind of handler.
-_ALL = tuple(name for name in sorted(ARGUMENTS) if name not in ("reason", "errors"))
+# The arguments of every `Run`. `reason` and `errors` are specific to one kind of handler.
+_ALL = tuple(sorted(names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API)))
 
 current_run: contextvars.ContextVar[Run | None] = contextvars.ContextVar("opkit_run", default=None)
 """The handler call that the current task or thread is executing, so that log records can name its object."""

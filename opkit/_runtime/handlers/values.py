@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import threading
 import types
 from collections.abc import Mapping
@@ -185,6 +186,25 @@ def _merge_edits(patch: dict[str, Any], before: dict[str, Any], after: dict[str,
             patch[key] = new
         elif isinstance(current, dict) and isinstance(new, dict):
             _merge_edits(current, old if isinstance(old, dict) else {}, new)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class UserInfo:
+    """
+    Identify who sent the request that an admission webhook is called for.
+
+    ```python
+    @opkit.validate("example.com", "v1", "widgets", operations=["delete"])
+    def only_admins(user: opkit.UserInfo):
+        if "widget-admins" not in user.groups:
+            raise opkit.Denied(f"{user.username} is not in the group widget-admins")
+    ```
+    """
+
+    username: str
+    uid: str = ""
+    groups: tuple[str, ...] = ()
+    extra: Mapping[str, list[str]] = dataclasses.field(default_factory=dict)
 
 
 class Stopping:

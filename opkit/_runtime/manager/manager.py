@@ -1,8 +1,8 @@
 """
 Connect an operator's components, and start and stop them in order.
 
-Startup calls the startup handlers, freezes the settings, logs in, and starts the watches. A startup handler that raises
-`TemporaryError` is retried, as in kopf.
+Startup calls the startup handlers, freezes the settings, logs in, and starts the webhooks and then the watches. A
+startup handler that raises `TemporaryError` is retried, as in kopf.
 
 Shutdown stops the watches, closes the queues, and waits for the active reconciles. It then calls the shutdown handlers
 and finishes pending writes (finalizer removals and Events). Only then is the Lease released, so that the next leader
@@ -47,6 +47,7 @@ from opkit.errors import RegistrationError, StartupError, describe, is_temporary
 if TYPE_CHECKING:
     from opkit._leaderelection.election import Election
     from opkit._runtime.kopf.host import KopfHost
+    from opkit._runtime.webhooks.host import WebhookHost
     from opkit._workqueue.queue_client import QueueClient
 
 _activity_logger = logging.getLogger("opkit.activities")
@@ -189,6 +190,11 @@ class ShutdownSignal:
             pass
 
     @property
+    def elapsed(self) -> float:
+        """Return the seconds since shutdown was requested, or 0 if it was not."""
+        return 0.0 if self._at is None else self._clock.now() - self._at
+
+    @property
     def remaining(self) -> float:
         """Return the remaining seconds of the shutdown grace period."""
         began = self._clock.now() if self._at is None else self._at
@@ -278,6 +284,7 @@ class Manager:
         elect: Elect | None = None,
         moment: Callable[[], float] | None = None,
         give_up: GiveUp | None = None,
+        webhooks: WebhookHost | None = None,
     ) -> None:
         """
         Create the manager. `moment` returns the time on the clock that leader election uses.
@@ -304,6 +311,7 @@ class Manager:
         self._lead = LeaderState(moment or clock.now, counters.lease)
         self.leading = LeadershipManager(self._lead, give_up)
         self._elect = elect
+        self._webhooks = webhooks
         self._election: Election | None = None
         self._queue_task: asyncio.Task[None] | None = None
         """The task that runs the shared queue client."""
@@ -364,7 +372,8 @@ class Manager:
                 await self._serve(cluster)
             finally:
                 # Concurrently, so that a hanging server can't use up the pod's termination grace period.
-                await asyncio.gather(self._finish_writes(), self._shut_down())
+                writes = asyncio.ensure_future(self._finish_writes())
+                await asyncio.gather(writes, self._shut_down(writes))
 
     async def _start_up(self) -> None:
         await start_up(self.plan.startup, self._arguments, self._invoker, self._stop)
@@ -379,7 +388,7 @@ class Manager:
         if self._stop.is_requested:
             return
         if self.settings.ignore_kopf_handlers:  # set by a startup handler
-            if not self.plan.resources:
+            if not self.plan.resources and not self.plan.has_webhooks:
                 raise StartupError(
                     "no handlers: settings.ignore_kopf_handlers is set, and there are only kopf handlers"
                 )
@@ -421,7 +430,14 @@ class Manager:
             self.leading.retire()
             await self._election.end(is_at_rest=not (self.leading.active_runs() or self._pool.handlers.working()))
 
-    async def _shut_down(self) -> None:
+    async def _shut_down(self, writes: asyncio.Future[None]) -> None:
+        if self._webhooks is not None:
+            # The last writes may need the webhooks, and a Service routes to a terminating pod for a few seconds.
+            await asyncio.wait([writes])
+            if not self.leading.failure.done():
+                await self.clock.sleep(max(0.0, self._webhooks.shutdown_delay - self._stop.elapsed))
+            self._webhooks.close()
+
         async def call_handlers() -> None:
             if self.kopf is not None:
                 await self.kopf.clean_up()
@@ -451,6 +467,8 @@ class Manager:
 
     async def _serve(self, cluster: ClusterApi) -> None:
         async with self._components(cluster) as watches:
+            if self._webhooks is not None and not await self._start_webhooks(self._webhooks, cluster):
+                return
             serving = asyncio.create_task(watches.run(), name="watches")
             stopping = asyncio.create_task(self._stop.wait(), name="stop signal")
             tasks = {serving, stopping}
@@ -477,6 +495,27 @@ class Manager:
             for end in ends:
                 if end.done() and not end.cancelled() and (error := end.exception()) is not None:
                     raise error
+
+    async def _start_webhooks(self, host: WebhookHost, cluster: ClusterApi) -> bool:
+        """Make the webhooks available before the first list needs them. Return `False` if shutdown came first."""
+        from opkit._runtime.webhooks.host import Components
+
+        async def prepare() -> None:
+            for step in host.before_watching:
+                await step()
+
+        assert self.runtime is not None
+        lead = LeaderState(self.clock.now, Counters(()).lease)
+        writer = Writer(cluster, Observer(), lead, self._counters.writes, ChildWriter(cluster, self.settings.name, []))
+        host.start(Components(self.settings, cluster, writer, self._invoker, self.runtime.run_numbers))
+        tasks = [asyncio.create_task(prepare(), name="start of webhooks"), asyncio.create_task(self._stop.wait())]
+        try:
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            if tasks[0].done():
+                tasks[0].result()
+        finally:
+            await asyncio.gather(*map(_cancel, tasks))
+        return not self._stop.is_requested
 
     @contextlib.asynccontextmanager
     async def _components(self, cluster: ClusterApi) -> AsyncIterator[Watches]:

@@ -31,4 +31,5 @@ def test_every_exported_name_is_documented(module):
 def test_declared_handler_arguments_match_those_a_run_provides():
     given = set(inspect.signature(Run).parameters) - {"raw", "controller", "tools", "number"}
     given |= {"errors"} & set(Run.__annotations__)  # set only if there are errors
-    assert given | set(Run.makers) - {"calls"} == set(ARGUMENTS) == HandlerRole.DELETE.known | HandlerRole.INVALID.known
+    assert given | set(Run.makers) - {"calls"} == HandlerRole.DELETE.known | HandlerRole.INVALID.known
+    assert set(ARGUMENTS) == {name for role in HandlerRole for name in role.known}

@@ -1,0 +1,1 @@
+"""Call the admission and conversion handlers for the reviews that an API server sends, without any transport."""

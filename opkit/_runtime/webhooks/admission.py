@@ -1,0 +1,141 @@
+"""Call a validating or mutating handler for an admission request, and build the response."""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import http
+from typing import Any
+
+from opkit._core.api import cleanups
+from opkit._core.api.body import Body, Raw, clone, finalizers, is_deleting, metadata, serialize
+from opkit._core.api.patches import same
+from opkit._core.api.resource import ResourceSelector
+from opkit._core.crd.objects import as_json
+from opkit._registry.plan.parts import AdmissionWebhook, Handler
+from opkit._runtime.handlers.invoker import Invoker
+from opkit._runtime.handlers.run import ObjectSource, typed_values
+from opkit._runtime.webhooks.arguments import AdmissionSource
+from opkit._runtime.webhooks.mutation import json_patch
+from opkit.errors import ApiError, Denied, InvalidObject
+
+# The reasons that differ from the HTTP status text.
+_REASONS = {410: "Gone", 413: "RequestEntityTooLarge", 422: "Invalid", 500: "InternalError", 504: "Timeout"}
+
+# The number of validation errors in a message.
+_MAX_ERRORS = 10
+
+
+def only_removes_finalizers(request: Raw) -> bool:
+    """Return whether a request does nothing but remove finalizers from a terminating object."""
+    old, new = request.get("oldObject"), request.get("object")
+    if old is None or new is None or not is_deleting(old):
+        return False
+    kept, before = finalizers(new), finalizers(old)
+    is_removal = len(kept) < len(before) and all(name in before for name in kept)
+    return is_removal and same(_without_finalizers(old), _without_finalizers(new))
+
+
+def _without_finalizers(raw: Raw) -> Raw:
+    meta = {key: value for key, value in metadata(raw).items() if key not in ("finalizers", "managedFields")}
+    meta["annotations"] = {**(meta.get("annotations") or {}), cleanups.ANNOTATION: ""}
+    return {**raw, "metadata": meta}
+
+
+async def admit(webhook: AdmissionWebhook, source: AdmissionSource, invoker: Invoker) -> list[Raw]:
+    """Call a handler, and return the JSON patch of its changes. Raises `Denied`, or the handler's exception."""
+    handler = webhook.handler
+    if webhook.when is not None and not webhook.when.accepts(Body.of(clone(source.raw))):
+        return []
+    if handler.typed:
+        source.__dict__["typed"] = _typed(webhook, source)
+    result = await invoker.call(handler, source)
+    # Otherwise, `return False` or `return opkit.Denied(...)` would allow the request.
+    if result is not None and result is not True:
+        action = "change the object through `patch`, and " if webhook.kind == "mutate" else ""
+        raise TypeError(
+            f"{handler.name}() returned a {type(result).__name__}, but a webhook's result is not used: {action}"
+            "raise opkit.Denied to reject the request"
+        )
+    if "patch" not in source.__dict__:
+        return []
+    source.patch._follow_models()
+    return json_patch(source.raw, as_json(source.patch, nulls=True))
+
+
+def _typed(webhook: AdmissionWebhook, source: AdmissionSource) -> dict[str, Any]:
+    """Parse the object, and the old one, into a handler's types. Raises `Denied` if the new object is invalid."""
+    handler = webhook.handler
+    # A mutating handler may be there to repair the object, and a stored object must remain deletable.
+    is_lenient = webhook.kind == "mutate" or source.operation == "delete"
+    new = [
+        dataclasses.replace(one, is_none_if_invalid=True) if is_lenient and one.takes_none else one
+        for one in handler.typed
+        if one.parameter != "old"
+    ]
+    try:
+        values = typed_values(_with_typed(handler, new), source)
+    except InvalidObject as error:
+        shown = "; ".join(f"{path}: {message}" for path, message in error.errors[:_MAX_ERRORS])
+        more = f" (and {len(error.errors) - _MAX_ERRORS} more)" if len(error.errors) > _MAX_ERRORS else ""
+        raise Denied(shown + more, status=422, causes=error.errors[:_MAX_ERRORS]) from None
+    if old := [dataclasses.replace(one, is_none_if_invalid=True) for one in handler.typed if one.parameter == "old"]:
+        raw = source.request.get("oldObject")
+        values |= typed_values(_with_typed(handler, old), ObjectSource(raw, source.resource)) if raw else {"old": None}
+    return values
+
+
+def _with_typed(handler: Handler, typed: list[Any]) -> Handler:
+    return dataclasses.replace(handler, typed=tuple(typed))
+
+
+async def find_mistake(source: AdmissionSource, operations: list[Raw]) -> str | None:
+    """Describe a change by a mutating handler that will not be stored, or return `None`."""
+    name, made = source.handler.name, source.__dict__
+    if not operations:
+        is_edited = any(key in made for key in ("body", "spec", "meta")) and not same(source.body, source.raw)
+        if is_edited and not made.get("patch"):
+            return f"{name}() edited its copy of the object, which has no effect; write the changes to `patch`"
+        return None
+    parts = {operation["path"].split("/")[1] for operation in operations}
+    if (subresource := source.request.get("subResource")) == "status" and "spec" in parts:
+        return f"{name}() patched the spec in a write to the status subresource, so the API server drops the change"
+    if not subresource and "status" in parts and await _has_status_subresource(source):
+        return (
+            f"{name}() patched the status, which the API server drops in a write to the main resource; set it in a "
+            'reconcile handler, or use subresource="status"'
+        )
+    return None
+
+
+async def _has_status_subresource(source: AdmissionSource) -> bool:
+    named = source.resource
+    try:
+        resource = await source.api.resolve(ResourceSelector(named.plural, named.group, named.version))
+    except ApiError:
+        return False
+    return "status" in resource.subresources
+
+
+def allowed(operations: list[Raw]) -> Raw:
+    """Return the fields of a response that allows the request, with these changes."""
+    if not operations:
+        return {"allowed": True}
+    return {"allowed": True, "patchType": "JSONPatch", "patch": base64.b64encode(serialize(operations)).decode()}
+
+
+def rejected(code: int, message: str, details: Raw | None = None) -> Raw:
+    """Return the fields of a response that rejects the request."""
+    try:
+        reason = _REASONS.get(code) or http.HTTPStatus(code).phrase.replace(" ", "")
+    except ValueError:
+        reason = ""
+    status = {"status": "Failure", "code": code, "reason": reason, "message": message}
+    return {"allowed": False, "status": {**status, "details": details} if details else status}
+
+
+def denied(error: Denied, source: AdmissionSource) -> Raw:
+    """Return the fields of the response for a handler's `Denied`."""
+    causes = [{"reason": "FieldValueInvalid", "field": field, "message": text} for field, text in error.causes]
+    details = {"name": source.name, "group": source.resource.group, "kind": source.resource.kind, "causes": causes}
+    return rejected(error.status, error.message, details if causes else None)

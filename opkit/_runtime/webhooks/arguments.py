@@ -1,0 +1,131 @@
+"""Provide the arguments of admission and conversion handlers."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Coroutine
+from typing import Any, TypeVar
+
+from opkit._core.api.body import Body, Raw, clone, metadata
+from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import Resource
+from opkit._core.config.settings import Settings
+from opkit._core.reconcile.report import object_reference
+from opkit._registry.declarations.signature import HandlerRole
+from opkit._registry.plan.parts import AdmissionWebhook, Handler
+from opkit._runtime.handlers.blocking_cluster import BlockingCluster
+from opkit._runtime.handlers.cluster import Cluster
+from opkit._runtime.handlers.run import OBJECT_MAKERS, Calls, ObjectSource
+from opkit._runtime.handlers.values import Patch, UserInfo
+from opkit._runtime.writer.writer import Writer
+
+T = TypeVar("T")
+
+logger = logging.getLogger("opkit.objects")
+
+# The limits that the Kubernetes documentation recommends, in characters.
+_WARNING_LIMIT = 120
+_WARNINGS_LIMIT = 4096
+
+
+class _Reads(Calls):
+    """Reject the `cluster` methods that write."""
+
+    def note(self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
+        if name not in ("get", "list", "logs"):
+            coroutine.close()
+            raise TypeError(
+                f"cluster.{name}() is not available in a webhook, because the request may still be rejected or "
+                "repeated; write from a reconcile handler"
+            )
+        return super().note(name, coroutine)
+
+
+class WebhookSource(ObjectSource):
+    """Provide the arguments that all webhook handlers have."""
+
+    role = HandlerRole.CONVERT
+    logger: logging.LoggerAdapter[logging.Logger]
+
+    def __init__(self, handler: Handler, raw: Raw, resource: Resource, settings: Settings) -> None:
+        super().__init__(raw, resource, f"the webhook {handler.name}", settings=settings)
+        self.handler = handler
+        self.threads = "conversion"
+
+    def names(self) -> frozenset[str]:
+        return self.role.known
+
+
+class AdmissionSource(WebhookSource):
+    """Provide the arguments of a validating or mutating handler, and collect its warnings."""
+
+    patch: Patch
+
+    def __init__(
+        self, webhook: AdmissionWebhook, request: Raw, settings: Settings, api: ClusterApi, writer: Writer
+    ) -> None:
+        self.operation: str = request["operation"].lower()
+        raw = request["oldObject" if self.operation == "delete" else "object"]
+        named = request["resource"]
+        group, plural = named.get("group") or "", named["resource"]
+        # For a Namespace, the request has its name as the namespace.
+        self.namespace = (request.get("namespace") or None) if (group, plural) != ("", "namespaces") else None
+        resource = Resource(group, named["version"], plural, request["kind"]["kind"], namespaced=bool(self.namespace))
+        super().__init__(webhook.handler, raw, resource, settings)
+        self.threads = "admission"
+        self.role = HandlerRole.MUTATE if webhook.kind == "mutate" else HandlerRole.VALIDATE
+        self.request = request
+        self.api = api
+        self.writer = writer
+        self.warnings: list[str] = []
+
+    def add_warning(self, message: str) -> None:
+        """Add a warning on one line, because the API server drops those with control characters."""
+        text = "".join(one for one in " ".join(str(message).split()) if one.isprintable())
+        text = text if len(text) <= _WARNING_LIMIT else f"{text[: _WARNING_LIMIT - 3]}..."
+        if text and text not in self.warnings and len(text) + sum(map(len, self.warnings)) <= _WARNINGS_LIMIT:
+            self.warnings.append(text)
+
+
+def _logger(source: WebhookSource) -> logging.LoggerAdapter[logging.Logger]:
+    name = source.name or metadata(source.raw).get("generateName")
+    reference = {**object_reference(source.raw), "name": name, "namespace": source.namespace}
+    return logging.LoggerAdapter(logger, {"k8s_ref": reference, "controller": source.handler.name})
+
+
+def _cluster(source: AdmissionSource) -> Cluster | BlockingCluster:
+    cluster = Cluster(source.api, source.writer, manager="", namespace=source.namespace, calls=source.calls)
+    return cluster if source.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
+
+
+def _user(source: AdmissionSource) -> UserInfo:
+    user = source.request.get("userInfo") or {}
+    groups = tuple(user.get("groups") or ())
+    return UserInfo(user.get("username") or "", user.get("uid") or "", groups, clone(user.get("extra") or {}))
+
+
+def _old(source: AdmissionSource) -> Body | None:
+    raw = source.request.get("oldObject")
+    return Body.of(clone(raw)) if raw is not None else None
+
+
+WebhookSource.makers = {
+    **OBJECT_MAKERS,
+    # A new object has neither until after the mutating webhooks, if it uses `generateName`.
+    "name": lambda source: metadata(source.raw).get("name") or "",
+    "uid": lambda source: metadata(source.raw).get("uid") or "",
+    "logger": _logger,
+}
+
+AdmissionSource.makers = {
+    **WebhookSource.makers,
+    "old": _old,
+    "user": _user,
+    "dry_run": lambda source: bool(source.request.get("dryRun")),
+    "subresource": lambda source: source.request.get("subResource") or None,
+    "warn": lambda source: source.add_warning,
+    "patch": lambda source: Patch(stored=source.raw),
+    "calls": lambda source: _Reads(),
+    "cluster": _cluster,
+}

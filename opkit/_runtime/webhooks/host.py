@@ -1,0 +1,180 @@
+"""
+Respond to the admission and conversion reviews for one operator.
+
+The HTTPS server, the embedded API server and the event injector all call `WebhookHost.respond`. Every replica responds,
+whether or not it is the leader. See section 23 of docs/reference/guarantees.md.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import dataclasses
+import logging
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any
+
+from opkit._core.api.body import Raw, reference
+from opkit._core.api.protocol import ClusterApi
+from opkit._core.config.settings import Settings
+from opkit._core.reconcile.report import run_id
+from opkit._core.safe_text import escape_controls, escape_line
+from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
+from opkit._registry.plan.plan import Plan
+from opkit._runtime.handlers.invoker import Invoker
+from opkit._runtime.webhooks import admission, conversion, reviews
+from opkit._runtime.webhooks.arguments import AdmissionSource
+from opkit._runtime.webhooks.redaction import redacted_traceback
+from opkit._runtime.writer.writer import Writer
+from opkit.errors import Denied
+
+logger = logging.getLogger("opkit.webhooks")
+
+# The part of the API server's timeout that a handler gets, so that the response still arrives in time.
+_SHARE = 0.9
+
+# The API server's fixed timeout for conversion webhooks, in seconds.
+_CONVERSION_TIMEOUT = 30.0
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Components:
+    """Group the parts of a running operator that webhook handlers need."""
+
+    settings: Settings
+    cluster: ClusterApi
+    writer: Writer
+    """A writer that only reads, and is independent of leadership and of the caches."""
+    invoker: Invoker
+    run_numbers: Iterator[int]
+
+
+class WebhookHost:
+    """Route reviews to an operator's webhook handlers. Use it in the operator's event loop."""
+
+    def __init__(self, plan: Plan) -> None:
+        self.webhooks: dict[str, AdmissionWebhook | ConversionWebhook] = {one.path: one for one in plan.webhooks}
+        """The webhooks by URL path."""
+        self.webhooks |= {one.path: one for one in plan.conversions}
+        self.errors: collections.Counter[str] = collections.Counter()
+        """The number of unexpected exceptions from handlers, by URL path."""
+        self.on_error: Callable[[BaseException], None] = lambda error: None
+        """A callback for a handler's unexpected exception, after it has been logged."""
+        self.on_mistake: Callable[[str], None] = self._warn_once
+        """A callback for a mutation that the API server will not store."""
+        self.before_watching: list[Callable[[], Awaitable[None]]] = []
+        """The functions to await between the login and the first list request, which may depend on conversion."""
+        self.shutdown_delay = 0.0
+        """The seconds for which the operator keeps responding after a shutdown request."""
+        self._components: Components | None = None
+        self._started = asyncio.Event()
+        self._warned: set[str] = set()
+
+    @property
+    def is_ready(self) -> bool:
+        """Return whether handlers can be called: the startup handlers and the login have finished."""
+        return self._components is not None
+
+    def start(self, components: Components) -> None:
+        """Start calling handlers."""
+        self._components = components
+        self._started.set()
+
+    def close(self) -> None:
+        """Stop calling handlers, because the shutdown handlers may release what they use."""
+        self._components = None
+        self._started = asyncio.Event()
+
+    async def wait_until_ready(self) -> Components:
+        """Wait until handlers can be called."""
+        while self._components is None:
+            await self._started.wait()
+        return self._components
+
+    async def respond(self, path: str, review: Any, timeout: float | None = None) -> Raw:
+        """
+        Return the response to a decoded review. `path` is a key of `webhooks`, and `timeout` that of the API server.
+
+        The review is not modified, but the response may share parts with it. Raises `MalformedReview`.
+        """
+        webhook = self.webhooks[path]
+        if isinstance(webhook, AdmissionWebhook):
+            type_meta, request = reviews.ADMISSION, reviews.admission_request(review)
+            response = await self._admit(webhook, request, _SHARE * (timeout or webhook.timeout))
+        else:
+            type_meta, request = reviews.CONVERSION, reviews.conversion_request(review)
+            response = await self._convert(webhook, request, _SHARE * (timeout or _CONVERSION_TIMEOUT))
+        return {**type_meta, "response": {"uid": request["uid"], **response}}
+
+    async def _admit(self, webhook: AdmissionWebhook, request: Raw, limit: float) -> Raw:
+        # An object that was stored before a rule existed must remain deletable.
+        if admission.only_removes_finalizers(request):
+            return admission.allowed([])
+        source = None
+        try:
+            async with asyncio.timeout(limit) as deadline:
+                parts = await self.wait_until_ready()
+                source = AdmissionSource(webhook, request, parts.settings, parts.cluster, parts.writer)
+                try:
+                    operations = await admission.admit(webhook, source, parts.invoker)
+                except Denied as error:
+                    response = admission.denied(error, source)
+                else:
+                    response = admission.allowed(operations)
+                    if webhook.kind == "mutate" and (mistake := await admission.find_mistake(source, operations)):
+                        self.on_mistake(mistake)
+        except (Exception, SystemExit, asyncio.CancelledError) as error:
+            _raise_if_cancelled(error)
+            objects = [request.get("object"), request.get("oldObject")]
+            code, message = self._report(webhook, objects, error, limit if deadline.expired() else None)
+            return admission.allowed([]) if webhook.on_failure == "ignore" else admission.rejected(code, message)
+        return {**response, "warnings": source.warnings} if source.warnings else response
+
+    async def _convert(self, webhook: ConversionWebhook, request: Raw, limit: float) -> Raw:
+        converted: list[Raw] = []
+        objects, api_version = request["objects"], request["desiredAPIVersion"]
+        try:
+            async with asyncio.timeout(limit) as deadline:
+                for raw in objects:
+                    parts = await self.wait_until_ready()
+                    converted.append(await conversion.convert(webhook, raw, api_version, parts.settings, parts.invoker))
+        except (Exception, SystemExit, asyncio.CancelledError) as error:
+            _raise_if_cancelled(error)
+            raw = objects[len(converted)]
+            _, message = self._report(webhook, [raw], error, limit if deadline.expired() else None)
+            message = f"cannot convert {reference(raw)} from {raw['apiVersion']} to {api_version}: {message}"
+            return {"result": {"status": "Failure", "message": message}}
+        return {"convertedObjects": converted, "result": {"status": "Success"}}
+
+    def _report(
+        self,
+        webhook: AdmissionWebhook | ConversionWebhook,
+        objects: list[Raw | None],
+        error: BaseException,
+        timed_out_after: float | None,
+    ) -> tuple[int, str]:
+        """Log why a review failed, and return the status code and the message for the client."""
+        subject = escape_line(next(reference(raw) for raw in objects if raw is not None))
+        if self._components is None:
+            logger.warning("The webhook %s was called for %s while the operator is not running.", webhook.name, subject)
+            return 503, "the operator is starting or stopping"
+        if timed_out_after is not None:
+            logger.error("The webhook %s did not finish for %s within %g s.", webhook.name, subject, timed_out_after)
+            return 504, f"the handler did not finish within {timed_out_after:g} s"
+        self.errors[webhook.path] += 1
+        run = run_id(next(self._components.run_numbers))
+        details = escape_controls(redacted_traceback(error, objects))
+        logger.error("The webhook %s failed for %s (run %s).\n%s", webhook.name, subject, run, details)
+        self.on_error(error)
+        return 500, f"internal error (run {run})"
+
+    def _warn_once(self, mistake: str) -> None:
+        if mistake not in self._warned:
+            self._warned.add(mistake)
+            logger.warning("The webhook %s.", mistake)
+
+
+def _raise_if_cancelled(error: BaseException) -> None:
+    """Propagate a cancellation of the request, but not one that a handler raised itself."""
+    if isinstance(error, asyncio.CancelledError) and (task := asyncio.current_task()) and task.cancelling():
+        raise error
