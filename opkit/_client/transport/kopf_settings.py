@@ -15,7 +15,7 @@ _NO_EQUIVALENT = "opkit has no equivalent setting"
 
 # The entry of a field overrides the entry of its group.
 _ADVICE = {
-    "admission": "opkit has no equivalent setting, because it serves no admission webhooks",
+    "admission": "use the --webhook and --webhook-certs options of `opkit run`",
     "background": "opkit has no equivalent setting, because it has nothing like kopf's daemons",
     "execution": "use settings.parallel.threads",
     "execution.default_backoff": "use settings.retry",

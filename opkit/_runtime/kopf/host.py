@@ -140,7 +140,7 @@ class KopfHost:
         if has_webhooks and self._own_settings.leader_election.mode is not LeaderElectionMode.NONE:
             logger.warning(
                 "Only the leader serves kopf's admission webhooks, so requests that reach a standby replica fail; "
-                "run one replica, or move the webhooks to a separate deployment."
+                "run one replica, or use @opkit.validate and @opkit.mutate."
             )
 
     def activities(self, kind: str) -> list[tuple[KopfHandler, Callable[..., Awaitable[Any]]]]:

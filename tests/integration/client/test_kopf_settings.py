@@ -54,7 +54,7 @@ def test_every_field_is_applied_or_named(group, field):
         ("persistence.progress_storage = kopf.SmartProgressStorage(prefix='a.io')", "no equivalent setting"),
         ("persistence.diffbase_storage.prefix = 'a.io'", "no equivalent setting"),
         ("networking.error_backoffs = itertools.count()", "settings.retry"),
-        ("admission.server = kopf.WebhookServer()", "no admission webhooks"),
+        ("admission.server = kopf.WebhookServer()", "--webhook"),
         ("networking.request_timout = 5", "check the spelling"),
         ("trust_env = True", "check the spelling"),
         ("networking.request_timeout = 5", None),

@@ -1,0 +1,194 @@
+"""Test the responses of a running operator to reviews, including the failures that the injector would raise."""
+
+import asyncio
+import base64
+import json
+import random
+import threading
+
+import pydantic
+import pytest
+
+import opkit
+from opkit._apiserver.cluster import SimulatedCluster
+from opkit._apiserver.store import ClusterStore
+from opkit._core.timing.clock import time_of_day
+from tests.unit.runtime.conftest import WEBAPPS
+
+SECRET = "hunter2-s3cret"
+OBJECT = {
+    "apiVersion": "example.com/v1",
+    "kind": "WebApp",
+    "metadata": {"name": "a", "namespace": "default", "uid": "1", "labels": {"a": "b"}},
+    "spec": {"password": SECRET},
+    "status": {"phase": "Ready"},
+}
+
+
+@pytest.fixture(autouse=True)
+def default_registry(registry):
+    with registry.as_default():
+        yield
+
+
+def admission(**fields):
+    request = {
+        "uid": "u",
+        "operation": "CREATE",
+        "namespace": "default",
+        "kind": {"kind": "WebApp"},
+        "resource": {"group": "example.com", "version": "v1", "resource": "webapps"},
+        "object": OBJECT,
+    }
+    return {"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": {**request, **fields}}
+
+
+def conversion(version, objects=(OBJECT,)):
+    request = {"uid": "u", "desiredAPIVersion": f"example.com/{version}", "objects": list(objects)}
+    return {"apiVersion": "apiextensions.k8s.io/v1", "kind": "ConversionReview", "request": request}
+
+
+@pytest.fixture
+def respond(registry):
+    """Return a function that starts an operator with one webhook, and returns its response to a review."""
+
+    async def run(review):
+        operator = opkit.Operator(
+            registry=registry, cluster=SimulatedCluster(ClusterStore(time_of_day, random.Random(0)))
+        )
+        running, host = asyncio.create_task(operator.run()), operator._internals.webhooks
+        try:
+            (path,) = host.webhooks
+            return json.loads(json.dumps((await host.respond(path, review))["response"]))
+        finally:
+            operator.stop()
+            await running
+
+    return lambda review: asyncio.run(run(review))
+
+
+def test_denial_has_a_status_with_causes(respond):
+    @opkit.validate(*WEBAPPS)
+    def check(warn):
+        warn("careful")
+        raise opkit.Denied("no", status=422, causes=[("spec.image", "is missing")])
+
+    causes = [{"reason": "FieldValueInvalid", "field": "spec.image", "message": "is missing"}]
+    details = {"name": "a", "group": "example.com", "kind": "WebApp", "causes": causes}
+    status = {"status": "Failure", "code": 422, "reason": "Invalid", "message": "no", "details": details}
+    assert respond(admission()) == {"uid": "u", "allowed": False, "status": status, "warnings": ["careful"]}
+
+
+def test_warnings_are_single_lines_within_the_limits(respond):
+    @opkit.validate(*WEBAPPS)
+    def check(warn):
+        warn("two\nlines\x1b")
+        for number in range(100):
+            warn(f"{number} " + "x" * 200)
+
+    warnings = respond(admission())["warnings"]
+    assert warnings[0] == "two lines"
+    assert max(map(len, warnings)) == 120 and 3900 < sum(map(len, warnings)) <= 4096
+
+
+def test_mutation_gets_the_user_and_returns_a_json_patch(respond):
+    @opkit.mutate(*WEBAPPS)
+    def record(user, patch):
+        patch.metadata.labels["example.com/by"] = user.username
+
+    response = respond(admission(userInfo={"username": "jane"}))
+    operation = {"op": "add", "path": "/metadata/labels/example.com~1by", "value": "jane"}
+    assert (response["patchType"], json.loads(base64.b64decode(response["patch"]))) == ("JSONPatch", [operation])
+
+
+class Numbers(pydantic.BaseModel):
+    password: int
+
+
+def throw(error):
+    raise error
+
+
+FAILURES = {
+    "int": lambda body: int(body.spec["password"]),
+    "body": lambda body: throw(ValueError(f"bad object: {body}")),
+    "message": lambda body: throw(RuntimeError(f"bad password {body.spec['password']}")),
+    "key": lambda body: {}[body.spec["password"]],
+    "pydantic": lambda body: Numbers(**body.spec),
+    "exit": lambda body: throw(SystemExit(1)),
+    "permanent": lambda body: throw(opkit.PermanentError("no")),
+    "false": lambda body: False,
+    "returned denial": lambda body: opkit.Denied("no"),
+}
+
+
+@pytest.mark.rule("23.2", "23.9")
+@pytest.mark.parametrize("on_failure", ["fail", "ignore"])
+@pytest.mark.parametrize("failure", FAILURES)
+def test_unexpected_failure_follows_the_policy_and_hides_the_object(respond, caplog, failure, on_failure):
+    opkit.validate(*WEBAPPS, name="a.b.c", on_failure=on_failure)(FAILURES[failure])
+    response = respond(admission())
+    assert "The webhook a.b.c failed for default/a" in caplog.text
+    assert SECRET not in caplog.text + str(response)
+    assert response["allowed"] is (on_failure == "ignore")
+    if on_failure == "fail":
+        assert response["status"]["code"] == 500
+        assert response["status"]["message"].removeprefix("internal error ") in caplog.text
+
+
+@pytest.mark.rule("23.7")
+def test_webhook_cannot_write(respond, caplog):
+    @opkit.validate(*WEBAPPS)
+    async def check(cluster):
+        await cluster.create({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}})
+
+    assert respond(admission())["status"]["code"] == 500
+    assert "cluster.create() is not available in a webhook" in caplog.text
+
+
+def test_edit_of_the_copy_is_logged(respond, caplog):
+    @opkit.mutate(*WEBAPPS)
+    def default(spec):
+        spec["replicas"] = 1
+
+    assert respond(admission()) == {"uid": "u", "allowed": True}
+    assert "write the changes to `patch`" in caplog.text
+
+
+@pytest.mark.rule("23.8")
+def test_first_request_waits_for_the_startup_handlers(respond):
+    started = threading.Event()
+
+    @opkit.startup()
+    async def load():
+        await asyncio.sleep(0.01)
+        started.set()
+
+    opkit.validate(*WEBAPPS, name="a.b.c")(lambda: started.is_set())
+    assert respond(admission())["allowed"]
+
+
+def chain(first):
+    """Register conversions between v1, v2 and v3. `first` converts from v1 to v2."""
+    opkit.convert("webapps.example.com", from_="v1", to="v2")(first)
+    for source, target in (("v2", "v3"), ("v3", "v2"), ("v2", "v1")):
+        opkit.convert("webapps.example.com", from_=source, to=target)(lambda body: body)
+
+
+@pytest.mark.rule("23.10")
+def test_conversions_are_chained_and_keep_the_order_status_and_identity(respond):
+    chain(lambda body: {"metadata": {"name": "other", "annotations": {"x": "y"}}, "spec": {"n": 1}})
+    current = {**OBJECT, "apiVersion": "example.com/v3"}
+    metadata = {**OBJECT["metadata"], "annotations": {"x": "y"}}
+    converted = {**current, "metadata": metadata, "spec": {"n": 1}}
+    assert respond(conversion("v3", [current, OBJECT, current]))["convertedObjects"] == [current, converted, current]
+
+
+@pytest.mark.rule("23.9", "23.10")
+@pytest.mark.parametrize("function", [FAILURES["int"], FAILURES["body"], lambda body: None, lambda body: {"a": {1j}}])
+def test_failed_conversion_names_the_object(respond, caplog, function):
+    chain(function)
+    response = respond(conversion("v2"))
+    assert response["result"]["status"] == "Failure" and "convertedObjects" not in response
+    assert response["result"]["message"].startswith("cannot convert default/a from example.com/v1 to example.com/v2")
+    assert SECRET not in caplog.text + str(response)
