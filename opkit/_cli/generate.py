@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
@@ -11,8 +12,8 @@ import click
 
 from opkit._cli.failure import Failure
 from opkit._cli.install_options import installation_options, known_kinds, opkit_source_option
-from opkit._cli.manifests import folder, kopf_needs
-from opkit._cli.manifests.image import BuildContext, Image
+from opkit._cli.manifests import folder, kopf_needs, webhook_notes
+from opkit._cli.manifests.image import BuildContext, Image, missing_extra_notes
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.manifests import Manifests, Part
 from opkit._cli.manifests.opkit_source import OpkitSource
@@ -23,9 +24,6 @@ from opkit._core.config.settings import LeaderElectionMode
 from opkit._registry.plan.plan import Plan
 
 _FOLDER = "config"
-
-# The parts that include every CRD, so any other generated CRD file is stale.
-_WHOLE = (Part.CRD, Part.ALL)
 
 
 def _with_part_argument(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -83,7 +81,7 @@ def generate(
     opkit_source: OpkitSource | None,
 ) -> int:
     """
-    Generate the CRDs, RBAC, Deployment, monitoring and Dockerfile for the handlers in PATHS.
+    Generate the CRDs, RBAC, Deployment, webhook configurations, monitoring and Dockerfile for the handlers in PATHS.
 
     With --out, each part is written to its own file, along with a kustomization.yaml. With --check, the exit status is
     1 if these files are out of date.
@@ -95,7 +93,8 @@ def generate(
             "--check compares the manifests in --out; it does not apply to the Dockerfile or to standard output"
         )
     if part is Part.DOCKERFILE:
-        _make_image(source, Image(source, plan, opkit_source), out, force=force)
+        _make_image(source, Image(source, plan, installation, opkit_source), out, force=force)
+        _print_lines(missing_extra_notes(source, installation))
         return 0
     if plan.kopf_handlers and installation.election is LeaderElectionMode.SCOPED and part in (Part.OPERATOR, Part.ALL):
         raise Failure(
@@ -108,33 +107,45 @@ def generate(
     if part in (Part.RBAC, Part.ALL):
         _print_lines(scope_warnings(kinds, installation))
         _print_lines(kopf_needs.notes(plan, kinds, installation))
-    is_missing = usage is not None and _print_lines(missing_rule_messages(usage, rules))
+    is_missing = False
+    if usage is not None:
+        # The rule for the certificate's Secret must not hide that a handler reads other Secrets.
+        of_handlers = rules_for(plan, dataclasses.replace(installation, webhook_certs=None), usage, kinds)
+        is_missing = _print_lines(missing_rule_messages(usage, of_handlers))
     manifests = Manifests(plan, installation, rules, kinds)
     _print_lines(_plural_warnings(manifests))
+    if part in (Part.CRD, Part.OPERATOR, Part.ALL):
+        _print_lines(webhook_notes.crd_notes(plan, kinds, installation))
+    if part in (Part.OPERATOR, Part.ALL):
+        _print_lines(webhook_notes.notes(plan, kinds, installation))
     if not check and out in (None, "-"):
+        if part is Part.ALL:
+            _print_lines(missing_extra_notes(source, installation))
         _print(manifests, part, form, monitored=monitored)
         return 0
     if form == "json":
         raise click.UsageError("--format json only works on standard output; files are always YAML")
     if Path(out or _FOLDER).is_file() or Path(out or _FOLDER).suffix in (".yaml", ".yml"):
         raise click.UsageError(f"--out must be a directory; for a single file, use `opkit generate ... > {out}`")
-    target, files, has_definitions = Path(out or _FOLDER), manifests.files(part, monitored=monitored), part in _WHOLE
+    target, files = Path(out or _FOLDER), manifests.files(part, monitored=monitored)
     is_broken = (
-        has_definitions
+        part in (Part.CRD, Part.ALL)
         and not allow_breaking
         and _print_lines(folder.breaking_crd_changes(target, manifests.definitions))
     )
     if check:
-        is_different = _print_lines(folder.differences(target, files, whole=has_definitions), err=False)
+        is_different = _print_lines(folder.differences(target, files, part=part), err=False)
         return int(is_different or is_broken or is_missing)
     if is_broken:
         raise Failure("the CRDs have breaking changes, so no files were written; pass --allow-breaking to override")
-    image = Image(source, plan, opkit_source) if part is Part.ALL else None
-    _print_lines(folder.write(target, files, whole=has_definitions), err=False)
+    image = Image(source, plan, installation, opkit_source) if part is Part.ALL else None
+    _print_lines(folder.removed_configurations(target, files, part))
+    _print_lines(folder.write(target, files, part=part), err=False)
     if image is not None:
         if opkit_source is not None and not force and (source.folder / "Dockerfile").exists():
             click.echo("--opkit-source has no effect on the existing Dockerfile; --force replaces it", err=True)
         _write_image(source, image, source.folder, force=force)
+        _print_lines(missing_extra_notes(source, installation))
     return 0
 
 

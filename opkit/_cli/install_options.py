@@ -16,7 +16,7 @@ import click
 
 from opkit._cli.failure import report_errors
 from opkit._cli.manifests.image import BuildContext
-from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.kinds import Kinds, kinds_in_files
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.namespaces import namespace_list
@@ -61,6 +61,13 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
         "--lease", metavar="NAME", help="The name of the leader election Lease.  [default: the operator's name]"
     )
     @click.option("--lease-namespace", metavar="NS", help="The Lease's namespace.  [default: the operator's]")
+    @click.option(
+        "--webhook-certs",
+        type=click.Choice([one.value for one in Certificates]),
+        default=Certificates.AUTO.value,
+        show_default=True,
+        help="What issues the webhooks' certificate: the operator itself, or cert-manager.",
+    )
     @click.option(_IGNORE_KOPF, is_flag=True, help="Deploy only opkit's handlers, and skip those of kopf.")
     @click.option("-d", "--debug", is_flag=True, help="Show tracebacks.")
     @functools.wraps(function)
@@ -74,6 +81,7 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
         mode: str | None,
         lease: str | None,
         lease_namespace: str | None,
+        webhook_certs: str,
         ignore_kopf_handlers: bool,
         debug: bool,
         image: str | None = None,
@@ -98,6 +106,12 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
             name = _validate_name("--name", name or _default_name(plan))
             if lease is not None and lease_name(lease) != lease:
                 raise click.UsageError(f"--lease {lease!r} is not a valid name: use lowercase letters, digits, - and .")
+            if plan.has_webhooks and not name[0].isalpha():
+                raise click.UsageError(f"--name {name!r} must start with a letter, because it names a Service")
+            has_only_webhooks = plan.has_webhooks and not plan.resources and not plan.kopf_handlers
+            if has_only_webhooks and mode not in (None, LeaderElectionMode.NONE):
+                click.echo("leader election is omitted, because all replicas serve the webhooks", err=True)
+                mode = None
             installation = Installation(
                 name=name,
                 namespace=_validate_name("--namespace", namespace or f"{name}-system"),
@@ -110,6 +124,8 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
                 metrics_tls=metrics_tls,
                 is_namespace_named=bool(namespace),
                 create_namespace=not no_create_namespace,
+                webhook_certs=Certificates(webhook_certs) if plan.has_webhooks else None,
+                has_only_webhooks=has_only_webhooks,
             )
             return function(plan=plan, source=source, installation=installation, **options)
 
@@ -147,9 +163,11 @@ def _default_name(plan: Plan) -> str:
     # Indexes and event handlers are usually for secondary resources.
     hosted = sorted(plan.kopf_handlers, key=lambda one: one.kind in ("index", "event"))
     named = [*(one.resource for one in plan.resources), *(one.resource for one in hosted if one.resource)]
-    if not named:
+    names = [*(one.name for one in named), *(one.plural for one in plan.conversions)]
+    names += [one.resource.name for one in plan.webhooks]
+    if not names:
         raise click.UsageError("no handler names a resource after which the operator could be named; pass --name")
-    return f"{singular_of(named[0].name.lower())}-operator"
+    return f"{singular_of(names[0].lower())}-operator"
 
 
 def _validate_name(option: str, name: str) -> str:

@@ -30,6 +30,8 @@ def breaking_changes(old: Raw, new: Raw) -> Iterator[str]:
     ):
         if was != now:
             yield f"the {what} changed from {was} to {now}"
+    if _is_converted(before) and not _is_converted(after) and len(after["versions"]) > 1:
+        yield "its versions are no longer converted by a webhook"
     served = {version["name"]: version for version in after["versions"] if version["served"]}
     for version in before["versions"]:
         name = version["name"]
@@ -42,6 +44,10 @@ def breaking_changes(old: Raw, new: Raw) -> Iterator[str]:
             yield f"{name} no longer has the {resource} subresource"
         for change in _schema_restrictions(_schema(version), _schema(served[name]), ""):
             yield f"{name}: {change}"
+
+
+def _is_converted(spec: Raw) -> bool:
+    return (spec.get("conversion") or {}).get("strategy") == "Webhook"
 
 
 def _schema(version: Raw) -> Schema:

@@ -8,21 +8,25 @@ generate` writes.
 from __future__ import annotations
 
 import difflib
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from opkit._cli.manifests.breaking import breaking_changes
-from opkit._cli.manifests.manifests import DEFINITIONS, MARK, file_of
+from opkit._cli.manifests.manifests import DEFINITIONS, MARK, WEBHOOKS, Part, file_of
 from opkit._core.api.body import Raw
 from opkit._core.files import reader
 from opkit.errors import OpkitError
 
+# The kind and the name of an object in a generated file.
+_OBJECT = re.compile(r"^kind: (\w+)\nmetadata:\n  name: (.+)", re.MULTILINE)
 
-def write(folder: Path, files: Mapping[str, str], *, whole: bool = False, replace: bool = True) -> Iterator[str]:
+
+def write(folder: Path, files: Mapping[str, str], *, part: Part | None = None, replace: bool = True) -> Iterator[str]:
     """
     Write the generated files that differ from those in `folder`, and yield a "wrote" or "deleted" line for each.
 
-    With `whole`, delete generated CRD files that are not in `files`. Without `replace`, keep existing files.
+    Delete the generated files of `part` that are not in `files`. Without `replace`, keep existing files.
     """
     for name, text in files.items():
         there = _read(folder / name)
@@ -30,16 +34,15 @@ def write(folder: Path, files: Mapping[str, str], *, whole: bool = False, replac
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             (folder / name).write_text(text, encoding="utf-8", newline="\n")
             yield f"wrote {folder / name}"
-    for path in _stale_crd_files(folder, files) if whole else ():
+    for path in _stale_files(folder, files, part):
         path.unlink()
         yield f"deleted {path}"
 
 
-def differences(folder: Path, files: Mapping[str, str], *, whole: bool) -> Iterator[str]:
+def differences(folder: Path, files: Mapping[str, str], *, part: Part) -> Iterator[str]:
     """Yield a unified diff for each file that is out of date."""
     wanted = {folder / name: text for name, text in files.items()}
-    if whole:
-        wanted |= dict.fromkeys(_stale_crd_files(folder, files), "")
+    wanted |= dict.fromkeys(_stale_files(folder, files, part), "")
     for path, text in wanted.items():
         there = _read(path)
         if there != text:
@@ -55,7 +58,7 @@ def differences(folder: Path, files: Mapping[str, str], *, whole: bool) -> Itera
 def breaking_crd_changes(folder: Path, definitions: Iterable[Raw]) -> Iterator[str]:
     """Yield the breaking changes that `definitions` would make to the CRDs previously generated in `folder`."""
     definitions = list(definitions)
-    for path in _stale_crd_files(folder, {file_of(one): "" for one in definitions}):
+    for path in _stale_files(folder, {file_of(one): "" for one in definitions}, Part.CRD):
         yield f"{path.stem}: no longer defined by any class with @opkit.resource"
     for definition in definitions:
         name = definition["metadata"]["name"]
@@ -72,6 +75,19 @@ def breaking_crd_changes(folder: Path, definitions: Iterable[Raw]) -> Iterator[s
         yield from (f"{name}: {change}" for change in changes)
 
 
+def removed_configurations(folder: Path, files: Mapping[str, str], part: Part) -> Iterator[str]:
+    """Yield a line for each webhook configuration that was generated in `folder`, but is no longer in `files`."""
+    there = _read(folder / WEBHOOKS) if part in (Part.OPERATOR, Part.ALL) else None
+    if there is not None and there.startswith(MARK):
+        kept = _OBJECT.findall(files.get(WEBHOOKS, ""))
+        for kind, name in _OBJECT.findall(there):
+            if (kind, name) not in kept:
+                yield (
+                    f"the {kind} {name} is no longer generated, but blocks writes as long as it exists; before you "
+                    f"update the operator, run: kubectl delete {kind.lower()} {name}"
+                )
+
+
 def _read(path: Path) -> str | None:
     """Return a file's text with normalized line endings and no byte order mark, or `None` if the file is missing."""
     try:
@@ -84,9 +100,10 @@ def _read(path: Path) -> str | None:
         raise OpkitError(f"cannot read {path}: {error.strerror}") from error
 
 
-def _stale_crd_files(folder: Path, files: Mapping[str, str]) -> list[Path]:
-    """Return the previously generated CRD files in `folder` that are no longer among `files`."""
-    there = sorted((folder / DEFINITIONS).glob("*.yaml"))
-    return [
-        path for path in there if f"{DEFINITIONS}/{path.name}" not in files and (_read(path) or "").startswith(MARK)
-    ]
+def _stale_files(folder: Path, files: Mapping[str, str], part: Part | None) -> list[Path]:
+    """Return the previously generated files of `part` in `folder` that are no longer among `files`."""
+    there = sorted((folder / DEFINITIONS).glob("*.yaml")) if part in (Part.CRD, Part.ALL) else []
+    if part in (Part.OPERATOR, Part.ALL):
+        there.append(folder / WEBHOOKS)
+    gone = (path for path in there if path.relative_to(folder).as_posix() not in files)
+    return [path for path in gone if (_read(path) or "").startswith(MARK)]

@@ -15,6 +15,7 @@ import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.manifests.wheel import DISTRIBUTION
 from opkit._core.files import reader
@@ -73,6 +74,8 @@ _LISTED_SOURCE = re.compile(
 _LOCKED = re.compile(rf'^name = "{DISTRIBUTION}"\n(?:version = .*\n)?source = (.*)', re.MULTILINE)
 _LOCKED_SOURCE = re.compile(rf'\{{ (?:git = |url = |registry = "{_REMOTE}|path = "{_WHEEL_INSIDE})')
 
+_WEBHOOKS_EXTRA = re.compile(r"\[(?:[\w\s-]+,)*\s*webhooks\s*[,\]]|\bcryptography\b")
+
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class BuildContext:
@@ -97,10 +100,10 @@ class BuildContext:
 class Image:
     """Generate the Dockerfile and .dockerignore for an operator's container image."""
 
-    def __init__(self, source: BuildContext, plan: Plan, opkit: OpkitSource | None) -> None:
+    def __init__(self, source: BuildContext, plan: Plan, installation: Installation, opkit: OpkitSource | None) -> None:
         """Read the project's dependencies. `opkit` is the `--opkit-source` value, if given. Raises `OpkitError`."""
         self._source = source
-        self._extras = _extras(plan)
+        self._extras = _extras(plan, installation)
         self._file = next((name for name in _DEPENDENCY_FILES if (source.folder / name).is_file()), None)
         self._dependencies = _without_comments(source.folder / self._file) if self._file else ""
         self._locked = _LOCKED.search(self._dependencies) if self._file == _LOCK else None
@@ -181,10 +184,23 @@ def _without_comments(file: Path) -> str:
         raise OpkitError(f"cannot read {file}: {error.strerror}") from error
 
 
-def _extras(plan: Plan) -> list[str]:
+def missing_extra_notes(source: BuildContext, installation: Installation) -> Iterator[str]:
+    """Yield a line if the project has a Dockerfile that doesn't appear to install what `auto` certificates need."""
+    files = [file for name in ("Dockerfile", *_DEPENDENCY_FILES) if (file := source.folder / name).is_file()]
+    if installation.webhook_certs is not Certificates.AUTO or source.folder / "Dockerfile" not in files:
+        return
+    if not any(_WEBHOOKS_EXTRA.search(_without_comments(file)) for file in files):
+        yield (
+            "--webhook-certs auto needs opkit's extra `webhooks`, which the image does not appear to install; add it "
+            "where the Dockerfile or the dependency file names opkit, as in [metrics,webhooks]"
+        )
+
+
+def _extras(plan: Plan, installation: Installation) -> list[str]:
     """Return the pip extras of opkit, such as `metrics`, that the image needs for these handlers."""
     clients = {library.replace("_", "-") for handler in plan.handlers() for _, library in handler.clients}
-    return sorted({"metrics", *clients, *(("models",) if plan.definitions else ())})
+    needed = {"metrics": True, "models": plan.definitions, "webhooks": installation.webhook_certs is Certificates.AUTO}
+    return sorted({*clients, *(name for name, is_needed in needed.items() if is_needed)})
 
 
 def _resolve_handlers_path(path: Path) -> Path:

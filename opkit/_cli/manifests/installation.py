@@ -3,9 +3,21 @@
 from __future__ import annotations
 
 import dataclasses
+import enum
+import hashlib
 
 from opkit._core.api.body import Raw
 from opkit._core.config.settings import LeaderElectionMode
+
+# The maximum length of a Service's name.
+_MAX_NAME = 63
+
+
+class Certificates(enum.StrEnum):
+    """Name the issuers of the webhooks' serving certificate."""
+
+    AUTO = "auto"
+    CERT_MANAGER = "cert-manager"
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,6 +41,10 @@ class Installation:
     is_namespace_named: bool = False
     """Whether the user chose the operator's namespace, in which case other workloads may share it."""
     create_namespace: bool = True
+    webhook_certs: Certificates | None = None
+    """The issuer of the webhooks' certificate, or `None` if the operator has no webhooks."""
+    has_only_webhooks: bool = False
+    """Whether the operator watches nothing, so that its replicas need no coordination."""
 
     def metadata(self, namespace: str | None) -> Raw:
         """Return the metadata for one of the operator's objects. `namespace` is `None` for a cluster-scoped one."""
@@ -62,6 +78,29 @@ class Installation:
         return f"{self.name}-metrics-tls"
 
     @property
+    def webhook_name(self) -> str:
+        """
+        Return the name of the webhooks' Service and configurations, and of the Secret that `auto` creates.
+
+        The configurations are cluster-scoped, so the name includes the namespace unless that is `NAME-system`.
+        """
+        start = self.name if self.has_default_namespace else f"{self.name}-{self.namespace}"
+        if len(name := f"{start}-webhook") <= _MAX_NAME:
+            return name
+        end = f"-{hashlib.sha256(self.role_name.encode()).hexdigest()[:8]}-webhook"
+        return start[: _MAX_NAME - len(end)] + end
+
+    @property
+    def webhook_tls_secret(self) -> str:
+        """Return the name of the Secret into which cert-manager writes the webhooks' certificate."""
+        return f"{self.webhook_name}-tls"
+
+    @property
+    def replicas(self) -> int:
+        """Return the number of pods: two, unless both would reconcile every object."""
+        return 2 if self.is_elected or self.has_only_webhooks else 1
+
+    @property
     def is_elected(self) -> bool:
         """Return whether leader election is enabled."""
         return self.election is not LeaderElectionMode.NONE
@@ -77,6 +116,11 @@ class Installation:
         return any(mark in name for name in self.served for mark in "*?!,[")
 
     @property
+    def listed_namespaces(self) -> tuple[str, ...]:
+        """Return the names of the watched namespaces; empty for all, or if there is a pattern."""
+        return () if self.has_patterns else tuple(sorted(set(self.served)))
+
+    @property
     def role_scopes(self) -> tuple[str | None, ...]:
         """Return the namespaces in which the operator needs RBAC permissions; `None` means cluster-wide."""
-        return (None,) if not self.served or self.has_patterns else tuple(sorted(set(self.served)))
+        return self.listed_namespaces or (None,)

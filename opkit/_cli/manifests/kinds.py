@@ -13,7 +13,7 @@ from pathlib import Path
 
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 from opkit._core.api.body import Raw
-from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.resource import ResourceSelector, version_rank
 from opkit._core.files.crd_files import Warn, find_crds
 
 # The built-in resources that the simulated server lacks, by group. `signers` and the subjects of impersonation are not
@@ -49,7 +49,7 @@ _MORE_NAMESPACED = {
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RbacKind:
-    """Store what RBAC rules need to know about a resource: its group, plural, scope and status subresource."""
+    """Store what RBAC and webhook rules need to know about a resource, such as its group, plural and scope."""
 
     group: str
     plural: str
@@ -60,6 +60,15 @@ class RbacKind:
     """Whether the resource's plural and scope come from a CRD or the built-in list, rather than from a guess."""
     is_external: bool = False
     """Whether the resource needs a CRD that opkit does not generate."""
+    versions: tuple[str, ...] = ()
+    """The served API versions, the preferred one first; empty if they are unknown."""
+    definition: Raw | None = dataclasses.field(default=None, compare=False)
+    """The resource's CRD, if it is generated or in a file."""
+
+    @property
+    def is_builtin(self) -> bool:
+        """Return whether the resource is part of Kubernetes."""
+        return self.is_known and self.definition is None
 
     def __str__(self) -> str:
         return f"{self.plural}.{self.group}" if self.group else self.plural
@@ -115,13 +124,19 @@ def _builtin() -> Iterator[RbacKind]:
     for kind in builtin_kinds():
         names = frozenset({kind.kind, kind.singular, *kind.short_names})
         has_status = any(version.has_status for version in kind.versions)
-        yield RbacKind(kind.group, kind.plural, kind.namespaced, has_status, names)
+        versions = _by_preference(version.name for version in kind.versions)
+        yield RbacKind(kind.group, kind.plural, kind.namespaced, has_status, names, versions=versions)
+
+
+def _by_preference(versions: Iterable[str]) -> tuple[str, ...]:
+    return tuple(sorted(versions, key=version_rank, reverse=True))
 
 
 def kind_of(crd: Raw, *, is_external: bool = False) -> RbacKind:
     """Return the group, names and scope of the resource that a CRD defines."""
     spec = crd["spec"]
     names = spec["names"]
+    versions = [one for one in spec.get("versions") or () if isinstance(one, dict) and one.get("served", True)]
     return RbacKind(
         spec["group"],
         names["plural"],
@@ -130,6 +145,8 @@ def kind_of(crd: Raw, *, is_external: bool = False) -> RbacKind:
         is_external or any("status" in (version.get("subresources") or {}) for version in spec["versions"]),
         frozenset({names["kind"], names.get("singular") or names["kind"].lower(), *(names.get("shortNames") or ())}),
         is_external=is_external,
+        versions=_by_preference(str(one.get("name")) for one in versions),
+        definition=crd,
     )
 
 

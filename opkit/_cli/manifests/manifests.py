@@ -6,6 +6,7 @@ import enum
 import re
 from collections.abc import Iterable, Sequence
 
+from opkit._cli.manifests import webhooks
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._cli.manifests.kopf_needs import watched_kinds
@@ -21,7 +22,7 @@ MARK = "# Made by opkit generate: change the handlers or its options, and run it
 """The first line of each generated file, which distinguishes it from the user's files."""
 
 DEFINITIONS, RBAC, OPERATOR, MONITORING = "crds", "rbac.yaml", "operator.yaml", "monitoring.yaml"
-KUSTOMIZATION = "kustomization.yaml"
+WEBHOOKS, KUSTOMIZATION = "webhooks.yaml", "kustomization.yaml"
 
 # Apply order: a Namespace precedes its contents, and a ServiceAccount precedes its pods.
 _ORDER = (
@@ -55,7 +56,9 @@ class Manifests:
     def __init__(
         self, plan: Plan, installation: Installation, rules: dict[RoleScope, list[Rule]], kinds: Kinds
     ) -> None:
-        self.definitions: Sequence[Raw] = plan.definitions
+        """Prepare the manifests. Raises `RegistrationError` for a webhook whose resource can't be determined."""
+        self._configurations = webhooks.configurations(plan, installation, kinds)
+        self.definitions: Sequence[Raw] = webhooks.definitions(plan, installation)
         self.undefined = _resources_without_crd(plan, kinds)
         """The custom resources whose CRDs the user must provide."""
         self._installation = installation
@@ -68,12 +71,16 @@ class Manifests:
         if part in (Part.CRD, Part.ALL):
             found |= {file_of(one): [one] for one in self.definitions}
         if part in (Part.OPERATOR, Part.ALL):
-            objects = (namespace(installation), lease(installation), deployment(installation))
+            serving = webhooks.service_and_certificates(installation)
+            objects = (namespace(installation), lease(installation), *serving, deployment(installation))
             found[OPERATOR] = [one for one in objects if one is not None]
         if part in (Part.RBAC, Part.ALL):
             found[RBAC] = [account(installation), *roles(installation, self._rules)]
         if part is Part.MONITORING or (part is Part.ALL and monitored):
             found[MONITORING] = list(monitoring(installation))
+        if part in (Part.OPERATOR, Part.ALL) and self._configurations:
+            # Last, so that the webhooks can't reject the objects that they need to start.
+            found[WEBHOOKS] = self._configurations
         return found
 
     def in_order(self, part: Part, *, monitored: bool) -> list[Raw]:
@@ -131,4 +138,6 @@ def _resources_without_crd(plan: Plan, kinds: Kinds) -> list[RbacKind]:
     """Return the handled custom resources that have no `@opkit.resource` class, and so no generated CRD."""
     found = [kinds.find(resource.resource) for resource in plan.resources]
     found += [kind for _, kind in watched_kinds(plan, kinds)]
+    found += [kinds.find(one.resource) for one in plan.webhooks]
+    found += [kinds.named(one.group, one.plural) for one in plan.conversions]
     return sorted({kind for kind in found if kind.is_external}, key=str)

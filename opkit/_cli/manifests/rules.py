@@ -10,7 +10,7 @@ import dataclasses
 import itertools
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._cli.manifests.kopf_needs import watched_kinds
 from opkit._cli.manifests.usage import Usage
@@ -20,6 +20,7 @@ from opkit._leaderelection.election_loop import LEASES
 from opkit._leaderelection.permissions import NEEDED, NEEDED_FOR_SHARDING, RECOMMENDED
 from opkit._registry.plan.parts import Handler, ResourcePlan
 from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.webhook_manifests import KINDS
 from opkit.errors import Problem, RegistrationError
 
 _READ = ("get", "list", "watch")
@@ -93,6 +94,8 @@ def rules_for(
     if resources.problems:
         raise RegistrationError(resources.problems)
     _add_installation(rules, installation)
+    if installation.webhook_certs is Certificates.AUTO:
+        _add_certificates(rules, plan, installation)
     if plan.kopf_handlers:
         _add_kopf(rules, plan, kinds, installation)
     for one in plan.permissions:
@@ -175,7 +178,9 @@ class _ResourceRules:
 
 
 def _add_installation(rules: Rules, installation: Installation) -> None:
-    """Add the RBAC rules that opkit needs regardless of the handlers: for CRDs, Namespaces and Leases."""
+    """Add the RBAC rules that opkit needs to watch and reconcile: for CRDs, Namespaces and Leases."""
+    if installation.has_only_webhooks:
+        return
     if None in installation.role_scopes:
         # `get` distinguishes a deleted CRD from one that is temporarily not served.
         rules.add("apiextensions.k8s.io", "customresourcedefinitions", _READ, at=(None,))
@@ -185,6 +190,18 @@ def _add_installation(rules: Rules, installation: Installation) -> None:
         is_shared = installation.election is LeaderElectionMode.SCOPED
         verbs = NEEDED_FOR_SHARDING if is_shared else (*NEEDED, *RECOMMENDED)
         rules.add(LEASES.group, LEASES.plural, verbs, at=(installation.effective_lease_namespace,))
+
+
+def _add_certificates(rules: Rules, plan: Plan, installation: Installation) -> None:
+    """Add the RBAC rules with which the operator stores its webhooks' certificate and writes the `caBundle` fields."""
+    own, home = (installation.webhook_name,), (installation.namespace,)
+    rules.add("", "secrets", ("create",), at=home)  # RBAC can't restrict `create` to a name
+    rules.add("", "secrets", ("get", "update"), names=own, at=home)
+    for one in plan.webhooks:
+        plural = f"{KINDS[one.kind].lower()}s"
+        rules.add("admissionregistration.k8s.io", plural, ("get", "patch"), names=own, at=(None,))
+    if converted := tuple(sorted(one.name for one in plan.conversions)):
+        rules.add("apiextensions.k8s.io", "customresourcedefinitions", ("get", "patch"), names=converted, at=(None,))
 
 
 def _add_kopf(rules: Rules, plan: Plan, kinds: Kinds, installation: Installation) -> None:

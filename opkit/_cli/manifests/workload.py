@@ -6,12 +6,15 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._core.api.body import Raw
 from opkit._core.api.namespace_patterns import matches
 from opkit._core.config.settings import LeaderElectionMode, ShutdownSettings
+from opkit._registry.plan.webhook_manifests import NAMESPACE_LABEL
 
-HEALTH_PORT, METRICS_PORT = 8081, 8080
+HEALTH_PORT, METRICS_PORT, WEBHOOK_PORT = 8081, 8080, 9443
+
+_WEBHOOK_TLS = "/etc/webhook-tls"
 
 # Not declared as a container port: the web UI listens on loopback, for `kubectl port-forward`.
 PAGE_PORT = 8091
@@ -36,6 +39,9 @@ def namespace(installation: Installation) -> Raw | None:
     if installation.has_default_namespace and not installation.is_namespace_named and not is_watched:
         labels = installation.metadata(None)["labels"]
         metadata["labels"] = {**labels, "pod-security.kubernetes.io/enforce": "restricted"}
+    if installation.webhook_certs is not None:
+        # The webhooks exclude this namespace by a label that Kubernetes 1.20 does not set itself.
+        metadata["labels"] = {**metadata.get("labels", {}), NAMESPACE_LABEL: name}
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}
 
 
@@ -55,17 +61,17 @@ def lease(installation: Installation) -> Raw | None:
 
 
 def deployment(installation: Installation) -> Raw:
-    """Return the Deployment: one replica, or two with leader election."""
+    """Return the Deployment: one replica, or two with leader election or with only webhooks."""
     # Without leader election, the old pod must stop first, or both would reconcile every object.
     strategy: Raw = {"type": "Recreate"}
-    if installation.is_elected:
+    if installation.replicas > 1:
         strategy = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
     return {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
         "metadata": installation.metadata(installation.namespace),
         "spec": {
-            "replicas": 2 if installation.is_elected else 1,
+            "replicas": installation.replicas,
             "revisionHistoryLimit": 3,
             "strategy": strategy,
             "selector": {"matchLabels": installation.selector},
@@ -78,6 +84,8 @@ def _pod(installation: Installation) -> Raw:
     volumes: list[Raw] = [{"name": "tmp", "emptyDir": {}}]
     if installation.metrics_tls is not None:
         volumes.append({"name": "metrics-tls", "secret": {"secretName": installation.metrics_secret}})
+    if installation.webhook_certs is Certificates.CERT_MANAGER:
+        volumes.append({"name": "webhook-tls", "secret": {"secretName": installation.webhook_tls_secret}})
     return {
         "serviceAccountName": installation.name,
         "terminationGracePeriodSeconds": int(ShutdownSettings.grace) + _EXIT_TIME,
@@ -92,6 +100,9 @@ def _container(installation: Installation) -> Raw:
     mounts: list[Raw] = [{"name": "tmp", "mountPath": "/tmp"}]
     if installation.metrics_tls is not None:
         mounts.append({"name": "metrics-tls", "mountPath": installation.metrics_tls, "readOnly": True})
+    if installation.webhook_certs is Certificates.CERT_MANAGER:
+        mounts.append({"name": "webhook-tls", "mountPath": _WEBHOOK_TLS, "readOnly": True})
+    has_webhooks = installation.webhook_certs is not None
     return {
         "name": "operator",
         "image": installation.image,
@@ -100,10 +111,12 @@ def _container(installation: Installation) -> Raw:
         "ports": [
             {"name": "health", "containerPort": HEALTH_PORT},
             {"name": "metrics", "containerPort": METRICS_PORT},
+            *([{"name": "webhook", "containerPort": WEBHOOK_PORT}] if has_webhooks else []),
         ],
         "startupProbe": _probe("/healthz", periodSeconds=2, failureThreshold=60),
         "livenessProbe": _probe("/healthz", periodSeconds=20, timeoutSeconds=5),
-        "readinessProbe": _probe("/readyz", periodSeconds=10, timeoutSeconds=5),
+        # Webhook requests fail until a probe has found a pod ready.
+        "readinessProbe": _probe("/readyz", periodSeconds=2 if has_webhooks else 10, timeoutSeconds=5),
         # No CPU limit: an operator needs much CPU at startup and little afterwards.
         "resources": {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}},
         "securityContext": {
@@ -138,6 +151,13 @@ def _arguments(installation: Installation) -> Iterator[str]:
     if installation.metrics_tls is not None:
         yield f"--metrics-tls={installation.metrics_tls}"
     yield f"--page=127.0.0.1:{PAGE_PORT}"
+    if installation.webhook_certs is not None:
+        yield f"--webhook=*:{WEBHOOK_PORT}"
+    if installation.webhook_certs is Certificates.CERT_MANAGER:
+        yield f"--webhook-certs={_WEBHOOK_TLS}"
+    elif installation.webhook_certs is Certificates.AUTO:
+        yield "--webhook-certs=auto"
+        yield f"--webhook-service={installation.namespace}/{installation.webhook_name}"
 
 
 def _environment(installation: Installation) -> Iterator[dict[str, Any]]:
