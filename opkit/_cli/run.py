@@ -25,6 +25,7 @@ from opkit._cli.queue_options import QueueOptions, queue_options
 from opkit._cli.reload.worker import current_dev_child
 from opkit._cli.signals import Signals, default_signals_in_forks, exit_for_handover, exit_with_leftovers
 from opkit._cli.supervisor.membership import current_worker
+from opkit._cli.webhook_options import WebhookOptions, check_webhooks, webhook_options
 from opkit._core.config.settings import LeaderElectionMode, ReconcileStrategy, Settings
 from opkit._endpoints.status.local_socket import serving_status
 from opkit._leaderelection.pod_identity import PodIdentity
@@ -246,6 +247,7 @@ class _Run(click.Command):
 )
 @click.option("--ignore-kopf-handlers", is_flag=True, help="Run only opkit's handlers, and skip those of kopf.")
 @endpoint_options
+@webhook_options
 @election_options
 @queue_options
 @kopf_options
@@ -268,6 +270,7 @@ def run(
     processes: int | None,
     ignore_kopf_handlers: bool,
     endpoints: EndpointOptions,
+    webhook: WebhookOptions | None,
     election: ElectionOptions,
     queue: QueueOptions,
 ) -> int:
@@ -301,9 +304,11 @@ def run(
         kubeconfig = os.environ["KUBECONFIG"]
     if worker is None and processes is not None and processes > 1:
         if reservation is None:
-            return _run_processes(processes, endpoints, contextlib.nullcontext())
+            return _run_processes(processes, endpoints, webhook, contextlib.nullcontext())
         plan = load(paths, modules).compile()  # for its CRDs: the handlers run in the child processes
-        return _run_processes(processes, endpoints, _embedded(reservation, objects, data, plan, write_kubeconfig))
+        return _run_processes(
+            processes, endpoints, webhook, _embedded(reservation, objects, data, plan, write_kubeconfig)
+        )
     link = worker.open_link() if worker is not None else None
     # Errors above are usage errors (exit status 2); errors below are in the user's files.
     settings = Settings() if worker is None else worker.settings()
@@ -341,6 +346,7 @@ def run(
             settings.kopf.peering.standalone = True
     if embedded and (operator.plan.logins or any(one.kind == "login" for one in operator.plan.kopf_handlers)):
         logger.info("Login handlers are skipped: the operator connects only to the embedded API server.")
+    check_webhooks(operator.plan, webhook, is_embedded=embedded)
     listeners = endpoints.listeners(OperatorRoutes(operator))
     idle = None
     if summary is not None:
@@ -357,6 +363,7 @@ def run(
         server = _embedded(reservation, objects, data, operator.plan, write_kubeconfig, idle) if reservation else None
         status_server = serving_status(operator) if link is None else _serving_parent(link, operator)
         signals = Signals(operator, is_child=worker is not None)
+        lingers = dev_child is None and not until_idle
         status = 1
         try:
             status = runner.run(
@@ -366,6 +373,7 @@ def run(
                     signals,
                     server=server,
                     endpoints=open_listeners(listeners),
+                    webhooks=webhook.serving(operator, lingers=lingers) if webhook is not None else None,
                     status_server=status_server,
                 )
             )
@@ -386,20 +394,27 @@ def _serving_parent(link: socket.socket, operator: Operator) -> contextlib.Abstr
     return serving_parent(link, operator)
 
 
-def _run_processes(count: int, endpoints: EndpointOptions, server: contextlib.AbstractAsyncContextManager[None]) -> int:
+def _run_processes(
+    count: int,
+    endpoints: EndpointOptions,
+    webhook: WebhookOptions | None,
+    server: contextlib.AbstractAsyncContextManager[None],
+) -> int:
     """Run `count` child processes with this command line, serve their merged endpoints, and return the exit status."""
     from opkit._cli.supervisor import parent
     from opkit._cli.supervisor.supervisor import Supervisor
     from opkit._cli.supervisor.worker import log_lock
 
-    async def main(lock_file: int) -> int:
-        supervisor = Supervisor(count, lock_file, endpoints.port("--trigger"))
+    async def main(lock_file: int, sockets: list[socket.socket]) -> int:
+        supervisor = Supervisor(count, lock_file, endpoints.port("--trigger"), [one.fileno() for one in sockets])
         listeners = endpoints.listeners(parent.merged_routes(supervisor)) if endpoints.requested else []
         return await parent.run(supervisor, server=server, endpoints=open_listeners(listeners))
 
-    with asyncio.Runner(loop_factory=_loop_factory()) as runner, log_lock() as (file, lock):
+    bound: contextlib.AbstractContextManager[list[socket.socket]]
+    bound = webhook.bound() if webhook is not None else contextlib.nullcontext([])
+    with bound as sockets, asyncio.Runner(loop_factory=_loop_factory()) as runner, log_lock() as (file, lock):
         use_log_lock(lock)
-        return runner.run(main(file))
+        return runner.run(main(file, sockets))
 
 
 def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
@@ -419,6 +434,7 @@ async def _run(
     *,
     server: contextlib.AbstractAsyncContextManager[None] | None,
     endpoints: contextlib.AbstractAsyncContextManager[object],
+    webhooks: contextlib.AbstractAsyncContextManager[object] | None,
     status_server: contextlib.AbstractAsyncContextManager[object],
 ) -> int:
     loop = asyncio.get_running_loop()
@@ -432,6 +448,8 @@ async def _run(
             await stack.enter_async_context(server)
         # Serve from before startup until after shutdown, so that probes and the final scrape succeed.
         await stack.enter_async_context(endpoints)
+        if webhooks is not None:
+            await stack.enter_async_context(webhooks)
         await stack.enter_async_context(status_server)
         waiting = asyncio.create_task(idle.run(), name="until idle") if idle else None
         try:

@@ -56,6 +56,16 @@ class Histogram:
         self.sum += sum(ordered)
 
 
+class WebhookCounters:
+    """Count the HTTP requests for one webhook."""
+
+    def __init__(self) -> None:
+        self.codes = collections.Counter({200: 0, 500: 0})
+        """The number of responses by status code. As in controller-runtime, two codes are exported from the start."""
+        self.in_flight = 0
+        self.took = Histogram(QUEUE_BOUNDS)
+
+
 class QueueCounters:
     """Count the reconcile requests that are added to one controller's work queue."""
 
@@ -264,6 +274,8 @@ class Counters:
         self.requests = RequestCounters()
         self.lease = LeaseCounters()
         self.backlog = BacklogCounters()
+        self.webhooks: dict[str, WebhookCounters] = {}
+        """The counters of each webhook that is served over HTTP, by URL path."""
 
     def controller(self, name: str, handler: str) -> ControllerCounters:
         """Return the counters of a controller, creating them if needed."""

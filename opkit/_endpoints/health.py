@@ -4,7 +4,8 @@ Report liveness at /healthz and readiness at /readyz.
 Liveness fails only for problems that a restart can fix: a blocked event loop, or an internal task that has crashed. A
 kopf probe handler that raises fails it too, as under `kopf run`. An unreachable API server or queue and failing objects
 appear in the response, but don't fail the probe. Readiness requires synced caches, also on a standby replica, so that a
-ready replica can take over at once.
+ready replica can take over at once. A replica with `--webhook` is instead ready while it serves its webhooks: a Service
+routes only to ready pods, and the first list may need conversion.
 """
 
 from __future__ import annotations
@@ -91,14 +92,29 @@ class Readiness:
 
     phase: Phase
     reason: str
+    serves_webhooks: bool = False
 
     @property
     def is_ready(self) -> bool:
-        return self.phase in (Phase.READY, Phase.STANDBY)
+        return self.serves_webhooks or self.phase in (Phase.READY, Phase.STANDBY)
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the fields that `/readyz` and the status API report."""
+        found = {"ready": self.is_ready, "phase": self.phase, "reason": self.reason}
+        return {**found, "webhooks": True} if self.serves_webhooks else found
 
 
 def readiness(operator: Operator) -> Readiness:
     """Return the operator's lifecycle phase and the reason for it, as reported at `/readyz`."""
+    found, host = _phase(operator), operator._internals.webhooks
+    if host is None or not host.has_listener or operator.is_stopping or not operator.is_connected:
+        return found
+    if host.listener_problem is not None:
+        return Readiness(Phase.STARTING, host.listener_problem)
+    return dataclasses.replace(found, serves_webhooks=True)
+
+
+def _phase(operator: Operator) -> Readiness:
     if operator.is_stopping:
         return Readiness(Phase.STOPPING, "shutting down")
     if not operator.is_connected:
@@ -173,8 +189,7 @@ def route_group(operator: Operator, path: str = "/healthz") -> RouteGroup:
 
     async def answer_readiness(request: aiohttp.web.Request) -> aiohttp.web.Response:
         now = readiness(operator)
-        body = {"ready": now.is_ready, "phase": now.phase, "reason": now.reason}
-        return aiohttp.web.json_response(body, status=200 if now.is_ready else 503)
+        return aiohttp.web.json_response(now.as_json(), status=200 if now.is_ready else 503)
 
     routes = (aiohttp.web.get(path, answer_health), aiohttp.web.get("/readyz", answer_readiness))
     return RouteGroup("probes", routes)

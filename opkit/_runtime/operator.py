@@ -131,6 +131,12 @@ class Connections:
         finally:
             await cluster.close()
 
+    def open_unfenced(self, settings: Settings) -> contextlib.AbstractAsyncContextManager[ClusterApi]:
+        """Open a separate API connection that may also write on a standby. It has no retries."""
+        if self._given.cluster is not None:
+            return contextlib.nullcontext(self._given.cluster)
+        return self._opened(settings, on_attempt=self._counters.requests.count, retries=())
+
     def client(self, library: str) -> Any:
         """
         Return the client of a library such as `kubernetes` or pykube. Raises `TypeError` if there is no real API

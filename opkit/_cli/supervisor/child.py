@@ -71,7 +71,7 @@ class Child:
         self._process = process = await ChildProcess.start(
             [sys.executable, *sys.orig_argv[1:]],
             lambda link: {VARIABLE: dataclasses.replace(self._worker, link=link).as_text()},
-            pass_fds=[self._worker.log_lock],
+            pass_fds=[self._worker.log_lock, *self._worker.webhook],
         )
         self._since = math.inf
         if self._end is not None:  # `end` was called while the process was starting

@@ -55,12 +55,13 @@ class MergedRoutes:
         async def serve(request: aiohttp.web.Request) -> aiohttp.web.Response:
             responses = await _request_all(self._children, "/metrics")
             pages = {number: one.body.decode() for number, one in responses.items() if one.status == 200}
+            if reads.total:
+                # Merged like a child's page, since the children read the webhook certificate.
+                pages[0] = series.parent_page("certwatcher_read_certificate_total", reads.total)
+                pages[0] += series.parent_page("certwatcher_read_certificate_errors_total", reads.errors)
             text = series.merged(pages) + series.parent_metric(
                 "opkit_process_starts_total", {child.number: child.starts for child in self._children}
             )
-            if reads.total:
-                text += series.parent_metric("certwatcher_read_certificate_total", {0: reads.total})
-                text += series.parent_metric("certwatcher_read_certificate_errors_total", {0: reads.errors})
             return aiohttp.web.Response(text=text, headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"})
 
         return RouteGroup("metrics", (aiohttp.web.get("/metrics", serve),))

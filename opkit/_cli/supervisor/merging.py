@@ -51,15 +51,17 @@ def _polls(found: Iterable[Mapping[str, Any]]) -> dict[str, str]:
 
 
 def readiness(found: Responses, silent: MissingResponses) -> dict[str, Any]:
-    """Merge `/readyz` responses. The operator is ready if all processes are."""
+    """Merge `/readyz` responses. The operator is ready if all processes are, or if any of them serves webhooks."""
     states = {
         **found,
         **{number: {"ready": False, "phase": Phase.STARTING, "reason": f"it {why}"} for number, why in silent.items()},
     }
     number, least = min(states.items(), key=lambda one: (_PHASES.index(Phase(one[1]["phase"])), one[0]))
     is_common = all(one["reason"] == least["reason"] for one in states.values())
+    serves_webhooks = any(one.get("webhooks") for one in found.values())
     return {
-        "ready": all(one["ready"] for one in states.values()),
+        **({"webhooks": True} if serves_webhooks else {}),
+        "ready": serves_webhooks or all(one["ready"] for one in states.values()),
         "phase": least["phase"],
         "reason": least["reason"] if is_common else f"process {number}: {least['reason']}",
     }

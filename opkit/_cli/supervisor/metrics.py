@@ -43,5 +43,13 @@ def _labelled(line: str, number: int) -> str:
 
 def parent_metric(name: str, values: Mapping[int, int]) -> str:
     """Return a metric that the parent process counts itself, as Prometheus text with one series per process."""
-    head = f"# HELP {name} {FAMILIES[name].help}\n# TYPE {name} {FAMILIES[name].kind}\n"
-    return head + "".join(f'{name}{{{LABEL}="{number}"}} {value}\n' for number, value in values.items())
+    return _head(name) + "".join(f'{name}{{{LABEL}="{number}"}} {value}\n' for number, value in values.items())
+
+
+def parent_page(name: str, value: int) -> str:
+    """Return the parent's value of a metric that the child processes may also have, as input for `merged`."""
+    return f"{_head(name)}{name} {value}\n"
+
+
+def _head(name: str) -> str:
+    return f"# HELP {name} {FAMILIES[name].help}\n# TYPE {name} {FAMILIES[name].kind}\n"

@@ -15,7 +15,7 @@ import os
 import secrets
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from opkit._cli.supervisor.child import Child
 from opkit._cli.supervisor.link import Progress
@@ -47,12 +47,16 @@ class RestartBackoff:
 class Supervisor:
     """Keep `count` child processes running until stopped. Create the supervisor in the event loop that runs it."""
 
-    def __init__(self, count: int, log_lock: int, port: int | None = None) -> None:
+    def __init__(self, count: int, log_lock: int, port: int | None = None, webhook: Sequence[int] = ()) -> None:
         """
         Prepare `count` child processes. `log_lock` is the log lock's file descriptor, and `port` the `--trigger` port.
+
+        `webhook` has the file descriptors of the `--webhook` sockets.
         """
         instance_id = _supervisor_id()
-        members = [WorkerInfo(number, f"{instance_id}/{number}", -1, log_lock, port) for number in range(1, count + 1)]
+        members = [
+            WorkerInfo(number, f"{instance_id}/{number}", -1, log_lock, port, webhook) for number in range(1, count + 1)
+        ]
         self.children = [Child(worker, self._on_progress) for worker in members]
         self._may_load, self._at_once = asyncio.Event(), asyncio.Event()
         self._at_once.set()  # the first child does not wait

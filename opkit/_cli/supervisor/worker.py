@@ -16,7 +16,7 @@ import os
 import socket
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from types import TracebackType
 
 from opkit._cli.child_process import make_non_inheritable, wait_for_start_message
@@ -42,6 +42,8 @@ class WorkerInfo:
     """The descriptor of the file that all processes lock while they write a log record."""
     port: int | None = None
     """The `--trigger` port, on which the parent process accepts HTTP requests to reconcile an object."""
+    webhook: Sequence[int] = ()
+    """The descriptors of the `--webhook` sockets, on which all child processes accept connections."""
 
     def as_text(self) -> str:
         return json.dumps(dataclasses.asdict(self))
@@ -80,7 +82,7 @@ class WorkerInfo:
 def init_worker(text: str) -> WorkerInfo:
     """Parse the JSON that the supervisor passed to this child process, and set up its descriptors and output."""
     worker = WorkerInfo(**json.loads(text))
-    for descriptor in (worker.link, worker.log_lock):
+    for descriptor in (worker.link, worker.log_lock, *worker.webhook):
         make_non_inheritable(descriptor)
     _enable_line_buffering()
     return worker

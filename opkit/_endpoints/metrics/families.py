@@ -141,14 +141,43 @@ ALL = (
         REQUEST_BUCKETS,
     ),
     Family(
+        "controller_runtime_webhook_requests_total",
+        "counter",
+        "Number of webhook requests, by URL path and HTTP status code. Denials and handler errors have code 200.",
+        ("webhook", "code"),
+    ),
+    Family(
+        "controller_runtime_webhook_requests_in_flight",
+        "gauge",
+        "Number of webhook requests that are currently being served.",
+        ("webhook",),
+    ),
+    Family(
+        "controller_runtime_webhook_latency_seconds",
+        "histogram",
+        "Time to serve a webhook request.",
+        ("webhook",),
+        QUEUE_BUCKETS,
+    ),
+    Family(
+        "controller_runtime_webhook_panics_total",
+        "counter",
+        "Number of exceptions other than `Denied` from admission handlers. Exported only if there are webhooks.",
+    ),
+    Family(
+        "controller_runtime_conversion_webhook_panics_total",
+        "counter",
+        "Number of conversions that failed with an exception. Exported only if there are webhooks.",
+    ),
+    Family(
         "certwatcher_read_certificate_total",
         "counter",
-        "Number of times that the TLS certificate files were read. Exported only with `--metrics-tls`.",
+        "Number of times that a TLS certificate was read from its files or Secret. Exported only with HTTPS.",
     ),
     Family(
         "certwatcher_read_certificate_errors_total",
         "counter",
-        "Number of times that the TLS certificate files could not be loaded. Exported only with `--metrics-tls`.",
+        "Number of times that a TLS certificate could not be loaded or renewed. Exported only with HTTPS.",
     ),
     Family(
         "leader_election_master_status",

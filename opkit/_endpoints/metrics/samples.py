@@ -59,6 +59,7 @@ def read(operator: Operator) -> dict[Family, list[Sample]]:
         _controller_gauges(operator),
         _resources(operator),
         _requests(operator),
+        _webhooks(operator),
         _election(operator),
         _shared_queue(operator),
         _process(operator),
@@ -183,6 +184,20 @@ def _requests(operator: Operator) -> Iterator[_Reading]:
         yield "opkit_writes_total", labels, count
     for result in _EVENTS:
         yield "opkit_kubernetes_events_total", (result,), operator._internals.counters.kubernetes_events[result]
+
+
+def _webhooks(operator: Operator) -> Iterator[_Reading]:
+    """Yield the metrics of admission and conversion webhooks, if the operator has any."""
+    if (host := operator._internals.webhooks) is None:
+        return
+    for path, stats in operator._internals.counters.webhooks.items():
+        for code, count in stats.codes.items():
+            yield "controller_runtime_webhook_requests_total", (path, str(code)), count
+        yield "controller_runtime_webhook_requests_in_flight", (path,), stats.in_flight
+        yield "controller_runtime_webhook_latency_seconds", (path,), _buckets(stats.took)
+    conversions = sum(host.errors[one.path] for one in operator.plan.conversions)
+    yield "controller_runtime_webhook_panics_total", (), host.errors.total() - conversions
+    yield "controller_runtime_conversion_webhook_panics_total", (), conversions
 
 
 def _election(operator: Operator) -> Iterator[_Reading]:

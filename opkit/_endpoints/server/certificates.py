@@ -33,7 +33,18 @@ class Reads:
 reads = Reads()
 
 
-class Certificates:
+class SwitchingContext:
+    """Let a listener change its certificate. It keeps its initial `context`, so each handshake switches to `newest`."""
+
+    def __init__(self, first: ssl.SSLContext) -> None:
+        self.newest = self.context = first
+        self.context.sni_callback = self._choose
+
+    def _choose(self, connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
+        connection.context = self.newest
+
+
+class Certificates(SwitchingContext):
     """Keep a server's TLS context up to date with the `tls.crt` and `tls.key` files in a directory."""
 
     def __init__(self, folder: Path) -> None:
@@ -41,12 +52,7 @@ class Certificates:
         self._folder = folder
         self._read: tuple[bytes, bytes] | None = None
         self._is_broken = False
-        self._newest = self.context = self._load()
-        # A listener keeps its initial context, so switch each handshake to the latest one.
-        self.context.sni_callback = self._choose
-
-    def _choose(self, connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
-        connection.context = self._newest
+        super().__init__(self._load())
 
     def _load(self) -> ssl.SSLContext:
         """Return a TLS context for the current contents of the certificate and key files."""
@@ -55,7 +61,7 @@ class Certificates:
             certificate, key = self._folder / "tls.crt", self._folder / "tls.key"
             held = reader.read_bytes(certificate), reader.read_bytes(key)
             if held == self._read:
-                return self._newest
+                return self.newest
             context = _context(certificate, key)
         except reader.FileError as error:
             reads.errors += 1
@@ -69,7 +75,7 @@ class Certificates:
     def reload(self) -> None:
         """Reload the certificate, keeping the previous one if the files are invalid."""
         try:
-            self._newest = self._load()
+            self.newest = self._load()
         except OSError as error:
             if not self._is_broken:
                 logger.warning("Cannot reload the certificate in %s; keeping the previous one: %s", self._folder, error)
@@ -93,10 +99,16 @@ class Certificates:
             self.reload()
 
 
-def _context(certificate: Path, key: Path) -> ssl.SSLContext:
-    """Return a TLS server context for a PEM certificate and key, which may be encoded as UTF-8 or UTF-16."""
+def server_context() -> ssl.SSLContext:
+    """Return a TLS server context without a certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
+    return context
+
+
+def _context(certificate: Path, key: Path) -> ssl.SSLContext:
+    """Return a TLS server context for a PEM certificate and key, which may be encoded as UTF-8 or UTF-16."""
+    context = server_context()
     try:
         # The empty password keeps OpenSSL from prompting for one.
         context.load_cert_chain(certificate, key, password="")

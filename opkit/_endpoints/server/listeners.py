@@ -19,12 +19,16 @@ import aiohttp.web
 from opkit._endpoints.server.address import ALL_INTERFACES, Address
 from opkit._endpoints.server.certificates import Certificates
 from opkit._endpoints.server.lag import meter
+from opkit._endpoints.server.private import PrivateRunner
 from opkit._endpoints.server.routes import HttpEndpoint, RouteGroup
 
 logger = logging.getLogger("opkit.doors")
 
 # Seconds for in-flight responses to finish when a listener closes.
 _SHUTDOWN_TIMEOUT = 1.0
+
+BACKLOG = 1024
+"""The backlog of the sockets from `bind`. The API server opens a connection for each concurrent webhook request."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -113,7 +117,7 @@ async def _open(listener: Listener) -> AsyncIterator[Address]:
     async with contextlib.AsyncExitStack() as stack:
         context = None
         if listener.certificates is not None:
-            certificates = _certificates(listener.certificates)
+            certificates = load_certificates(listener.certificates)
             context = certificates.context
             await stack.enter_async_context(certificates.reloading())
         runner = await stack.enter_async_context(serving([endpoint.group for endpoint in listener.endpoints]))
@@ -128,16 +132,45 @@ def _site(runner: aiohttp.web.AppRunner, address: Address, context: ssl.SSLConte
     """Return the aiohttp site for an address. For `*`, one dual-stack socket gives IPv4 and IPv6 the same port."""
     if address.host != ALL_INTERFACES:
         return aiohttp.web.TCPSite(runner, *address, ssl_context=context)
+    if (both := _dual_stack(address.port)) is not None:
+        return aiohttp.web.SockSite(runner, both, ssl_context=context)
+    return aiohttp.web.TCPSite(runner, "0.0.0.0", address.port, ssl_context=context)
+
+
+def _dual_stack(port: int) -> socket.socket | None:
+    """Return a socket that listens on all IPv4 and IPv6 addresses, or `None` if IPv6 is unavailable."""
     if socket.has_dualstack_ipv6():
         try:
-            both = socket.create_server(("::", address.port), family=socket.AF_INET6, dualstack_ipv6=True)
+            return socket.create_server(("::", port), family=socket.AF_INET6, dualstack_ipv6=True)
         except OSError as error:
             if error.errno == errno.EADDRINUSE:
                 raise
-            logger.debug("Cannot listen on IPv6, so port %s serves only IPv4: %s", address.port, error)
-        else:
-            return aiohttp.web.SockSite(runner, both, ssl_context=context)
-    return aiohttp.web.TCPSite(runner, "0.0.0.0", address.port, ssl_context=context)
+            logger.debug("Cannot listen on IPv6, so port %s serves only IPv4: %s", port, error)
+    return None
+
+
+def bind(address: Address) -> list[socket.socket]:
+    """Return listening sockets for an address, to accept on later or in other processes. Raises `OSError`."""
+    host, port = address
+    if host == ALL_INTERFACES and (both := _dual_stack(port)) is not None:
+        return [both]
+    found = socket.getaddrinfo("0.0.0.0" if host == ALL_INTERFACES else host, port, type=socket.SOCK_STREAM)
+    sockets: list[socket.socket] = []
+    with contextlib.ExitStack() as stack:
+        for family, _, _, _, (ip, _, *scope) in dict.fromkeys(found):
+            try:
+                sockets.append(stack.enter_context(socket.create_server((ip, port, *scope), family=family)))
+            except OSError as error:
+                # A name such as localhost may also resolve to an IP version that is disabled.
+                if error.errno not in (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
+                    raise
+                unusable = error
+            else:
+                port = sockets[0].getsockname()[1]
+        if not sockets:
+            raise unusable
+        stack.pop_all()
+    return sockets
 
 
 @aiohttp.web.middleware
@@ -155,13 +188,16 @@ async def _log_failures(request: aiohttp.web.Request, handler: aiohttp.typedefs.
 
 
 @contextlib.asynccontextmanager
-async def serving(groups: Iterable[RouteGroup]) -> AsyncIterator[aiohttp.web.AppRunner]:
+async def serving(
+    groups: Iterable[RouteGroup], shutdown_timeout: float = _SHUTDOWN_TIMEOUT
+) -> AsyncIterator[aiohttp.web.AppRunner]:
     """
     Yield an aiohttp runner for the routes, with their background tasks running. The caller binds it to an address.
     """
     groups = list(groups)
-    # No route reads a request body, so keep the limit small.
-    app = aiohttp.web.Application(client_max_size=1024, middlewares=[_log_failures])
+    is_private = any(group.has_private_bodies for group in groups)
+    # Only webhooks read a request body, and they apply their own limit.
+    app = aiohttp.web.Application(client_max_size=1024, middlewares=[] if is_private else [_log_failures])
     app[CLOSING] = closing = asyncio.Event()
 
     async def close(app: aiohttp.web.Application) -> None:
@@ -169,7 +205,8 @@ async def serving(groups: Iterable[RouteGroup]) -> AsyncIterator[aiohttp.web.App
 
     app.on_shutdown.append(close)
     app.add_routes([route for group in groups for route in group.routes])
-    runner = aiohttp.web.AppRunner(app, handle_signals=False, access_log=None, shutdown_timeout=_SHUTDOWN_TIMEOUT)
+    make_runner = PrivateRunner if is_private else aiohttp.web.AppRunner
+    runner = make_runner(app, handle_signals=False, access_log=None, shutdown_timeout=shutdown_timeout)
     async with contextlib.AsyncExitStack() as stack:
         for group in groups:
             await stack.enter_async_context(group.lifespan())
@@ -178,7 +215,8 @@ async def serving(groups: Iterable[RouteGroup]) -> AsyncIterator[aiohttp.web.App
         yield runner
 
 
-def _certificates(folder: Path) -> Certificates:
+def load_certificates(folder: Path) -> Certificates:
+    """Load the certificate in a directory. Raises `Unavailable`."""
     try:
         return Certificates(folder)
     except OSError as error:

@@ -1,4 +1,4 @@
-"""Define groups of HTTP routes that can share a port. No route reads a request body."""
+"""Define groups of HTTP routes that can share a port."""
 
 from __future__ import annotations
 
@@ -27,6 +27,8 @@ class RouteGroup:
     A context manager for the routes' background tasks, entered before the first HTTP request and exited after the last
     response.
     """
+    has_private_bodies: bool = False
+    """Whether requests have bodies, which must not be logged. Such routes limit their size and log failures."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

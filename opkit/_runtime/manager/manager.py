@@ -436,6 +436,8 @@ class Manager:
             await asyncio.wait([writes])
             if not self.leading.failure.done():
                 await self.clock.sleep(max(0.0, self._webhooks.shutdown_delay - self._stop.elapsed))
+            for step in self._webhooks.before_closing:
+                await step()
             self._webhooks.close()
 
         async def call_handlers() -> None:

@@ -64,6 +64,12 @@ class WebhookHost:
         """A callback for a mutation that the API server will not store."""
         self.before_watching: list[Callable[[], Awaitable[None]]] = []
         """The functions to await between the login and the first list request, which may depend on conversion."""
+        self.before_closing: list[Callable[[], Awaitable[None]]] = []
+        """The functions to await during shutdown, while handlers can still be called."""
+        self.has_listener = False
+        """Whether the webhooks are served over HTTPS, so that the pod's readiness depends on them alone."""
+        self.listener_problem: str | None = None
+        """The reason why the HTTPS listener does not accept connections, if it does not."""
         self.shutdown_delay = 0.0
         """The seconds for which the operator keeps responding after a shutdown request."""
         self._components: Components | None = None

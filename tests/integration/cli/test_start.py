@@ -66,6 +66,7 @@ OPTIONAL_MODULES = {
     "opkit._endpoints.status.state",
     "opkit.testing",
     "opkit._endpoints.trigger_server",
+    "opkit._endpoints.webhooks",
 }
 
 

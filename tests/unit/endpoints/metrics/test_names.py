@@ -11,14 +11,12 @@ MANAGER = yaml.safe_load((Path(__file__).parent / "controller_runtime.yaml").rea
 
 # The controller-runtime metrics that opkit does not export.
 MISSING = {
-    "controller_runtime_conversion_webhook_panics_total",
-    "controller_runtime_webhook_panics_total",
     "rest_client_request_size_bytes",
     "rest_client_response_size_bytes",
 }
 
 
-def test_only_webhook_and_request_size_metrics_are_missing():
+def test_only_request_size_metrics_are_missing():
     """The `process_*` metrics come from prometheus_client."""
     assert {name for name in MANAGER if not name.startswith("process_")} - set(FAMILIES) == MISSING
 
