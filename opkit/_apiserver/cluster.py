@@ -11,16 +11,21 @@ import asyncio
 import builtins
 import contextlib
 import dataclasses
-from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+import functools
+import itertools
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from opkit._apiserver import errors, scale, topology
 from opkit._apiserver.faults import Fault, FaultPlan, WatchFaults
 from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.storage.pages import ListPage
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.watchers import Selection, Watcher
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.wakeup import Wakeup
+from opkit._apiserver.webhooks import transport
+from opkit._apiserver.webhooks.exchange import ADMIN
 from opkit._apiserver.writes import payloads
 from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit._core.api.body import Raw, serialize
@@ -65,6 +70,8 @@ class SimulatedCluster:
         drops_nulls: bool = False,
     ) -> None:
         self.store = store
+        self.user = ADMIN
+        """The `userInfo` that admission webhooks receive."""
         self.faults = faults or FaultPlan()
         self.faults.expire = store.compact
         self._chunk_size = chunk_size
@@ -216,12 +223,18 @@ class SimulatedCluster:
         if scope.shards is not None:
             selection = dataclasses.replace(selection, shards=self.store.shards(scope.shards))
         if since is None:
-            page = await self._request("list", scope.resource, None, lambda _: self.store.list(_, selection))
+
+            def request(endpoint: Endpoint) -> tuple[ListPage, Iterator[Raw]]:
+                page = self.store.list(endpoint, selection)
+                bodies = map(endpoint.decode, page.records)
+                # A conversion webhook can be called only during the request.
+                return page, iter([*bodies]) if endpoint.has_converter else bodies
+
+            page, bodies = await self._request("list", scope.resource, None, request)
             endpoint = self._endpoint(scope.resource)
             yield Mark.BEGIN_LIST
-            for start in range(0, len(page.records), self._chunk_size):
-                chunk = page.records[start : start + self._chunk_size]
-                yield scope.trim([(EventType.LISTED, endpoint.decode(record)) for record in chunk])
+            while chunk := [(EventType.LISTED, body) for body in itertools.islice(bodies, self._chunk_size)]:
+                yield scope.trim(chunk)
             yield Mark.END_LIST
             # Send the list's resourceVersion, because those of the objects may all be older.
             type_, body = bookmark(endpoint, page.version)
@@ -261,20 +274,22 @@ class SimulatedCluster:
                     yield injected
                 if stream.is_silent:
                     continue
+                is_closed = watcher.is_closed  # further events may arrive during a conversion
                 if seen := watcher.drain():
-                    yield self._events(endpoint, seen)
+                    yield await transport.run(self.store.webhooks, functools.partial(self._events, endpoint, seen))
                 elif not is_woken:
                     yield [bookmark(endpoint, self.store.version)]
-                if watcher.is_closed:
+                if is_closed:
                     return
         finally:
             self.faults.closed(stream)
             watcher.close()
 
-    def _events(self, endpoint: Endpoint, changes: Iterable[tuple[str, Record]]) -> Batch:
+    def _events(self, endpoint: Endpoint, changes: Sequence[tuple[str, Record]]) -> Batch:
         """
         Convert stored changes to watch events. If a test fixture renamed the kind during the watch, use the new name.
         """
+        endpoint.prefetch(record for _, record in changes)
         current = self.store.kind_at((endpoint.kind.group, endpoint.kind.plural)) or endpoint.kind
         return [(type, {**endpoint.decode(record), "kind": current.kind}) for type, record in changes]
 
@@ -331,7 +346,7 @@ class SimulatedCluster:
         fault = self.faults.take(verb, resource.plural, subresource)
         # Always yield to the event loop, as a real request would.
         await asyncio.sleep(fault.delay)
-        return self._execute(fault, resource, request)
+        return await transport.run(self.store.webhooks, lambda: self._execute(fault, resource, request), self.user)
 
     def _execute(self, fault: Fault, resource: Resource, request: Callable[[Endpoint], _T]) -> _T:
         """Execute a request, unless the fault that a test injected rejects the request or drops its response."""

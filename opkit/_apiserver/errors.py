@@ -257,6 +257,11 @@ def too_large_to_store() -> ApiError:
     return ApiError.of(500, "", "etcdserver: request is too large")
 
 
+def internal(problem: str) -> ApiError:
+    details = {"causes": [{"message": problem}]}
+    return ApiError.of(500, "InternalError", f"Internal error occurred: {problem}", details=details)
+
+
 def unsupported_media(message: str) -> ApiError:
     return ApiError.of(415, "UnsupportedMediaType", message)
 

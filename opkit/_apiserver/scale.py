@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from typing import Any
 
 from opkit._apiserver import errors, jsonpath
@@ -41,10 +42,14 @@ def read(endpoint: Endpoint, record: Record) -> Raw:
 
 def write(store: ClusterStore, endpoint: Endpoint, record: Record, scale: Any, options: Options) -> Record:
     """Set an object's replicas from a Scale, whose resourceVersion is a precondition."""
-    spec = scale.get("spec") if isinstance(scale, dict) else None
-    replicas = spec.get("replicas", 0) if isinstance(spec, dict) else 0
-    if isinstance(replicas, bool) or not isinstance(replicas, int):
-        raise errors.bad_request("spec.replicas of a Scale must be an integer")
+    replicas = _replicas(scale)
+    reviewed = dataclasses.replace(options, subresource="scale")
+    if (admission := store.admission(endpoint, "UPDATE", record.name, record.namespace, reviewed)) is not None:
+        old = read(endpoint, record)
+        new = {**old, "spec": {"replicas": replicas} if replicas else {}}
+        new = admission.mutate(new, old) or new
+        replicas = _replicas(new)
+        admission.validate(new, old)
     patch: Any = replicas
     for name in reversed(jsonpath.names(_paths(endpoint)["specReplicasPath"])):
         patch = {name: patch}
@@ -52,7 +57,17 @@ def write(store: ClusterStore, endpoint: Endpoint, record: Record, scale: Any, o
     if isinstance(meta, dict) and isinstance(meta.get("resourceVersion"), str):
         patch["metadata"] = {"resourceVersion": meta["resourceVersion"]}
     plain = Options(manager=options.manager, dry_run=options.dry_run)
-    return store.patch(endpoint, record.name, record.namespace or None, patch, "merge", plain)
+    # The webhooks of the main resource are not called.
+    with store.webhooks.dispatcher.admitted():
+        return store.patch(endpoint, record.name, record.namespace or None, patch, "merge", plain)
+
+
+def _replicas(scale: Any) -> int:
+    spec = scale.get("spec") if isinstance(scale, dict) else None
+    replicas = spec.get("replicas", 0) if isinstance(spec, dict) else 0
+    if isinstance(replicas, bool) or not isinstance(replicas, int):
+        raise errors.bad_request("spec.replicas of a Scale must be an integer")
+    return replicas
 
 
 def patched(endpoint: Endpoint, record: Record, patch: Any, type: str) -> Raw:

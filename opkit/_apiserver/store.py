@@ -7,6 +7,7 @@ the bodies passed to it. It does no I/O, and its clock and randomness are inject
 
 from __future__ import annotations
 
+import collections
 import dataclasses
 import datetime
 import random
@@ -14,12 +15,13 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from opkit._apiserver import errors
+from opkit._apiserver.admission import metadata
 from opkit._apiserver.controllers.establishment import CrdController
 from opkit._apiserver.controllers.garbage_collector import GarbageCollector
 from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 from opkit._apiserver.kinds.catalog import Catalog
-from opkit._apiserver.kinds.kind import Endpoint, Kind
+from opkit._apiserver.kinds.kind import METADATA_FIELDS, Endpoint, Kind
 from opkit._apiserver.pod_logs import PodLogs
 from opkit._apiserver.storage import pages
 from opkit._apiserver.storage.pages import ListPage
@@ -27,18 +29,22 @@ from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.shards import Sharding, ShardSelector
 from opkit._apiserver.storage.storage import Commit, Key, Storage
 from opkit._apiserver.storage.watchers import Selection, Watcher
+from opkit._apiserver.webhooks.registered import Webhooks
 from opkit._apiserver.writes.apply import apply
 from opkit._apiserver.writes.context import NAMESPACES, WriteContext
 from opkit._apiserver.writes.create import create
 from opkit._apiserver.writes.delete import DeleteResult, delete
-from opkit._apiserver.writes.evict import evict
+from opkit._apiserver.writes.evict import EVICTION, evict
 from opkit._apiserver.writes.options import DeleteOptions, Options
-from opkit._apiserver.writes.requests import bind, issue_token
+from opkit._apiserver.writes.requests import BINDING, TOKEN_REQUEST, bind, issue_token
 from opkit._apiserver.writes.stamps import Stamps
 from opkit._apiserver.writes.update import patch, replace
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, clone
+from opkit.errors import ApiError
 
 _FIRST_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
+
+_POSTS = {"binding": (bind, BINDING), "eviction": (evict, EVICTION), "token": (issue_token, TOKEN_REQUEST)}
 
 
 class ClusterStore:
@@ -62,8 +68,11 @@ class ClusterStore:
         is_empty: bool = False,
     ) -> None:
         self._storage = Storage(history_limit, buffer_limit)
-        self._catalog = Catalog(self._storage, builtin_kinds())
-        self._context = WriteContext(self._storage, self._catalog, Stamps(clock, rng))
+        self.webhooks = Webhooks()
+        """The registered webhooks: see `opkit._apiserver.webhooks`."""
+        self._catalog = Catalog(self._storage, builtin_kinds(), self.webhooks.converter)
+        self._context = WriteContext(self._storage, self._catalog, Stamps(clock, rng), self.webhooks)
+        self.admission = self._context.admission
         self._observers: list[Callable[[], None]] = []
         self.logs = PodLogs(clock)
         self.sharding = Sharding.OFF
@@ -153,7 +162,16 @@ class ClusterStore:
             raise errors.too_large_version(exactly, self.version)
         version = self.version if exactly is None else exactly
         collection = self._storage[endpoint.kind.key]
-        page = pages.page(collection, selection, version, limit=limit, token=token, exact=exactly is not None)
+
+        def read() -> ListPage:
+            return pages.page(collection, selection, version, limit=limit, token=token, exact=exactly is not None)
+
+        if endpoint.has_converter and self.webhooks.dispatcher.current is not None:
+            # Keep the page while it is converted, or a busy collection could never be listed.
+            page = self.webhooks.dispatcher.once((endpoint.kind.key, repr(selection), limit, token, exactly), read)
+            endpoint.prefetch(page.records)
+        else:
+            page = read()
         shards = selection.shards
         return dataclasses.replace(page, shards=shards.text) if shards is not None and shards.is_reported else page
 
@@ -180,7 +198,7 @@ class ClusterStore:
     def create(
         self, endpoint: Endpoint, body: Raw, namespace: str | None = None, options: Options | None = None
     ) -> Record:
-        return create(self._context, endpoint, body, namespace, options or Options())
+        return create(self._context, endpoint, self._own(body), namespace, options or Options())
 
     def create_subresource(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
@@ -191,8 +209,16 @@ class ClusterStore:
         Raises 404 for an unknown subresource, and 405 for one that accepts no POST.
         """
         endpoint.require_subresource(options.subresource, name, "create")
-        handle = {"binding": bind, "eviction": evict, "token": issue_token}[options.subresource]
-        return handle(self._context, endpoint, name, namespace, body, options)
+        handle, posted = _POSTS[options.subresource]
+        if (admission := self.admission(endpoint, "CREATE", name, namespace, options)) is not None:
+            with errors.converting_decode_errors(posted):
+                meta = {"name": name, "namespace": namespace, **metadata.clean(body, [])}
+            body = {**posted.typed({}), **body, "metadata": meta}
+            body = admission.mutate(body, None) or body
+            admission.validate(body, None)
+        # The webhooks of the main resource are not called: an eviction is no DELETE request.
+        with self.webhooks.dispatcher.admitted():
+            return handle(self._context, endpoint, name, namespace, body, options)
 
     def replace(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options | None = None
@@ -200,7 +226,7 @@ class ClusterStore:
         """
         Replace an existing object. The body's resourceVersion is a precondition, and required for custom resources.
         """
-        return replace(self._context, endpoint, name, namespace, body, options or Options())
+        return replace(self._context, endpoint, name, namespace, self._own(body), options or Options())
 
     def patch(
         self,
@@ -212,7 +238,7 @@ class ClusterStore:
         options: Options | None = None,
     ) -> Record:
         """Patch an object. `type` is merge, json or strategic. A resourceVersion in the patch is a precondition."""
-        return patch(self._context, endpoint, name, namespace, change, type, options or Options())
+        return patch(self._context, endpoint, name, namespace, self._own(change), type, options or Options())
 
     def apply(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
@@ -220,7 +246,11 @@ class ClusterStore:
         """
         Run a server-side apply, and return the stored object and whether it was created. Raises 409 on field conflicts.
         """
-        return apply(self._context, endpoint, name, namespace, body, options)
+        return apply(self._context, endpoint, name, namespace, self._own(body), options)
+
+    def _own(self, body: Any) -> Any:
+        """Return a body that a write may modify. A request that waits for webhooks passes the same one again."""
+        return body if self.webhooks.dispatcher.current is None else clone(body)
 
     def delete(
         self, endpoint: Endpoint, name: str, namespace: str | None, options: DeleteOptions | None = None
@@ -231,12 +261,16 @@ class ClusterStore:
     def delete_collection(
         self, endpoint: Endpoint, selection: Selection, options: DeleteOptions | None = None
     ) -> ListPage:
-        """Delete all selected objects and return their previous state."""
-        page = self.list(endpoint, selection)
-        for record in page.records:
+        """Delete all selected objects and return their previous state. A rejected deletion ends the request."""
+        once = self.webhooks.dispatcher.once
+        page = once("deleted page", lambda: self.list(endpoint, selection))
+        left = once("not deleted", lambda: collections.deque(page.records))
+        while left:
             # An earlier deletion may have cascaded to this object.
-            if self.find(endpoint, record.name, record.namespace) is record:
+            record = self.find(endpoint, left[0].name, left[0].namespace)
+            if record is not None and record.uid == left[0].uid:
                 delete(self._context, endpoint, record, options or DeleteOptions())
+            left.popleft()
         return page
 
     # Persistence and history
@@ -264,14 +298,15 @@ class ClusterStore:
             for record in self._storage[kind.key].all():
                 yield kind, record
 
-    def restore(self, key: Key, body: Raw, version: int) -> None:
+    def restore(self, key: Key, body: Raw, version: int, stored_as: str = "") -> None:
         """
         Load one object from a state file without validating it.
 
-        Restore a CRD before its custom objects, and call `resume` after the last object.
+        Restore a CRD before its custom objects, and call `resume` after the last object. `stored_as` is the version of
+        a custom object that is not in its CRD's storage version.
         """
         kind = self._catalog[key]
-        record = Record.of(body, version)
+        record = Record.of(body, version, stored_as or kind.storage_version)
         if crds.is_crd(kind):
             # Objects older than an edited CRD may lack the defaults of its schema.
             revised = version if body["metadata"].get("generation", 1) > 1 else 0
@@ -296,3 +331,9 @@ def _check_fields(endpoint: Endpoint, selection: Selection) -> None:
     for path, _, _ in selection.fields.terms:
         if path not in endpoint.kind.fields and path not in endpoint.version.selectable:
             raise errors.bad_request(f"field label not supported: {path}")
+        if path not in METADATA_FIELDS and endpoint.has_converter and endpoint.version.name != endpoint.stores_as:
+            message = (
+                f"the simulated API server cannot select by {path} in {endpoint.api_version}, which needs conversion; "
+                f"use the storage version, {endpoint.stores_as}"
+            )
+            raise ApiError.of(501, "NotImplemented", message)

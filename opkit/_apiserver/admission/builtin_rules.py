@@ -29,6 +29,14 @@ def complete(endpoint: Endpoint, body: Raw, old: Raw | None, unknown: list[str])
     return made
 
 
+def decoded(endpoint: Endpoint, body: Raw, unknown: list[str]) -> Raw:
+    """Return a body as `complete` does, but without the fields that the server adds after mutating admission."""
+    given = {key: value for key, value in body.items() if key != "metadata"}
+    made: Raw = {**decoding.decode(_type_of(endpoint), given, unknown), "metadata": body["metadata"]}
+    additions.add_decoded(endpoint.kind.kind, made)
+    return made
+
+
 def causes(endpoint: Endpoint, body: Raw, old: Raw | None) -> list[Cause]:
     """Return the validation errors of a built-in object whose defaults are applied, ignoring its metadata."""
     if endpoint.kind.kind == "CustomResourceDefinition":

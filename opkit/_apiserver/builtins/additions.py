@@ -31,6 +31,14 @@ def add(kind: str, body: Raw, old: Raw | None) -> None:
         _ADDITIONS[kind](body, old)
 
 
+def add_decoded(kind: str, body: Raw) -> None:
+    """Make only the additions that kube-apiserver makes while it decodes a body, which mutating webhooks see."""
+    if kind == "Secret":
+        _secret(body, None)
+    elif kind == "Namespace":
+        _label_namespace(body["metadata"])
+
+
 def preserve_autoscaler_v2_fields(spec: Raw, before: Raw) -> None:
     """Preserve the HorizontalPodAutoscaler fields that an update through autoscaling/v1 can't express."""
     if "behavior" in before:
@@ -50,10 +58,14 @@ def _secret(body: Raw, old: Raw | None) -> None:
         body["data"] = {**body.get("data", {}), **encoded}
 
 
-def _namespace(body: Raw, old: Raw | None) -> None:
-    meta, spec = body["metadata"], body["spec"]
+def _label_namespace(meta: Raw) -> None:
     if name := meta.get("name"):
         meta["labels"] = {**(meta.get("labels") or {}), "kubernetes.io/metadata.name": name}
+
+
+def _namespace(body: Raw, old: Raw | None) -> None:
+    _label_namespace(body["metadata"])
+    spec = body["spec"]
     if old is None:
         # This finalizer keeps the namespace until it is empty.
         spec["finalizers"] = list(dict.fromkeys([*spec.get("finalizers", ()), "kubernetes"]))

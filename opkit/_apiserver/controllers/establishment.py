@@ -33,7 +33,11 @@ class CrdController:
         """
         Establish or clean up a CRD after it changes, and finish deleting a CRD once its last custom object is gone.
         """
-        if commit.key == crds.KEY:
+        # As in kube-apiserver, the objects of a deleted CRD are removed without admission.
+        if self._context.webhooks.dispatcher.current is not None:
+            with self._context.webhooks.dispatcher.running(None):
+                self.on_commit(commit)
+        elif commit.key == crds.KEY:
             if commit.body is None:
                 self._on_crd_deleted(commit.record)
             else:

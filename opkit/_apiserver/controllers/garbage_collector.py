@@ -2,22 +2,25 @@
 Delete the dependents of deleted owners, and the contents of deleted namespaces.
 
 The collector is optional, because a bare API server has none. It makes ordinary writes as `kube-controller-manager`,
-and queues the work that those writes cause.
+and queues the work that those writes cause. They pass admission, and are retried if a webhook rejects them.
 """
 
 from __future__ import annotations
 
+import functools
 from collections import deque
+from collections.abc import Callable, Iterable
 
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.storage import Commit, Key
+from opkit._apiserver.webhooks.exchange import Exchange, service_account
 from opkit._apiserver.writes.context import NAMESPACES, WriteContext
 from opkit._apiserver.writes.delete import FOREGROUND, ORPHAN, delete
 from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit._apiserver.writes.update import patch, replace
 from opkit._core.api.body import Raw
-from opkit.errors import NotFound
+from opkit.errors import ApiError, NotFound
 
 ObjectKey = tuple[Key, str, str]
 """The key of a stored object: its (API group, plural), namespace and name."""
@@ -75,16 +78,29 @@ def _terminate_namespace(context: WriteContext, name: str) -> None:
     namespace = context.namespace(name)
     if namespace is None or not namespace.body()["metadata"].get("deletionTimestamp"):
         return
-    is_empty = True
-    for endpoint in [kind.preferred for kind in context.catalog.stored() if kind.namespaced]:
+
+    def empty(endpoint: Endpoint) -> None:
         for record in context.records(endpoint, name):
-            is_empty = False
             # Skip objects that an earlier deletion removed or changed.
             if context.find(endpoint, record.name, name) is record:
                 # Without a policy, Jobs and ReplicationControllers would leave their Pods behind.
                 delete(context, endpoint, record, DeleteOptions(uid=record.uid, propagation="Background"))
-    if is_empty or _is_empty(context, name):
+
+    _do_all(functools.partial(empty, kind.preferred) for kind in context.catalog.stored() if kind.namespaced)
+    if _is_empty(context, name):
         _finalize(context, name)
+
+
+def _do_all(steps: Iterable[Callable[[], None]]) -> None:
+    """Take independent steps, even if a webhook rejects some, and then raise the first error."""
+    rejections = []
+    for step in steps:
+        try:
+            step()
+        except ApiError as error:
+            rejections.append(error)
+    if rejections:
+        raise rejections[0]
 
 
 def _is_empty(context: WriteContext, name: str) -> bool:
@@ -101,6 +117,11 @@ def _finalize(context: WriteContext, name: str) -> None:
 
 
 _OPTIONS = Options(manager="kube-controller-manager")
+_COLLECTOR = service_account("kube-system", "generic-garbage-collector")
+_NAMESPACE_CONTROLLER = service_account("kube-system", "namespace-controller")
+
+# The delay in seconds before a rejected write is retried doubles from the first to the last.
+_FIRST_RETRY, _LAST_RETRY = 1.0, 16.0
 
 
 class GarbageCollector:
@@ -114,6 +135,12 @@ class GarbageCollector:
         self._is_running = False
         # The UIDs deleted since the last collection. Their CRDs may have gone with them.
         self._deleted: set[str] = set()
+        # The items that wait for a webhook, and those whose responses have arrived.
+        self._waiting: set[ObjectKey | str] = set()
+        self._resumed: dict[ObjectKey | str, Exchange[None]] = {}
+        # The rejected items that wait for a retry, and their last delays.
+        self._scheduled: set[ObjectKey | str] = set()
+        self._retries: dict[ObjectKey | str, float] = {}
 
     def on_commit(self, commit: Commit) -> None:
         """Update the owner index for a stored change, and delete the objects that the change left without an owner."""
@@ -144,14 +171,48 @@ class GarbageCollector:
         self._is_running = True
         try:
             while self._due:
-                item = self._due.popleft()
-                if isinstance(item, str):
-                    _terminate_namespace(self._context, item)
-                else:
-                    self._check(item)
+                self._process(self._due.popleft())
         finally:
-            self._deleted.clear()
+            if not self._waiting:
+                self._deleted.clear()
             self._is_running = False
+
+    def _process(self, item: ObjectKey | str) -> None:
+        """Handle one queued item, or set it aside until the webhooks that it needs have responded."""
+        if not isinstance(item, str) and item[0] == NAMESPACES:
+            item = item[2]
+        if isinstance(item, str):
+            step, user = functools.partial(_terminate_namespace, self._context, item), _NAMESPACE_CONTROLLER
+        else:
+            step, user = functools.partial(self._check, item), _COLLECTOR
+        dispatcher = self._context.webhooks.dispatcher
+        if dispatcher.transport is None:
+            step()
+            return
+        if item in self._waiting:
+            return
+        exchange = self._resumed.pop(item, None) or Exchange(dispatcher, step, user)
+        if not exchange.attempt():
+            self._waiting.add(item)
+            exchange.send(functools.partial(self._resume, item, exchange))
+        elif not isinstance(exchange.error, ApiError):
+            self._retries.pop(item, None)
+            exchange.result()
+        elif item not in self._scheduled:
+            delay = self._retries[item] = min(_LAST_RETRY, 2 * self._retries.get(item, _FIRST_RETRY / 2))
+            self._scheduled.add(item)
+            dispatcher.transport.after(delay, functools.partial(self._retry, item))
+
+    def _resume(self, item: ObjectKey | str, exchange: Exchange[None]) -> None:
+        self._waiting.discard(item)
+        self._resumed[item] = exchange
+        self._due.append(item)
+        self.collect()
+
+    def _retry(self, item: ObjectKey | str) -> None:
+        self._scheduled.discard(item)
+        self._due.append(item)
+        self.collect()
 
     def _check(self, object_key: ObjectKey) -> None:
         found = self._find(object_key)
@@ -159,10 +220,7 @@ class GarbageCollector:
             return
         endpoint, record = found
         meta = record.body()["metadata"]
-        if endpoint.kind.key == NAMESPACES:
-            if meta.get("deletionTimestamp"):
-                _terminate_namespace(self._context, record.name)
-        elif meta.get("deletionTimestamp"):
+        if meta.get("deletionTimestamp"):
             self._handle_finalizers(endpoint, record, meta)
         elif owners := meta.get("ownerReferences"):
             self._check_owners(endpoint, record, owners)
@@ -226,8 +284,13 @@ class GarbageCollector:
         elif FOREGROUND in finalizers:
             for below, dependent in dependents:
                 theirs = dependent.body()["metadata"]
-                if not theirs.get("deletionTimestamp"):
+                if theirs.get("deletionTimestamp"):
+                    continue
+                try:
                     self._check_owners(below, dependent, theirs["ownerReferences"])
+                except ApiError:
+                    # Retry it on its own, because its owner may not wait for it.
+                    self._due.append((below.kind.key, dependent.namespace, dependent.name))
             if not self._is_blocked(record.uid):
                 self._patch(endpoint, record, {"finalizers": [name for name in finalizers if name != FOREGROUND]})
 

@@ -18,6 +18,8 @@ from opkit._apiserver.http.watches import WatchStream
 from opkit._apiserver.kinds.builtin_kinds import RETURNED_WHEN_DELETED
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.store import ClusterStore
+from opkit._apiserver.webhooks import transport
+from opkit._apiserver.webhooks.exchange import ADMIN
 from opkit._apiserver.writes.delete import DeleteResult
 from opkit._apiserver.writes.evict import EVICTION
 from opkit._apiserver.writes.options import DeleteOptions, Options, bad_options, check_propagation
@@ -61,6 +63,18 @@ class ResourceHandlers:
         response = await handle(request, route)
         return _abort_connection(request) if fault.reply_lost else response
 
+    async def _run(self, request: web.BaseRequest, route: Route, respond: Callable[[], web.Response]) -> web.Response:
+        """Run the part of a request that uses the store, which is repeated if it has to wait for a webhook."""
+        if self._store.webhooks.dispatcher.transport is None:
+            return respond()
+
+        def attempt() -> web.Response:
+            if self._store.kind_at(route.endpoint.kind.key) is None:  # its CRD was deleted in the meantime
+                raise errors.no_such_resource()
+            return respond()
+
+        return await transport.run(self._store.webhooks, attempt, _user(request), notices.warn)
+
     def _verb(self, request: web.BaseRequest, route: Route) -> tuple[str, Handler]:
         is_collection = route.name is None
         if route.subresource in _POSTED:
@@ -96,8 +110,8 @@ class ResourceHandlers:
         view = views.choose(request, route.endpoint)
         record = self._store.get(route.endpoint, route.name or "", route.namespace)
         if route.subresource == "scale":
-            return _scale(route, record)
-        return _json_response(view.one(record))
+            return await self._run(request, route, lambda: _scale(route, record))
+        return await self._run(request, route, lambda: _json_response(view.one(record)))
 
     async def _log(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         options = queries.parse_log(request)
@@ -109,14 +123,15 @@ class ResourceHandlers:
         query = queries.parse_list(request, route.namespace, self._store.shards)
         if query.version is not None and query.version > self._store.version:
             raise errors.too_large_version(query.version, self._store.version)
-        page = self._store.list(
-            route.endpoint,
-            query.selection,
-            limit=query.limit,
-            token=query.token,
-            exactly=query.version if query.is_exact else None,
-        )
-        return _json_response(view.page(page))
+
+        def respond() -> web.Response:
+            exactly = query.version if query.is_exact else None
+            page = self._store.list(
+                route.endpoint, query.selection, limit=query.limit, token=query.token, exactly=exactly
+            )
+            return _json_response(view.page(page))
+
+        return await self._run(request, route, respond)
 
     async def _watch(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         view = views.choose(request, route.endpoint, is_stream=True)
@@ -136,14 +151,21 @@ class ResourceHandlers:
         view = views.choose(request, route.endpoint)
         body, warnings = await bodies.read_object(request, route.endpoint)
         options = dataclasses.replace(options, warnings=warnings)
-        record = self._store.create(route.endpoint, body, route.namespace, options)
-        return _json_response(view.one(record), 201)
+
+        def respond() -> web.Response:
+            return _json_response(view.one(self._store.create(route.endpoint, body, route.namespace, options)), 201)
+
+        return await self._run(request, route, respond)
 
     async def _post(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         options = queries.parse_write(request, route.subresource)
         body, _ = await bodies.read_object(request, _POSTED[route.subresource])
-        response = self._store.create_subresource(route.endpoint, route.name or "", route.namespace, body, options)
-        return views.document(response, 201)
+
+        def respond() -> web.Response:
+            response = self._store.create_subresource(route.endpoint, route.name or "", route.namespace, body, options)
+            return views.document(response, 201)
+
+        return await self._run(request, route, respond)
 
     async def _replace(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         options = queries.parse_write(request, route.subresource)
@@ -151,10 +173,14 @@ class ResourceHandlers:
         body, warnings = await bodies.read_object(request, route.endpoint, route.subresource)
         options = dataclasses.replace(options, warnings=warnings)
         name = route.name or ""
-        if route.subresource == "scale":
-            record = self._store.get(route.endpoint, name, route.namespace)
-            return _scale(route, scale.write(self._store, route.endpoint, record, body, options))
-        return _json_response(view.one(self._store.replace(route.endpoint, name, route.namespace, body, options)))
+
+        def respond() -> web.Response:
+            if route.subresource == "scale":
+                record = self._store.get(route.endpoint, name, route.namespace)
+                return _scale(route, scale.write(self._store, route.endpoint, record, body, options))
+            return _json_response(view.one(self._store.replace(route.endpoint, name, route.namespace, body, options)))
+
+        return await self._run(request, route, respond)
 
     async def _patch(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         options = queries.parse_write(request, route.subresource)
@@ -169,26 +195,34 @@ class ResourceHandlers:
                 raise bad_options("Patch", errors.required("fieldManager", "is required for apply patch"))
             _check_type(route, patch)
             _report_warnings(warnings, options)
-            record, is_new = self._store.apply(route.endpoint, name, route.namespace, patch, options)
-            return _json_response(view.one(record), 201 if is_new else 200)
-        options = dataclasses.replace(options, warnings=warnings)
-        if route.subresource == "scale":
-            record = self._store.get(route.endpoint, name, route.namespace)
-            patched = scale.patched(route.endpoint, record, patch, type)
-            return _scale(route, scale.write(self._store, route.endpoint, record, patched, options))
-        return _json_response(view.one(self._store.patch(route.endpoint, name, route.namespace, patch, type, options)))
+        else:
+            options = dataclasses.replace(options, warnings=warnings)
+
+        def respond() -> web.Response:
+            if type == "apply":
+                record, is_new = self._store.apply(route.endpoint, name, route.namespace, patch, options)
+                return _json_response(view.one(record), 201 if is_new else 200)
+            if route.subresource == "scale":
+                record = self._store.get(route.endpoint, name, route.namespace)
+                patched = scale.patched(route.endpoint, record, patch, type)
+                return _scale(route, scale.write(self._store, route.endpoint, record, patched, options))
+            record = self._store.patch(route.endpoint, name, route.namespace, patch, type, options)
+            return _json_response(view.one(record))
+
+        return await self._run(request, route, respond)
 
     async def _delete(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         view = views.choose(request, route.endpoint)
         options = await self._delete_options(request)
-        deleted = self._store.delete(route.endpoint, route.name or "", route.namespace, options)
-        # Return the object while finalizers remain, and for certain kinds. Otherwise return a Status.
-        returns_status = deleted.is_gone and route.endpoint.kind.key not in RETURNED_WHEN_DELETED
-        return (
-            views.document(_deletion_status(route, deleted))
-            if returns_status
-            else _json_response(view.one(deleted.record))
-        )
+
+        def respond() -> web.Response:
+            deleted = self._store.delete(route.endpoint, route.name or "", route.namespace, options)
+            # Return the object while finalizers remain, and for certain kinds. Otherwise return a Status.
+            if deleted.is_gone and route.endpoint.kind.key not in RETURNED_WHEN_DELETED:
+                return views.document(_deletion_status(route, deleted))
+            return _json_response(view.one(deleted.record))
+
+        return await self._run(request, route, respond)
 
     async def _delete_collection(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         if route.endpoint.kind.namespaced and route.namespace is None:
@@ -196,7 +230,11 @@ class ResourceHandlers:
         view = views.choose(request, route.endpoint)
         query = queries.parse_list(request, route.namespace, self._store.shards)
         options = await self._delete_options(request)
-        return _json_response(view.page(self._store.delete_collection(route.endpoint, query.selection, options)))
+
+        def respond() -> web.Response:
+            return _json_response(view.page(self._store.delete_collection(route.endpoint, query.selection, options)))
+
+        return await self._run(request, route, respond)
 
     async def _delete_options(self, request: web.BaseRequest) -> DeleteOptions:
         """Read the delete options from the body, or else from the query."""
@@ -207,6 +245,14 @@ class ResourceHandlers:
             propagation=check_propagation(request.query.get("propagationPolicy")),
             dry_run=queries.parse_dry_run(request),
         )
+
+
+def _user(request: web.BaseRequest) -> dict[str, Any]:
+    """Return the `userInfo` for admission webhooks: the administrator, or the user of `kubectl --as`."""
+    if (name := request.headers.get("Impersonate-User")) is None:
+        return ADMIN
+    groups = request.headers.getall("Impersonate-Group", [])
+    return {"username": name, "groups": list(dict.fromkeys([*groups, "system:authenticated"]))}
 
 
 def _check_type(route: Route, patch: Any) -> None:

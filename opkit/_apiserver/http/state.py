@@ -20,7 +20,7 @@ from types import TracebackType
 from opkit._apiserver.http.state_migration import Migration
 from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.kind import Kind
-from opkit._apiserver.storage.records import Record
+from opkit._apiserver.storage.records import Record, encode
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit.errors import OpkitError
@@ -34,6 +34,9 @@ _DELAY = 0.2
 
 # After a crash, clients may have seen versions newer than the file. This gap avoids reusing them.
 _VERSION_GAP = 100_000
+
+# In the file only, this annotation marks a custom object that is not yet in its CRD's storage version.
+_STORED_AS = "opkit/stored-version"
 
 
 class StateError(OpkitError):
@@ -57,7 +60,8 @@ def load(path: Path, store: ClusterStore) -> bool:
         header, entries = _parse(path, text)
         for entry in entries:
             key, body = (entry["group"], entry["plural"]), entry["object"]
-            store.restore(key, migration.migrate(key, body) if header["opkit-state"] == 1 else body, entry["version"])
+            body = migration.migrate(key, body) if header["opkit-state"] == 1 else body
+            store.restore(key, body, entry["version"], _take_stored_version(body))
         store.resume(header["version"] + _VERSION_GAP)
     except (ValueError, KeyError, IndexError, TypeError, AttributeError) as error:
         raise StateError(
@@ -68,6 +72,15 @@ def load(path: Path, store: ClusterStore) -> bool:
         backup = _back_up(path, text)
         logger.warning("Migrated %d objects of the state file %s; the original is %s", migration.changed, path, backup)
     return True
+
+
+def _take_stored_version(body: Raw) -> str:
+    """Remove the annotation that `_line` added to an object, and return its value, or else an empty string."""
+    annotations = body["metadata"].get("annotations") or {}
+    version: str = annotations.pop(_STORED_AS, "")
+    if version and not annotations:
+        del body["metadata"]["annotations"]
+    return version
 
 
 def _parse(path: Path, text: bytes) -> tuple[Raw, list[Raw]]:
@@ -130,7 +143,12 @@ def save(path: Path, version: int, records: Iterable[tuple[Kind, Record]]) -> No
 
 def _line(kind: Kind, record: Record) -> bytes:
     head = {"group": kind.key[0], "plural": kind.key[1], "version": record.version}
-    return json.dumps(head).encode()[:-1] + b', "object": ' + record.data + b"}"
+    data = record.data
+    if record.stored_as != kind.storage_version:
+        body = record.body()
+        body["metadata"].setdefault("annotations", {})[_STORED_AS] = record.stored_as
+        data = encode(body)
+    return json.dumps(head).encode()[:-1] + b', "object": ' + data + b"}"
 
 
 def _replace(path: Path, text: bytes) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 
 from aiohttp import web
 
@@ -17,9 +18,10 @@ from opkit._apiserver.http.queries import ListQuery
 from opkit._apiserver.http.transports import WatchTransport
 from opkit._apiserver.http.views import ObjectView
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.storage.watchers import Watcher
+from opkit._apiserver.storage.watchers import BufferedEvent, Watcher
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.wakeup import Wakeup
+from opkit._apiserver.webhooks.transport import run
 from opkit.errors import ApiError
 
 _BOOKMARK_INTERVAL = 60.0
@@ -89,17 +91,24 @@ class WatchStream:
                 continue
             injected, stream.injected = stream.injected, []
             events = [views.any_event(str(type), body) for type, body in injected]
-            events += [self._view.event(type, record) for type, record in watcher.drain()]
+            # Both may change during a conversion.
+            version, is_closed = self._store.version, watcher.is_closed
+            if seen := watcher.drain():
+                events += await run(self._store.webhooks, functools.partial(self._events, seen))
             if is_first and self._query.initial_events and self._query.bookmarks:
-                events.append(views.bookmark(self._endpoint, self._view, self._store.version, is_end_of_list=True))
+                events.append(views.bookmark(self._endpoint, self._view, version, is_end_of_list=True))
             # Events carry their own versions, so only an idle watch needs a bookmark.
             elif not is_woken and self._is_bookmark_due(self._deadline - loop.time()):
-                events.append(views.bookmark(self._endpoint, self._view, self._store.version))
+                events.append(views.bookmark(self._endpoint, self._view, version))
             is_first = False
             if events and not stream.is_silent:
                 await transport.send(events)
-            if watcher.is_closed:
+            if is_closed:
                 return
+
+    def _events(self, seen: list[BufferedEvent]) -> list[bytes]:
+        self._endpoint.prefetch(record for _, record in seen)
+        return [self._view.event(type, record) for type, record in seen]
 
     def _until_next(self, left: float) -> float:
         if not self._query.bookmarks:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable
 
 from opkit._apiserver import errors
-from opkit._apiserver.kinds.kind import Endpoint, Kind
+from opkit._apiserver.kinds.kind import Converter, Endpoint, Kind
 from opkit._apiserver.storage.storage import Key, Storage
 from opkit._core.api.body import Raw
+from opkit._core.api.resource import ResourceSelector
 
 
 class Catalog:
@@ -15,7 +17,9 @@ class Catalog:
     Hold the kinds that the API server serves, and look them up by API group and plural, or by apiVersion and kind.
     """
 
-    def __init__(self, storage: Storage, kinds: Iterable[Kind]) -> None:
+    def __init__(self, storage: Storage, kinds: Iterable[Kind], converter: Converter) -> None:
+        self._converter = converter
+        self._selected: dict[ResourceSelector, list[Endpoint]] = {}
         self._storage = storage
         self._kinds: dict[Key, Kind] = {}
         # Cached, because an endpoint precomputes values for its requests.
@@ -63,8 +67,21 @@ class Catalog:
                 return self.endpoint(group, version, kind.plural)
         raise errors.no_such_resource()
 
+    def select(self, selector: ResourceSelector) -> list[Endpoint]:
+        """Return the endpoints that a resource name in a decorator refers to."""
+        if selector not in self._selected:
+            served = (
+                self.endpoint(kind.group, version, kind.plural).resource()
+                for kind in self._kinds.values()
+                for version in kind.served_versions
+            )
+            self._selected[selector] = [self.endpoint(*found) for found in selector.select(served)]
+        return self._selected[selector]
+
     def install(self, kind: Kind) -> None:
         """Start serving a kind in the API, or replace its definition if it is already served."""
+        if not kind.is_builtin:
+            kind = dataclasses.replace(kind, converter=self._converter)
         self._kinds[(kind.group, kind.plural)] = kind
         self._forget(kind)
         self._storage.open(kind.key)
@@ -77,5 +94,6 @@ class Catalog:
 
     def _forget(self, kind: Kind) -> None:
         """Drop the cached `Endpoint` objects of a kind, because its definition changed or was removed."""
+        self._selected.clear()
         for names in [names for names in self._endpoints if (names[0], names[2]) == (kind.group, kind.plural)]:
             del self._endpoints[names]

@@ -9,7 +9,8 @@ from __future__ import annotations
 import dataclasses
 import functools
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Protocol
 
 from opkit._apiserver import errors
 from opkit._apiserver.schemas import structure
@@ -33,6 +34,19 @@ SUBRESOURCE_VERBS = {
 METADATA_FIELDS = frozenset({"metadata.name", "metadata.namespace"})
 
 Conversion = Callable[[Raw], Raw]
+
+
+class Converter(Protocol):
+    """Convert custom objects with conversion webhooks."""
+
+    def converts(self, kind: Kind) -> bool:
+        """Return whether a kind has a conversion webhook."""
+
+    def is_bypassed(self) -> bool:
+        """Return whether the current request stores objects in its own API version."""
+
+    def convert(self, kind: Kind, bodies: Sequence[Raw], api_version: str, is_partial: bool = False) -> list[Raw]:
+        """Return copies of objects in another API version. Raises 500 if the webhook fails."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -102,6 +116,12 @@ class Kind:
 
     A test fixture that has to guess a CRD from a plural may get the spelling wrong, such as `Webapp` for `WebApp`.
     """
+    converter: Converter | None = None
+
+    @property
+    def storage_version(self) -> str:
+        """Return the name of a custom resource's storage version, or an empty string for a built-in kind."""
+        return next((version.name for version in self.versions if version.is_storage), "")
 
     @property
     def key(self) -> tuple[str, str]:
@@ -157,17 +177,66 @@ class Endpoint:
         mine, stored = self.version.schema, self._stored
         return mine is not None and stored is not None and mine.source != stored.source
 
+    @property
+    def has_converter(self) -> bool:
+        """Return whether a webhook converts this kind. Webhooks can be registered at any time."""
+        return self.kind.converter is not None and self.kind.converter.converts(self.kind)
+
+    @property
+    def stores_as(self) -> str:
+        """Return the version in which a write to this endpoint stores a custom object."""
+        is_bypassed = self.has_converter and self.kind.converter is not None and self.kind.converter.is_bypassed()
+        return self.version.name if is_bypassed else self.kind.storage_version
+
+    def sibling(self, name: str) -> Endpoint:
+        """Return this kind in another version, which need not be served or even be in the CRD any more."""
+        return Endpoint(self.kind, next((one for one in self.kind.versions if one.name == name), KindVersion(name)))
+
+    def typed(self, body: Raw) -> Raw:
+        """Return a shallow copy of a body with this endpoint's `apiVersion` and `kind`."""
+        return {"apiVersion": self.api_version, "kind": self.kind.kind, **_untyped(body)}
+
+    def convert(self, body: Raw, target: Endpoint, *, is_partial: bool = False) -> Raw:
+        """Convert an object from this API version to another. The result has `apiVersion` and `kind`."""
+        if self.api_version == target.api_version:
+            return self.typed(body)
+        if self.kind.is_builtin:
+            return target.typed(target.from_stored(self.to_storage(body), 0))
+        if self.has_converter and self.kind.converter is not None:
+            (body,) = self.kind.converter.convert(self.kind, [self.typed(body)], target.api_version, is_partial)
+        return target.typed(body if target.version.schema is None else target.version.schema.prune(body))
+
+    def prefetch(self, records: Iterable[Record]) -> None:
+        """Convert the stored objects that need it in one webhook call, instead of one for each `decode`."""
+        if self.has_converter and self.kind.converter is not None:
+            foreign = [(self.sibling(one.stored_as), one) for one in records if one.stored_as != self.version.name]
+            if bodies := [source.typed(source._defaulted(one.body())) for source, one in foreign]:
+                self.kind.converter.convert(self.kind, bodies, self.api_version)
+
+    def prepare_response(self, stored: Raw) -> None:
+        """Convert an object back before it is stored, because a request can't wait for a webhook after that."""
+        if self.has_converter:
+            self.from_stored(stored, 0, self.stores_as)
+
+    def _defaulted(self, body: Raw) -> Raw:
+        return body if self.version.schema is None else self.version.schema.complete(body, [])
+
     def _needs_no_conversion(self, record: Record) -> bool:
         """Return whether a record's stored JSON can be served without conversion."""
+        if self.has_converter:
+            return record.stored_as == self.version.name and record.version >= self.kind.revised
         return self.version.from_storage is None and not self._converts and record.version >= self.kind.revised
 
-    def from_stored(self, body: Raw, version: int) -> Raw:
+    def from_stored(self, body: Raw, version: int, stored_as: str = "") -> Raw:
         """
         Convert a stored object to this API version, pruning and defaulting it if it was stored under a different
         schema.
         """
         if self.version.from_storage is not None:
             return self.version.from_storage(body)
+        if self.has_converter:
+            source = self.sibling(stored_as)
+            return _untyped(source.convert(source._defaulted(body), self))
         if self._stored is not None and version < self.kind.revised:
             body = self._stored.complete(body, [])
         return self.version.schema.complete(body, []) if self._converts and self.version.schema is not None else body
@@ -181,7 +250,11 @@ class Endpoint:
         """
         if self._stored is None:
             return body
-        kept = self._stored.complete(body, []) if self._converts else body
+        if self.has_converter:
+            target = self.sibling(self.stores_as)
+            kept = target._defaulted(_untyped(self.convert(body, target)))
+        else:
+            kept = self._stored.complete(body, []) if self._converts else body
         return {key: value if key == "metadata" else structure.stored(value) for key, value in kept.items()}
 
     @functools.cached_property
@@ -224,12 +297,12 @@ class Endpoint:
 
     def decode(self, record: Record) -> Raw:
         """Return a stored object as a new dict in this API version."""
-        body = self.from_stored(decode(record.data), record.version)
+        body = self.from_stored(decode(record.data), record.version, record.stored_as)
         return {"apiVersion": self.api_version, "kind": self.kind.kind, **body}
 
     def to_storage(self, body: Raw) -> Raw:
         """Remove apiVersion and kind from a body, and convert it to the storage version."""
-        kept = {key: value for key, value in body.items() if key not in ("apiVersion", "kind")}
+        kept = _untyped(body)
         return self.version.to_storage(kept) if self.version.to_storage is not None else kept
 
     def event(self, type: str, record: Record) -> bytes:
@@ -252,3 +325,7 @@ class Endpoint:
             preferred=kind.served_versions[0] == self.version.name,
             verbs=frozenset(kind.verbs),
         )
+
+
+def _untyped(body: Raw) -> Raw:
+    return {key: value for key, value in body.items() if key not in ("apiVersion", "kind")}

@@ -11,7 +11,7 @@ import dataclasses
 from typing import Any
 
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.merging import fieldsets
+from opkit._apiserver.merging import fieldsets, versions
 from opkit._apiserver.merging.field_rules import rules_of
 from opkit._apiserver.merging.fieldsets import Fields
 from opkit._core.api.body import Raw
@@ -110,7 +110,11 @@ def updated(endpoint: Endpoint, old: Raw, new: Raw, manager: str, subresource: s
     mine = ManagerEntry(manager, UPDATE, endpoint.api_version, subresource, changed, time)
     kept = []
     for entry in entries:
-        if entry.owner == mine.owner:
+        if (other := versions.other_version(endpoint, entry.api_version)) is not None:
+            before, after = (versions.in_version(endpoint, other, body) for body in (old, new))
+            theirs = frozenset().union(*fieldsets.changed(before, after, rules_of(other)))
+            kept.append(dataclasses.replace(entry, fields=entry.fields - theirs))
+        elif entry.owner == mine.owner:
             mine = dataclasses.replace(mine, fields=(entry.fields - removed) | changed)
         else:
             kept.append(dataclasses.replace(entry, fields=entry.fields - lost))

@@ -8,7 +8,7 @@ from typing import Any
 
 from opkit._apiserver import errors
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.merging import fieldsets, managers, typed
+from opkit._apiserver.merging import fieldsets, managers, typed, versions
 from opkit._apiserver.merging.field_rules import MergeRules, rules_of
 from opkit._apiserver.merging.fieldsets import Fields, Path
 from opkit._apiserver.merging.managers import APPLY, ManagerEntry
@@ -44,12 +44,14 @@ def merge(
     body: Raw = _merged(clone(live), config, rules)
     # Fields that the object lacks can conflict too: another manager may have applied them in a form that is not stored.
     contested = _overwritten_fields(live, body, rules) if others else frozenset()
+    lost = [(entry, entry.fields & _contested_in(endpoint, entry, live, body, contested)) for entry in others]
     if not force:
-        _raise_conflicts(others, contested)
-    others = [dataclasses.replace(entry, fields=entry.fields - contested) for entry in others]
+        _raise_conflicts(lost)
+    others = [dataclasses.replace(entry, fields=entry.fields - fields) for entry, fields in lost]
 
     if before is not None:
-        _remove(body, before.fields, mine.fields.union(*(entry.fields for entry in others)))
+        if dropped := _fields_in(endpoint, before, body) - mine.fields:
+            _remove(body, dropped, mine.fields.union(*(_fields_in(endpoint, entry, body) for entry in others)))
         for path, value in fieldsets.values(config, rules).items():
             # Unlike an empty map or a null, an empty list removes the field.
             if value == [] and _at(body, path) is None:
@@ -68,15 +70,34 @@ def _overwritten_fields(live: Raw, merged: Raw, rules: MergeRules) -> Fields:
     }
 
 
-def _raise_conflicts(others: list[ManagerEntry], contested: Fields) -> None:
+def _contested_in(endpoint: Endpoint, entry: ManagerEntry, live: Raw, merged: Raw, contested: Fields) -> Fields:
+    """Return the fields that an apply changes, in the API version of a `managedFields` entry."""
+    if (other := versions.other_version(endpoint, entry.api_version)) is None:
+        return contested
+    before, after = (versions.in_version(endpoint, other, body) for body in (live, merged))
+    return _overwritten_fields(before, after, rules_of(other))
+
+
+def _fields_in(endpoint: Endpoint, entry: ManagerEntry, body: Raw) -> Fields:
+    """Return the fields of a `managedFields` entry in the endpoint's API version."""
+    if (other := versions.other_version(endpoint, entry.api_version)) is None:
+        return entry.fields
+
+    def remove(converted: Raw) -> None:
+        _remove(converted, entry.fields, fieldsets.of(converted, rules_of(other)) - entry.fields)
+
+    return versions.translated(endpoint, other, body, remove)
+
+
+def _raise_conflicts(lost: list[tuple[ManagerEntry, Fields]]) -> None:
     causes = [
         errors.Cause(
             "FieldManagerConflict",
             fieldsets.show(path),
             f"conflict with {_describe(entry)}",
         )
-        for entry in others
-        for path in sorted(entry.fields & contested)
+        for entry, fields in lost
+        for path in sorted(fields)
     ]
     if causes:
         raise errors.apply_conflict(causes)

@@ -1,5 +1,5 @@
 """
-Evaluate the CEL rules of a schema (`x-kubernetes-validations`).
+Evaluate the CEL rules of a schema (`x-kubernetes-validations`), and the match conditions of webhooks.
 
 This needs the `cel` extra. Without it, or if a rule uses an unsupported function, the rule is skipped with one warning.
 Cost limits are not enforced.
@@ -10,6 +10,7 @@ from __future__ import annotations
 import base64
 import datetime
 import functools
+import importlib.util
 import ipaddress
 import logging
 import re
@@ -184,6 +185,31 @@ def syntax_problem(text: str) -> str | None:
         _, _, problem = str(error).partition("ERROR: ")
         return f"compilation failed: ERROR: {problem}" if problem and _UNSUPPORTED[1] not in problem else None
     return None
+
+
+class EvaluationError(Exception):
+    """Report a CEL expression that fails in kube-apiserver too."""
+
+
+class Unsupported(Exception):
+    """Report a CEL expression that can't be evaluated here. The message says what to do."""
+
+
+def evaluate_condition(text: str, variables: Raw) -> bool:
+    """Evaluate a webhook's match condition. Raises `EvaluationError` or `Unsupported`."""
+    if importlib.util.find_spec("cel") is None:
+        raise Unsupported("install opkit with the extra `cel`")
+    try:
+        result = _evaluate(text, variables)
+    except KeyError as error:
+        raise EvaluationError(f"no such key: {error.args[0]}") from None
+    except Exception as error:
+        if found := _FAILURES.match(problem := str(error).splitlines()[0]):
+            raise EvaluationError(found[0]) from None
+        raise Unsupported(f"{problem.rstrip('.')}; use `when`, or test it against a real server") from None
+    if not isinstance(result, bool):
+        raise Unsupported("it must evaluate to a bool")
+    return result
 
 
 def _evaluate(text: str, variables: Raw) -> Any:

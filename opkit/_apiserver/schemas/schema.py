@@ -28,6 +28,15 @@ class Schema:
         completed: Raw = self._structure.complete(body, unknown)
         return completed
 
+    def prune(self, body: Raw) -> Raw:
+        """Return a pruned copy without applying defaults, as after a conversion."""
+        pruned: Raw = self._without_defaults.complete(body, [])
+        return pruned
+
+    @functools.cached_property
+    def _without_defaults(self) -> SchemaNode:
+        return SchemaNode(_drop_defaults(self.source), is_root=True)
+
     def causes(self, body: Raw, old: Raw | None = None) -> list[Cause]:
         """
         Return the validation errors of a defaulted custom object. Values that are unchanged from `old` are accepted.
@@ -80,6 +89,16 @@ class Schema:
     @functools.cached_property
     def _uses_rules(self) -> bool:
         return _uses(self.source, cel_rules.KEYWORD)
+
+
+def _drop_defaults(schema: Raw) -> Raw:
+    kept = {key: value for key, value in schema.items() if key != "default"}
+    for key in ("items", "additionalProperties"):
+        if isinstance(kept.get(key), dict):
+            kept[key] = _drop_defaults(kept[key])
+    if kept.get("properties"):
+        kept["properties"] = {name: _drop_defaults(below) for name, below in kept["properties"].items()}
+    return kept
 
 
 def _uses(schema: Any, word: str) -> bool:

@@ -45,9 +45,11 @@ class Record:
     version: int
     labels: dict[str, str] | None
     data: bytes
+    stored_as: str = ""
+    """The API version, such as `v1`, in which a custom object was stored."""
 
     @classmethod
-    def of(cls, body: Raw, version: int) -> Record:
+    def of(cls, body: Raw, version: int, stored_as: str = "") -> Record:
         """Serialize an object that has no apiVersion and kind for storage, setting its resourceVersion to `version`."""
         meta = body["metadata"]
         meta["resourceVersion"] = str(version)
@@ -58,10 +60,11 @@ class Record:
             version=version,
             labels=meta.get("labels") or None,
             data=encode(body),
+            stored_as=stored_as,
         )
 
     @classmethod
-    def preview(cls, body: Raw, version: str = "") -> Record:
+    def preview(cls, body: Raw, version: str = "", stored_as: str = "") -> Record:
         """
         Serialize an object that is returned but not stored, such as a dry-run result.
 
@@ -70,7 +73,9 @@ class Record:
         meta = body["metadata"]
         if version:
             meta["resourceVersion"] = version
-        return cls(meta.get("namespace") or "", meta["name"], meta["uid"], 0, meta.get("labels"), encode(body))
+        return cls(
+            meta.get("namespace") or "", meta["name"], meta["uid"], 0, meta.get("labels"), encode(body), stored_as
+        )
 
     @property
     def key(self) -> str:
@@ -83,7 +88,7 @@ class Record:
 
     def at(self, version: int) -> Record:
         """Return a copy with another resourceVersion, for a DELETED event."""
-        return Record.of(self.body(), version)
+        return Record.of(self.body(), version, self.stored_as)
 
 
 @dataclasses.dataclass(slots=True, eq=False)

@@ -67,12 +67,12 @@ class Storage:
         """Delete all stored objects of a kind, and end its watches."""
         self._collections.pop(key).close_watchers()
 
-    def commit(self, key: Key, body: Raw, previous: Record | None) -> Record:
+    def commit(self, key: Key, body: Raw, previous: Record | None, stored_as: str = "") -> Record:
         """
         Store an object under a new resourceVersion and notify watchers. `previous` is the revision that it replaces.
         """
         # Encode before incrementing, so that a rejected write uses up no version.
-        record = Record.of(body, self.version + 1)
+        record = Record.of(body, self.version + 1, stored_as)
         if len(record.data) > _MAX_BYTES:
             raise errors.too_large_to_store()
         self.version += 1

@@ -35,7 +35,7 @@ def apply(
         manager=options.manager,
         subresource=options.subresource,
         force=options.force,
-        time=context.stamps.time(),
+        time=context.time(),
     )
     applied = {**result.body, "apiVersion": endpoint.api_version, "kind": endpoint.kind.kind}
     # The resourceVersion is a precondition only if the client sent it, not if it came from the merge.

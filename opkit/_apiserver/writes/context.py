@@ -1,4 +1,4 @@
-"""Bundle the dependencies of a write: storage, the catalog of kinds, and the generator of timestamps and UIDs."""
+"""Bundle the dependencies of a write: storage, the catalog of kinds, webhooks, and new timestamps and UIDs."""
 
 from __future__ import annotations
 
@@ -9,10 +9,16 @@ from opkit._apiserver.kinds.catalog import Catalog
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.storage import Storage
+from opkit._apiserver.webhooks.admission import Admission, Attributes
+from opkit._apiserver.webhooks.registered import Webhooks
+from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit._apiserver.writes.stamps import Stamps
+from opkit._core.api.body import Raw
 
 NAMESPACES = ("", "namespaces")
 """The (API group, plural) under which Namespaces are stored."""
+
+_CONFIGURATIONS = ("mutatingwebhookconfigurations", "validatingwebhookconfigurations")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -22,6 +28,36 @@ class WriteContext:
     storage: Storage
     catalog: Catalog
     stamps: Stamps
+    webhooks: Webhooks
+
+    def time(self) -> str:
+        """Return the time of the current request, which does not change while it waits for webhooks."""
+        return self.webhooks.dispatcher.once("time", self.stamps.time)
+
+    def admission(
+        self, endpoint: Endpoint, operation: str, name: str, namespace: str | None, options: Options | DeleteOptions
+    ) -> Admission | None:
+        """Return the review of a write by admission webhooks, or `None` if no webhook's rules match."""
+        dispatcher = self.webhooks.dispatcher
+        exchange = dispatcher.current
+        # kube-apiserver exempts webhook configurations, so that a broken webhook can be removed.
+        if exchange is None or exchange.skips_admission or endpoint.kind.plural in _CONFIGURATIONS:
+            return None
+        subresource = options.subresource if isinstance(options, Options) else ""
+        matching = [
+            (webhook, target)
+            for webhook in self.webhooks.admission
+            if (target := webhook.target(self.catalog, endpoint, operation, subresource)) is not None
+        ]
+        if not matching:
+            return None
+        place = name if endpoint.kind.key == NAMESPACES else namespace or ""
+        sent = {"kind": f"{operation.capitalize()}Options", "apiVersion": "meta.k8s.io/v1", **options.as_json()}
+        attributes = Attributes(endpoint, operation, subresource, name, place, options.dry_run, sent)
+        return Admission(attributes, matching, dispatcher, exchange, self._namespace_labels)
+
+    def _namespace_labels(self, name: str) -> Raw | None:
+        return self.get(self.catalog[NAMESPACES].preferred, name).labels
 
     def find(self, endpoint: Endpoint, name: str, namespace: str | None = None) -> Record | None:
         return self.storage[endpoint.kind.key].get(namespace or "", name)

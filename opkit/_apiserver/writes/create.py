@@ -40,17 +40,55 @@ def create(
     namespace = _namespace_of(endpoint, meta, namespace)
     if kind.namespaced:
         _require_namespace(context, kind, namespace or "", meta.get("name") or "")
-    new = _new_state(context, endpoint, meta, body, namespace, options, unknown, is_apply=entries is not None)
+    is_apply = entries is not None
+    admission = context.admission(endpoint, "CREATE", meta.get("name") or "", namespace, options)
+    if admission is not None and admission.mutates:
+        sent, owners = _as_sent(context, endpoint, body, namespace, options, entries)
+        if (mutated := admission.mutate(sent, None)) is not None:
+            # The fields that a webhook adds have no manager.
+            body, meta, entries, unknown = mutated, mutated["metadata"], owners, []
+            _namespace_of(endpoint, meta, namespace)
+    new = _new_state(context, endpoint, meta, body, namespace, options, unknown, is_apply)
+    if entries is None:
+        entries = managers.created(endpoint, new, options.manager, context.time())
+    managers.write(meta, entries)
+    if admission is not None:
+        admission.validate(bodies.as_served(endpoint, new), None)
     # Checked last, because kube-apiserver reports an invalid body before a name conflict.
     if context.find(endpoint, meta["name"], namespace) is not None:
         raise errors.already_exists(kind, meta["name"])
-    if entries is None:
-        entries = managers.created(endpoint, new, options.manager, context.stamps.time())
-    managers.write(meta, entries)
     new = endpoint.stored_form(new)
+    endpoint.prepare_response(new)
     if options.dry_run:
-        return Record.preview(new)
-    return context.storage.commit(kind.key, new, None)
+        return Record.preview(new, stored_as=endpoint.stores_as)
+    return context.storage.commit(kind.key, new, None, endpoint.stores_as)
+
+
+def _as_sent(
+    context: WriteContext,
+    endpoint: Endpoint,
+    body: Raw,
+    namespace: str | None,
+    options: Options,
+    entries: list[ManagerEntry] | None,
+) -> tuple[Raw, list[ManagerEntry]]:
+    """Return the object that mutating webhooks receive, which has no UID or generated name yet, and its managers."""
+    unknown: list[str] = []
+    with errors.converting_decode_errors(endpoint):
+        sent = bodies.decoded(endpoint, body, unknown)
+    options.validate_fields(endpoint, unknown)
+    meta = sent["metadata"]
+    for field in metadata.SYSTEM_FIELDS:
+        meta.pop(field, None)
+    if namespace is not None:
+        meta["namespace"] = namespace
+    if entries is None:
+        owned = endpoint.to_storage(sent)
+        if endpoint.version.has_status:
+            owned.pop("status", None)
+        entries = managers.created(endpoint, owned, options.manager, context.time())
+    managers.write(meta, entries)
+    return sent, entries
 
 
 def _namespace_of(endpoint: Endpoint, meta: Raw, namespace: str | None) -> str | None:
@@ -110,12 +148,13 @@ def _complete_metadata(context: WriteContext, endpoint: Endpoint, meta: Raw, nam
     # Dropped silently: clients send them along when they copy an object.
     for field in (*metadata.SYSTEM_FIELDS, "managedFields"):
         meta.pop(field, None)
+    once = context.webhooks.dispatcher.once
     if "name" not in meta and "generateName" in meta:
-        meta["name"] = meta["generateName"][:_NAME_BASE_LIMIT] + context.stamps.name_suffix()
+        meta["name"] = meta["generateName"][:_NAME_BASE_LIMIT] + once("suffix", context.stamps.name_suffix)
     if namespace is not None:
         meta["namespace"] = namespace
-    meta["uid"] = context.stamps.uid()
-    meta["creationTimestamp"] = context.stamps.time()
+    meta["uid"] = once("uid", context.stamps.uid)
+    meta["creationTimestamp"] = context.time()
     if endpoint.kind.has_generation:
         meta["generation"] = 1
 

@@ -35,6 +35,10 @@ def delete(context: WriteContext, endpoint: Endpoint, record: Record, options: D
     _check_preconditions(kind, record, options)
     if _is_namespace(kind) and record.name in _PROTECTED_NAMESPACES:
         raise errors.forbidden(kind, record.name, "this namespace may not be deleted")
+    if context.webhooks.dispatcher.current is not None:
+        endpoint.prefetch([record])  # for the response, because a request can't wait after its write
+    if (admission := context.admission(endpoint, "DELETE", record.name, record.namespace, options)) is not None:
+        admission.validate(None, endpoint.decode(record))
     body = record.body()
     meta = body["metadata"]
     if meta.get("deletionTimestamp"):
@@ -69,7 +73,7 @@ def _mark_for_deletion(context: WriteContext, kind: Kind, body: Raw, record: Rec
         message = "CustomResource deletion is in progress"
         condition = crds.condition("Terminating", True, "InstanceDeletionInProgress", message, time)
         status["conditions"] = [*(status.get("conditions") or ()), condition]
-    return context.storage.commit(kind.key, body, record)
+    return context.storage.commit(kind.key, body, record, record.stored_as)
 
 
 def _added_finalizers(kind: Kind, propagation: str | None, finalizers: list[str]) -> list[str]:

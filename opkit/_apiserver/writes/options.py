@@ -41,6 +41,10 @@ class Options:
     warn: Callable[[str], None] = _ignore_warning
     """The callback that sends a warning to the client."""
 
+    def as_json(self) -> Raw:
+        """Return the options as admission webhooks receive them."""
+        return {"fieldManager": self.manager, **({"dryRun": ["All"]} if self.dry_run else {})}
+
     def warn_about_finalizers(self, endpoint: Endpoint, new: Raw, old: Raw | None = None) -> None:
         """Warn about new finalizers that are not domain-qualified."""
         if not endpoint.kind.is_builtin and "finalizers" in new:
@@ -72,6 +76,11 @@ class DeleteOptions:
     version: str | None = None
     propagation: str | None = None
     dry_run: bool = False
+
+    def as_json(self) -> Raw:
+        """Return the options as admission webhooks receive them."""
+        given = {"propagationPolicy": self.propagation, "dryRun": self.dry_run and ["All"]}
+        return {key: value for key, value in given.items() if value}
 
     @classmethod
     def parse(cls, body: Any) -> DeleteOptions:

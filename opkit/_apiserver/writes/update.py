@@ -84,25 +84,80 @@ def update(
     bodies.check_type(endpoint, body)
     stored = record.body()
     # Built-in kinds with a conversion are updated in their storage version.
-    old = stored if endpoint.version.from_storage is not None else endpoint.from_stored(stored, record.version)
+    is_converted = endpoint.version.from_storage is not None
+    old = stored if is_converted else endpoint.from_stored(stored, record.version, record.stored_as)
     unknown: list[str] = []
     patched = body if is_patch else None
     with errors.converting_decode_errors(endpoint, patched):
         meta = metadata.clean(body, unknown)
     _check_identity(endpoint, record, meta, is_patch)
+    is_apply = entries is not None
+    admission = context.admission(endpoint, "UPDATE", record.name, record.namespace, options)
+    if admission is not None and admission.mutates:
+        sent, owners = _as_sent(context, endpoint, old, body, options, patched, entries)
+        if (mutated := admission.mutate(sent, endpoint.decode(record))) is not None:
+            # The fields that a webhook adds have no manager.
+            body, meta, entries, unknown = mutated, mutated["metadata"], owners, []
+            meta.pop("managedFields", None)
+            _check_identity(endpoint, record, meta, is_patch)
     _check_version(endpoint, record, meta, is_patch)
-    new = _next_state(endpoint, old, meta, body, options, unknown, patched, is_apply=entries is not None)
+    new = _next_state(endpoint, old, meta, body, options, unknown, patched, is_apply)
     # 1.0 differs from the stored 1, so writing it again increases the generation again.
     if endpoint.kind.has_generation and not same(_generation_fields(endpoint, old), _generation_fields(endpoint, new)):
         new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
-    # As in kube-apiserver, a no-op write creates no version and no event.
-    if same(stored, endpoint.stored_form(new)) and (entries is None or entries == managers.read(old["metadata"])):
+    keeps_managers = entries is None or _same_managers(entries, managers.read(old["metadata"]), is_apply)
+    if admission is not None:
+        seen = {**new, "metadata": dict(new["metadata"])}
+        managers.write(seen["metadata"], _managers(context, endpoint, old, new, options, entries))
+        admission.validate(bodies.as_served(endpoint, seen), endpoint.decode(record))
+    # As in kube-apiserver, a no-op write creates no version and no event, unless it changes the storage version.
+    is_migration = endpoint.has_converter and record.stored_as != endpoint.stores_as
+    if keeps_managers and not is_migration and same(stored, endpoint.stored_form(new)):
         return record
-    if entries is None:
-        time = context.stamps.time()
-        entries = managers.updated(endpoint, old, new, options.manager, options.subresource, time)
-    managers.write(new["metadata"], entries)
+    managers.write(new["metadata"], _managers(context, endpoint, old, new, options, entries))
     return _store_or_delete(context, endpoint, record, new, options)
+
+
+def _managers(
+    context: WriteContext, endpoint: Endpoint, old: Raw, new: Raw, options: Options, known: list[ManagerEntry] | None
+) -> list[ManagerEntry]:
+    """Return the `managedFields` entries after a write, unless they are already `known`."""
+    if known is not None:
+        return known
+    return managers.updated(endpoint, old, new, options.manager, options.subresource, context.time())
+
+
+def _same_managers(new: list[ManagerEntry], old: list[ManagerEntry], is_apply: bool) -> bool:
+    if is_apply:
+        return new == old
+    # A webhook may have undone the change, and a new time alone is no reason to store the object.
+    return {(one.owner, one.fields) for one in new if one.fields} == {(one.owner, one.fields) for one in old}
+
+
+def _as_sent(
+    context: WriteContext,
+    endpoint: Endpoint,
+    old: Raw,
+    body: Raw,
+    options: Options,
+    patched: Raw | None,
+    entries: list[ManagerEntry] | None,
+) -> tuple[Raw, list[ManagerEntry]]:
+    """Return the object that mutating webhooks receive, before any field is reset, and its managers."""
+    unknown: list[str] = []
+    with errors.converting_decode_errors(endpoint, patched):
+        sent = bodies.decoded(endpoint, body, unknown)
+    options.validate_fields(endpoint, unknown, patched)
+    meta, given = sent["metadata"], endpoint.to_storage(sent)
+    if "namespace" in old["metadata"]:
+        meta["namespace"] = old["metadata"]["namespace"]
+    if options.subresource:
+        owned = _with_subresource(old, given, options.subresource)
+    else:
+        owned = _with_body(endpoint, old, meta, given)
+    entries = _managers(context, endpoint, old, owned, options, entries)
+    managers.write(meta, entries)
+    return sent, entries
 
 
 def _check_identity(endpoint: Endpoint, record: Record, meta: Raw, is_patch: bool) -> None:
@@ -234,13 +289,14 @@ def _store_or_delete(context: WriteContext, endpoint: Endpoint, record: Record, 
     """Store the updated object, or delete it if its last finalizer was removed."""
     kind = endpoint.kind
     new = endpoint.stored_form(new)
+    endpoint.prepare_response(new)
     if options.dry_run:
-        return Record.preview(new, str(record.version))
+        return Record.preview(new, str(record.version), endpoint.stores_as)
     if _is_finalized(new):
         # Watchers get the last stored state; only the client sees the object without its finalizer.
         context.storage.remove(kind.key, record)
-        return Record.preview(new, str(record.version))
-    return context.storage.commit(kind.key, new, record)
+        return Record.preview(new, str(record.version), endpoint.stores_as)
+    return context.storage.commit(kind.key, new, record, endpoint.stores_as)
 
 
 def _generation_fields(endpoint: Endpoint, body: Raw) -> Raw:

@@ -1,0 +1,34 @@
+"""Describe a plan's webhooks to the simulated API server, as JSON that needs no discovery."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from opkit._core.api.body import Raw
+from opkit._core.api.resource import Resource
+from opkit._registry.plan import webhook_manifests
+from opkit._registry.plan.parts import AdmissionWebhook, Parts
+
+
+def registration(plan: Parts, namespaces: Collection[str] = ()) -> Raw:
+    """
+    Return the registration that `opkit._apiserver.webhooks` describes.
+
+    `namespaces` are the names and patterns that the operator watches, or empty for all namespaces.
+    """
+    configurations = webhook_manifests.configurations(plan, "opkit", _unresolved, lambda path: {"url": path})
+    by_default = {one.path for one in plan.webhooks if one.namespace_selector is None}
+    for configuration in configurations:
+        for webhook in configuration["webhooks"]:
+            for rule in webhook["rules"]:
+                rule["scope"] = "*"
+            if namespaces and webhook["clientConfig"]["url"] in by_default:
+                # A label selector can't express a pattern.
+                del webhook["namespaceSelector"]
+                webhook["namespacePatterns"] = list(namespaces)
+    return {"configurations": configurations, "conversions": {one.name: one.path for one in plan.conversions}}
+
+
+def _unresolved(webhook: AdmissionWebhook) -> Resource:
+    named = webhook.resource
+    return Resource("*" if named.group is None else named.group, named.version or "*", named.name)
