@@ -142,6 +142,11 @@ class Watches:
 
         Raises `ApiError` only if the first discovery fails with 401, which retries would not fix.
         """
+        if self._plan.has_webhooks and not self._plan.resources and not self._plan.kopf_handlers:
+            # With nothing to watch, the operator needs no permission to list CRDs or Namespaces.
+            self._known = True
+            self._announce()
+            await asyncio.Event().wait()
         clock = self._runtime.clock
         while True:
             started = clock.now()
