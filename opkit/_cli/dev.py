@@ -23,7 +23,7 @@ from opkit._cli.connection_options import chosen_cluster, embedded_environment
 from opkit._cli.failure import report_errors
 from opkit._cli.manifests.workload import PAGE_PORT
 from opkit._cli.output import echo
-from opkit._cli.reload.reloader import Install, Reloader
+from opkit._cli.reload.reloader import Reloader
 from opkit._cli.run import run
 from opkit._endpoints.server.address import LOOPBACK, Address
 
@@ -126,9 +126,8 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
     handler_paths = [*map(Path, options["paths"]), *packages] or [Path()]
     with report_errors(debug=options["debug"]), chosen_cluster(options["kubeconfig"], options["context"]):
         if cluster:
-            return asyncio.run(
-                _run(Reloader(command, handler_paths, manifest_files=tuple, install=_skip_crds, log=_log), page)
-            )
+            # No CRDs are applied, because a half-written handler file must not change a real cluster.
+            return asyncio.run(_run(Reloader(command, handler_paths, contents=None, log=_log), page))
         manifests = options["applied"] or [path for path in _MANIFESTS if Path(path).exists()]
         data, kubeconfig = options["data"], options["write_kubeconfig"]
         return asyncio.run(_run_embedded([*command, "--embedded"], handler_paths, manifests, data, kubeconfig, page))
@@ -136,10 +135,6 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
 
 def _log(text: str) -> None:
     echo(text, err=True)
-
-
-async def _skip_crds(_: object) -> None:
-    """Apply no CRDs. Used with `--cluster`, because a half-written handler file must not change a real cluster."""
 
 
 async def _run_embedded(
@@ -152,16 +147,16 @@ async def _run_embedded(
 ) -> int:
     from opkit._apiserver.http.embedded import embedded_server
     from opkit._cli.embedded import written_kubeconfig
+    from opkit._cli.embedded_webhooks import WebhookClient
     from opkit._cli.reload.contents import ManifestApplier
 
     async with embedded_server(data=data) as embedded:
-        contents = ManifestApplier(embedded.server.store, manifests)
-        install: Install = contents.apply_changes
+        store = embedded.server.store
+        contents = ManifestApplier(store, manifests, WebhookClient(store, embedded.kubeconfig), _log)
         with embedded_environment(embedded.kubeconfig), written_kubeconfig(embedded.kubeconfig, kubeconfig) as file:
             _log(f"The embedded API server is running. To use it: export KUBECONFIG={file}")
-            return await _run(
-                Reloader(command, handler_paths, manifest_files=contents.files, install=install, log=_log), page
-            )
+            async with contextlib.aclosing(contents):
+                return await _run(Reloader(command, handler_paths, contents=contents, log=_log), page)
 
 
 async def _run(reloader: Reloader, page: _BrowserOpener) -> int:

@@ -10,7 +10,7 @@ import logging
 import os
 import socket
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -31,13 +31,12 @@ from opkit._endpoints.status.local_socket import serving_status
 from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._registry.loader import load
 from opkit._registry.loader.isolation import import_library
-from opkit._registry.plan.plan import Plan
 from opkit._runtime.operator import Operator
 from opkit._runtime.watchdog import Watchdog
 from opkit.errors import ApiError, CredentialsError
 
 if TYPE_CHECKING:
-    from opkit._apiserver.http.embedded import Reservation
+    from opkit._cli.embedded_server import Embedded
     from opkit._cli.until_idle import IdleWatch
 
 _MODES = [LeaderElectionMode.NONE.value, LeaderElectionMode.SINGLE.value, LeaderElectionMode.SCOPED.value]
@@ -297,18 +296,16 @@ def run(
         raise click.UsageError("--processes does not work on Windows")
     worker, dev_child = current_worker(), current_dev_child()
     # A child process uses its parent's server.
-    reservation = _reserve_embedded() if embedded and worker is None and dev_child is None else None
-    objects = _load_manifests(applied) if reservation else []
+    has_server = embedded and worker is None and dev_child is None
+    own_server = _reserve_embedded(applied, data, write_kubeconfig, namespaces) if has_server else None
     if embedded:
         # An explicit kubeconfig takes precedence over login handlers and a pod's service account.
         kubeconfig = os.environ["KUBECONFIG"]
     if worker is None and processes is not None and processes > 1:
-        if reservation is None:
-            return _run_processes(processes, endpoints, webhook, contextlib.nullcontext())
-        plan = load(paths, modules).compile()  # for its CRDs: the handlers run in the child processes
-        return _run_processes(
-            processes, endpoints, webhook, _embedded(reservation, objects, data, plan, write_kubeconfig)
-        )
+        if own_server is None:
+            return _run_processes(processes, endpoints, webhook, lambda stop: contextlib.nullcontext())
+        plan = load(paths, modules).compile()  # for its CRDs and webhooks: the handlers run in the child processes
+        return _run_processes(processes, endpoints, webhook, functools.partial(own_server.for_processes, plan))
     link = worker.open_link() if worker is not None else None
     # Errors above are usage errors (exit status 2); errors below are in the user's files.
     settings = Settings() if worker is None else worker.settings()
@@ -354,13 +351,19 @@ def run(
 
         idle = IdleWatch(operator, summary, timeout)
     if dev_child is not None:
-        dev_child.wait_for_start(operator)
+        dev_child.wait_for_start(operator, namespaces)
     with contextlib.ExitStack() as stack:
         stack.enter_context(chosen_cluster(kubeconfig, context))
         # Install this before user code can fork.
         stack.enter_context(default_signals_in_forks())
         runner = stack.enter_context(asyncio.Runner(loop_factory=_loop_factory()))
-        server = _embedded(reservation, objects, data, operator.plan, write_kubeconfig, idle) if reservation else None
+        server = None
+        if own_server is not None:
+            server = own_server.for_operator(operator, idle, click.get_current_context().meta[__name__])
+        elif embedded and operator.plan.has_webhooks:
+            from opkit._cli.embedded_webhooks import serving
+
+            server = serving(operator, Path(str(kubeconfig)), worker.number if worker is not None else 0)
         status_server = serving_status(operator) if link is None else _serving_parent(link, operator)
         signals = Signals(operator, is_child=worker is not None)
         lingers = dev_child is None and not until_idle
@@ -398,9 +401,13 @@ def _run_processes(
     count: int,
     endpoints: EndpointOptions,
     webhook: WebhookOptions | None,
-    server: contextlib.AbstractAsyncContextManager[None],
+    server: Callable[[Callable[[], None]], contextlib.AbstractAsyncContextManager[None]],
 ) -> int:
-    """Run `count` child processes with this command line, serve their merged endpoints, and return the exit status."""
+    """
+    Run `count` child processes with this command line, serve their merged endpoints, and return the exit status.
+
+    `server` takes a function that stops the processes, and returns the embedded API server to run.
+    """
     from opkit._cli.supervisor import parent
     from opkit._cli.supervisor.supervisor import Supervisor
     from opkit._cli.supervisor.worker import log_lock
@@ -408,7 +415,7 @@ def _run_processes(
     async def main(lock_file: int, sockets: list[socket.socket]) -> int:
         supervisor = Supervisor(count, lock_file, endpoints.port("--trigger"), [one.fileno() for one in sockets])
         listeners = endpoints.listeners(parent.merged_routes(supervisor)) if endpoints.requested else []
-        return await parent.run(supervisor, server=server, endpoints=open_listeners(listeners))
+        return await parent.run(supervisor, server=server(supervisor.stop), endpoints=open_listeners(listeners))
 
     bound: contextlib.AbstractContextManager[list[socket.socket]]
     bound = webhook.bound() if webhook is not None else contextlib.nullcontext([])
@@ -474,52 +481,24 @@ async def _cancel_tasks() -> list[str]:
     return [f"the task {task.get_name()} ignores cancellation" for task in pending]
 
 
-def _reserve_embedded() -> Reservation:
+def _reserve_embedded(
+    applied: tuple[str, ...], data: str | None, kubeconfig: Path | None, namespaces: tuple[str, ...]
+) -> Embedded:
     """
     Reserve a port and kubeconfig for the embedded API server, and set KUBECONFIG until the command ends.
 
     Call this before loading the handlers and kopf, because the `kubernetes` client reads KUBECONFIG when it is
-    imported.
+    imported. The files of --apply are read too, so that an invalid one is reported before those slow imports.
     """
+    # Imported lazily, because an operator on a real cluster does not need them.
+    from opkit._apiserver.http import manifests
     from opkit._apiserver.http.embedded import reserve
 
     command = click.get_current_context()
     reservation = command.with_resource(reserve())
     command.with_resource(embedded_environment(reservation.kubeconfig))
-    return reservation
-
-
-def _load_manifests(paths: tuple[str, ...]) -> list[dict[str, Any]]:
-    """Read the files of --apply, so that an invalid one is reported before the slow imports of handlers and kopf."""
-    from opkit._apiserver.http import manifests
-
     with report_errors():
-        return manifests.load(paths)
+        objects = manifests.load(applied)
+    from opkit._cli.embedded_server import Embedded
 
-
-@contextlib.asynccontextmanager
-async def _embedded(
-    reservation: Reservation,
-    objects: list[dict[str, Any]],
-    data: str | None,
-    plan: Plan,
-    kubeconfig: Path | None,
-    idle: IdleWatch | None = None,
-) -> AsyncIterator[None]:
-    """Run an API server in a thread of this process. The operator connects to it over HTTP."""
-    # Imported lazily, because an operator on a real cluster does not need it.
-    from opkit._apiserver.http.embedded import embedded_server
-    from opkit._apiserver.http.server_thread import in_own_thread
-    from opkit._cli.embedded import CreatedObjects, written_kubeconfig
-
-    server = embedded_server(objects=objects, data=data, definitions=plan.definitions, reservation=reservation)
-    async with in_own_thread(server, _loop_factory()) as embedded:
-        # Again, because a handler module may have changed the environment when it was imported.
-        with embedded_environment(embedded.kubeconfig), written_kubeconfig(embedded.kubeconfig, kubeconfig) as file:
-            click.echo(f"The embedded API server is running. To use it: export KUBECONFIG={file}", err=True)
-            created = await embedded.call(lambda store: CreatedObjects(store, plan)) if idle is not None else None
-            yield
-            if idle is not None and created is not None:
-                arguments = click.get_current_context().meta[__name__]
-                idle.created = await embedded.call(lambda _: str(created))
-                idle.hint = await embedded.call(lambda _: created.hint(arguments, kubeconfig))
+    return Embedded(reservation, objects, data, kubeconfig, namespaces, _loop_factory())

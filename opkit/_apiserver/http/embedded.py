@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
 from opkit._apiserver.faults import FaultPlan
-from opkit._apiserver.http.manifests import apply, load, with_generated_crds
+from opkit._apiserver.http.manifests import apply, load, needs_webhooks, with_generated_crds
 from opkit._apiserver.http.server import ApiServer, write_kubeconfig
 from opkit._apiserver.http.state import StateSaver, open_store
 from opkit._apiserver.http.state_lock import locked
@@ -27,6 +27,8 @@ class EmbeddedServer:
 
     server: ApiServer
     kubeconfig: Path
+    deferred: Sequence[Raw] = ()
+    """The manifests that have not been applied, because they need webhooks."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True, repr=False)
@@ -59,6 +61,7 @@ async def embedded_server(
     reservation: Reservation | None = None,
     collect_garbage: bool = True,
     faults: FaultPlan | None = None,
+    defer_for: Raw | None = None,
 ) -> AsyncIterator[EmbeddedServer]:
     """
     Run a server for the duration of the block, after applying `definitions` (CRDs) and the manifests.
@@ -67,6 +70,8 @@ async def embedded_server(
     port, and without `kubeconfig` a temporary file is used. A `reservation` overrides `port` and `kubeconfig`. Raises
     `ManifestError` or `ApiError` if a manifest can't be applied, `StateError` for the state file, and `OSError` if the
     port is in use.
+
+    `defer_for` is a registration of webhooks. The manifests that need them are left for the caller to apply.
     """
     # Read the manifests first, so that an invalid file leaves nothing behind.
     bodies = [*load(manifests), *objects]
@@ -75,7 +80,13 @@ async def embedded_server(
         if file is not None:
             stack.enter_context(locked(file))
         store = open_store(file, lambda is_empty: _new_store(is_empty, collect_garbage))
-        await apply(store, with_generated_crds(definitions, bodies))
+        await apply(store, definitions)
+        deferred: list[Raw] = []
+        for body in with_generated_crds(definitions, bodies)[len(definitions) :]:
+            if needs_webhooks(store, body, defer_for, deferred):
+                deferred.append(body)
+            else:
+                await apply(store, [body])
         if file is not None:
             await stack.enter_async_context(StateSaver(store, file))
         if reservation is None:
@@ -87,7 +98,7 @@ async def embedded_server(
         if kubeconfig is None:
             folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="opkit-"))
             kubeconfig = Path(folder) / "kubeconfig"
-        yield EmbeddedServer(server, server.kubeconfig(kubeconfig))
+        yield EmbeddedServer(server, server.kubeconfig(kubeconfig), deferred)
 
 
 def _new_store(is_empty: bool, collect_garbage: bool) -> ClusterStore:

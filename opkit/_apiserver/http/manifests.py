@@ -14,9 +14,10 @@ from typing import Any
 
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import ClusterStore
-from opkit._core.api.body import Raw
+from opkit._apiserver.webhooks.matching import Webhook
+from opkit._core.api.body import Raw, reference
 from opkit._core.files import limits, reader
-from opkit.errors import NotFound, OpkitError
+from opkit.errors import ApiError, NotFound, OpkitError
 
 _SUFFIXES = frozenset({".yaml", ".yml", ".json"})
 _FIRST = ("CustomResourceDefinition", "Namespace")
@@ -121,6 +122,32 @@ async def apply(store: ClusterStore, bodies: Sequence[Raw]) -> list[Raw]:
     """
     cluster = SimulatedCluster(store, drops_nulls=True)
     return [await _apply(cluster, body) for body in bodies]
+
+
+def needs_webhooks(store: ClusterStore, body: Raw, registration: Raw | None, deferred: Sequence[Raw]) -> bool:
+    """Return whether a manifest must wait until these webhooks are served. `deferred` are the earlier ones that do."""
+    if registration is None:
+        return False
+    if deferred and deferred[0]["kind"] in _FIRST:  # later objects may depend on a CRD or a Namespace
+        return True
+    try:
+        kind = store.endpoint_of(body).kind
+    except NotFound:
+        return False
+    if kind.qualified in registration["conversions"]:
+        return True
+    served = [kind.preferred.sibling(name).resource() for name in kind.served_versions]
+    entries = (entry for one in registration["configurations"] for entry in one["webhooks"])
+    rules = (rule for entry in entries for rule in Webhook.parse(entry, is_mutating=False).rules)
+    return any(rule.resource.select(served) for rule in rules)
+
+
+async def apply_deferred(store: ClusterStore, body: Raw) -> None:
+    """Apply an object that needs webhooks. Raises `ManifestError` with its name, which a denial lacks."""
+    try:
+        await apply(store, [body])
+    except ApiError as error:
+        raise ManifestError(f"cannot apply {body['kind']} {reference(body)}: {error}") from error
 
 
 async def _apply(cluster: SimulatedCluster, body: Raw) -> Raw:

@@ -7,12 +7,13 @@ import concurrent.futures
 import contextlib
 import dataclasses
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from opkit._apiserver.http.embedded import EmbeddedServer
 from opkit._apiserver.store import ClusterStore
+from opkit._core.api.body import Raw
 
 T = TypeVar("T")
 
@@ -28,13 +29,22 @@ class ServerThread:
     def kubeconfig(self) -> Path:
         return self._running.kubeconfig
 
+    @property
+    def deferred(self) -> Sequence[Raw]:
+        return self._running.deferred
+
     async def call(self, function: Callable[[ClusterStore], T]) -> T:
         """Call a function with the store in the server's thread, the only one that may use it."""
 
-        async def run() -> T:
-            return function(self._running.server.store)
+        async def call(store: ClusterStore) -> T:
+            return function(store)
 
-        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(run(), self._loop))
+        return await self.run(call)
+
+    async def run(self, function: Callable[[ClusterStore], Coroutine[Any, Any, T]]) -> T:
+        """Run a coroutine function with the store in the server's event loop."""
+        running = asyncio.run_coroutine_threadsafe(function(self._running.server.store), self._loop)
+        return await asyncio.wrap_future(running)
 
 
 @contextlib.asynccontextmanager

@@ -1,37 +1,90 @@
 """
 Apply manifest files and generated CRDs to the embedded API server.
 
-Only objects whose manifests changed are applied again, so that edits made with kubectl survive.
+Only objects whose manifests changed are applied again, so that edits made with kubectl survive. Objects that need
+webhooks wait until the new operator process serves them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import asyncio
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from opkit._apiserver.http.manifests import apply, files_in, load, with_generated_crds
+from opkit._apiserver.http.manifests import (
+    ManifestError,
+    apply,
+    apply_deferred,
+    files_in,
+    load,
+    needs_webhooks,
+    with_generated_crds,
+)
 from opkit._apiserver.store import ClusterStore
+from opkit._cli.embedded_webhooks import WebhookClient
 from opkit._core.api.body import Raw, reference
 
 
 class ManifestApplier:
     """Apply manifest files and generated CRDs to the embedded API server whenever they change."""
 
-    def __init__(self, store: ClusterStore, manifests: Sequence[str | Path]) -> None:
+    def __init__(
+        self, store: ClusterStore, manifests: Sequence[str | Path], client: WebhookClient, log: Callable[[str], None]
+    ) -> None:
         self._store = store
         self._manifests = manifests
+        self._client = client
+        self._log = log
         self._applied: dict[tuple[str, str], Raw] = {}
         """The last applied manifest of each object, by kind and name."""
+        self._webhooks: Raw | None = None
+        self._deferred: list[Raw] = []
+        self._applying: asyncio.Task[None] | None = None
 
     def files(self) -> Iterator[Path]:
         """Yield the manifest files that the `--apply` paths currently contain. Raises `ManifestError`."""
         for path in self._manifests:
             yield from files_in(Path(path))
 
-    async def apply_changes(self, definitions: Sequence[Raw]) -> None:
-        """Apply the new or changed manifests and CRDs. Raises `ManifestError` and `ApiError`."""
+    async def apply_changes(self, definitions: Sequence[Raw], webhooks: Raw | None = None) -> None:
+        """Apply the new or changed manifests and CRDs that need no webhooks. Raises `ManifestError` and `ApiError`."""
+        self._deferred = []
         for body in with_generated_crds(definitions, load(self._manifests)):
-            key = body["kind"], reference(body)
-            if self._applied.get(key) != body:
+            if self._applied.get(_key(body)) == body:
+                continue
+            # The registered webhooks count too: the new code may remove one that rejects the manifest.
+            registrations = () if body in definitions else (webhooks, self._webhooks)
+            if any(needs_webhooks(self._store, body, one, self._deferred) for one in registrations):
+                self._deferred.append(body)
+            else:
                 await apply(self._store, [body])
-                self._applied[key] = body
+                self._applied[_key(body)] = body
+
+    async def activate(self, webhooks: Raw | None) -> None:
+        """Register the webhooks of the process that runs from now on, and start applying the other manifests."""
+        await self.aclose()
+        if webhooks != self._webhooks:
+            self._webhooks = webhooks
+            self._client.register(webhooks)
+        self._applying = asyncio.create_task(self._apply(self._deferred), name="manifests")
+
+    async def _apply(self, bodies: Sequence[Raw]) -> None:
+        if bodies and self._webhooks is not None:
+            await self._client.wait_until_served()
+        for body in bodies:
+            try:
+                await apply_deferred(self._store, body)
+            except ManifestError as error:
+                self._log(f"Error: {error}")
+            else:
+                self._applied[_key(body)] = body
+
+    async def aclose(self) -> None:
+        """Stop applying manifests."""
+        if self._applying is not None:
+            self._applying.cancel()
+            await asyncio.wait({self._applying})
+
+
+def _key(body: Raw) -> tuple[str, str]:
+    return body["kind"], reference(body)

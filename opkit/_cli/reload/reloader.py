@@ -10,13 +10,14 @@ import asyncio
 import contextlib
 import json
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from opkit._cli.child_process import ChildProcess
 from opkit._cli.reload.changes import FileWatcher
 from opkit._cli.reload.worker import VARIABLE
+from opkit._core.api.body import Raw
 from opkit._registry.plan.printing import short_path
 from opkit.errors import OpkitError
 
@@ -30,8 +31,19 @@ _USAGE_ERROR = 2
 """The exit status of a usage error, which no file change can fix."""
 
 Log = Callable[[str], None]
-Install = Callable[[Sequence[dict[str, Any]]], Awaitable[None]]
-"""A function that applies the CRDs generated from the reloaded code. It raises `OpkitError` if they are rejected."""
+
+
+class Contents(Protocol):
+    """Keep the API server's CRDs, manifests and webhooks in step with the operator's code."""
+
+    def files(self) -> Iterable[Path]:
+        """Return the manifest files to watch."""
+
+    async def apply_changes(self, definitions: Sequence[Raw], webhooks: Raw | None) -> None:
+        """Apply the generated CRDs and the manifests that need no webhooks. Raises `OpkitError`."""
+
+    async def activate(self, webhooks: Raw | None) -> None:
+        """Register the webhooks of the process that runs from now on, and start applying the other manifests."""
 
 
 class OperatorProcess:
@@ -86,19 +98,18 @@ class Reloader:
         command: Sequence[str],
         handler_paths: Iterable[Path],
         *,
-        manifest_files: Callable[[], Iterable[Path]],
-        install: Install,
+        contents: Contents | None,
         log: Log,
     ) -> None:
-        """Prepare to run `command`, and to watch the handler paths and the manifest files for changes."""
+        """Prepare to run `command`, and to watch its handlers and manifests. A real cluster has no `contents`."""
         self._command = command
         self._folders = {place if place.is_dir() else place.parent for place in handler_paths}
         self._files: set[Path] = set()
-        self._manifest_files = manifest_files
-        self._install = install
+        self._contents = contents
+        self._manifest_files: Callable[[], Iterable[Path]] = tuple if contents is None else contents.files
         self._log = log
-        self._definitions: Sequence[dict[str, Any]] | None = None
-        """The CRDs generated from the latest code; `None` while that code fails to load."""
+        self._report: dict[str, Any] | None = None
+        """The CRDs and webhooks of the latest code; `None` while that code fails to load."""
         self._current: OperatorProcess | None = None
         self._next: OperatorProcess | None = None
 
@@ -126,15 +137,15 @@ class Reloader:
 
         Return `None` if the command line is invalid.
         """
-        self._definitions = None
+        self._report = None
         self._next = version = await OperatorProcess.start(self._command)
         # A version can hang while importing, so the next file change must be able to cancel it.
         report, changed = await _first_completed(
             version.report(), FileWatcher(self._candidate_files, version.since).change()
         )
-        if report is not None and await self._can_install(report["definitions"]):
-            await self._replace(version, map(Path, report["files"]))
-            self._definitions = report["definitions"]
+        if report is not None and await self._can_install(report):
+            await self._replace(version, report)
+            self._report = report
             return FileWatcher(lambda: {*self._files, *self._manifest_files()}, version.since)
         status = await (version.wait() if report is None and changed is None else version.stop(0))
         self._next = None
@@ -148,21 +159,27 @@ class Reloader:
             )
         return FileWatcher(self._candidate_files, version.since)
 
-    async def _can_install(self, definitions: Sequence[dict[str, Any]]) -> bool:
+    async def _can_install(self, report: dict[str, Any]) -> bool:
         try:
-            await self._install(definitions)
+            if self._contents is not None:
+                await self._contents.apply_changes(report["definitions"], report["webhooks"])
         except OpkitError as error:
             self._log(f"Error: {error}")
             return False
         return True
 
-    async def _replace(self, version: OperatorProcess, files: Iterable[Path]) -> None:
+    async def _activate(self, report: dict[str, Any]) -> None:
+        if self._contents is not None:
+            await self._contents.activate(report["webhooks"])
+
+    async def _replace(self, version: OperatorProcess, report: dict[str, Any]) -> None:
         """Stop the running operator process, and then allow its replacement to start working."""
         if self._current is not None:
             await self._current.stop()
         self._current, self._next = version, None
-        self._files = set(files)
+        self._files = set(map(Path, report["files"]))
         self._folders |= {file.parent for file in self._files}
+        await self._activate(report)
         version.process.send_start_message()
 
     def _candidate_files(self) -> Iterator[Path]:
@@ -178,9 +195,10 @@ class Reloader:
         while True:
             changed = await self._wait_for_change(watched)
             self._log(f"Changed: {', '.join(sorted({short_path(str(path)) for path in changed}))}")
-            if self._definitions is None or not set(self._manifest_files()).issuperset(changed):
+            if self._report is None or not set(self._manifest_files()).issuperset(changed):
                 return
-            await self._can_install(self._definitions)
+            await self._can_install(self._report)
+            await self._activate(self._report)
 
     async def _wait_for_change(self, watched: FileWatcher) -> list[Path]:
         """
@@ -190,7 +208,7 @@ class Reloader:
             status, changed = await _first_completed(self._current.wait(), watched.change())
             if changed is not None:
                 return changed
-            self._current = self._definitions = None
+            self._current = self._report = None
             self._log(f"The operator exited with status {status}. Change a file to restart it.")
         return await watched.change()
 

@@ -13,6 +13,7 @@ import json
 import os
 import socket
 import threading
+from collections.abc import Sequence
 
 from opkit._cli.child_process import make_non_inheritable, stop_orphan, wait_for_start_message
 from opkit._registry.loader import loaded_files
@@ -29,15 +30,18 @@ class DevChild:
     def __init__(self, link: socket.socket) -> None:
         self._link = link
 
-    def wait_for_start(self, operator: Operator) -> None:
+    def wait_for_start(self, operator: Operator, namespaces: Sequence[str]) -> None:
         """
-        Report the source files and CRDs to `opkit dev`, and block until it has stopped the previous operator process.
+        Report the source files, CRDs and webhooks to `opkit dev`, and block until it has stopped the previous process.
 
         Exit if `opkit dev` is gone.
         """
         # Do the slowest import while the previous version is still running.
         import_library("opkit._client.remote")
-        message = {"files": loaded_files(), "definitions": operator.plan.definitions}
+        from opkit._registry.plan.simulated_webhooks import registration
+
+        webhooks = registration(operator.plan, namespaces) if operator.plan.has_webhooks else None
+        message = {"files": loaded_files(), "definitions": operator.plan.definitions, "webhooks": webhooks}
         wait_for_start_message(self._link, json.dumps(message).encode() + b"\n")
         # Use a thread, because the event loop may be blocked when the parent exits.
         threading.Thread(target=self._stop_with_parent, args=(operator,), name="opkit-link", daemon=True).start()

@@ -7,6 +7,7 @@ import random
 import pytest
 
 from opkit._apiserver.store import ClusterStore
+from opkit._cli.embedded_webhooks import WebhookClient
 from opkit._cli.reload.contents import ManifestApplier
 from opkit.testing._crds import permissive_crd
 
@@ -14,6 +15,10 @@ from opkit.testing._crds import permissive_crd
 @pytest.fixture
 def store():
     return ClusterStore(lambda: datetime.datetime.now(datetime.UTC), random.Random(0))
+
+
+def applier(store, folder):
+    return ManifestApplier(store, [folder], WebhookClient(store, folder / "kubeconfig"), print)
 
 
 def data(store):
@@ -24,7 +29,7 @@ def data(store):
 def test_manifest_is_applied_again_only_when_its_file_changes(store, tmp_path):
     """An edit in the cluster is kept until then, even if the file returns to an earlier value."""
     file = tmp_path / "one.yaml"
-    contents = ManifestApplier(store, [tmp_path])
+    contents = applier(store, tmp_path)
     seen = []
     for value in ("a", "a", "b", "a"):
         file.write_text(f"{{apiVersion: v1, kind: ConfigMap, metadata: {{name: one}}, data: {{key: {value}}}}}")
@@ -41,5 +46,5 @@ def test_crd_of_a_class_overrides_the_crd_file(store, tmp_path):
         '{"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", '
         '"metadata": {"name": "cakes.example.com"}, "spec": {}}'
     )
-    asyncio.run(ManifestApplier(store, [tmp_path]).apply_changes([permissive_crd("cakes", "Cake", "example.com")]))
+    asyncio.run(applier(store, tmp_path).apply_changes([permissive_crd("cakes", "Cake", "example.com")]))
     assert store.endpoint("example.com", "v1", "cakes")
