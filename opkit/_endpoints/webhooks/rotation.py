@@ -169,7 +169,7 @@ class Rotation:
                 is_complete &= await self._patch(attempt, target, patch)
         if is_complete:
             self._trusted_since = {one: self._trusted_since.get(one, self._clock.now()) for one in chain.authorities}
-        self._choose(chain)
+        self._choose(attempt, chain)
 
     async def _read_targets(self, attempt: _Attempt) -> tuple[dict[Target, Raw], bool]:
         """Return the objects that need the bundle, and whether all could be read."""
@@ -274,7 +274,7 @@ class Rotation:
     def _is_propagated(self, ca: x509.Certificate | None) -> bool:
         return ca is not None and self._clock.now() - self._trusted_since.get(ca, math.inf) >= _PROPAGATION
 
-    def _choose(self, chain: Chain) -> None:
+    def _choose(self, attempt: _Attempt, chain: Chain) -> None:
         """Serve the Secret's certificate, unless its CA is new and the present certificate still works."""
         leaf, now = chain.leaf, self._clock.wall()
         if leaf == self.served or not leaf.is_valid(self._names, now):
@@ -283,7 +283,12 @@ class Rotation:
         works = self.served is not None and self.served.is_valid(self._names, now) and self._issuer in chain.authorities
         if works and issuer != self._issuer and not self._is_propagated(issuer):
             return
-        context = pki.tls_context(leaf)
+        try:
+            context = pki.tls_context(leaf)
+        except OSError as error:
+            reads.errors += 1
+            attempt.problems[f"cannot load the webhook certificate through a temporary file: {error}"] = logging.ERROR
+            return
         if self.tls is None:
             self.tls = SwitchingContext(context)
         self.tls.newest, self.served = context, leaf
