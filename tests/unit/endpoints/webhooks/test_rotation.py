@@ -488,3 +488,25 @@ def test_rejected_credentials_end_the_start(site):
     replica.faults.fail("get", "*").once(status=401)
     site.wait(1)
     assert site.tasks.pop().exception().status == 401
+
+
+def test_patch_does_not_hit_an_entry_that_has_moved(site):
+    site.start().faults.fail("patch", "validatingwebhookconfigurations").delay(5)
+    site.wait(1)
+    body = site.get(site.validating)
+    body["webhooks"].insert(0, {**body["webhooks"][0], "name": "other.example.com"})
+    site.replace(site.validating, body)
+    site.wait(5)
+    assert ["caBundle" in one["clientConfig"] for one in site.get(site.validating)["webhooks"]] == [False, True]
+
+
+def test_delayed_patch_does_not_remove_a_newer_ca(site):
+    site.start().faults.fail("patch", "mutatingwebhookconfigurations").delay(15)
+    site.wait(1)
+    site.now += datetime.timedelta(days=500)
+    site.start()
+    site.wait(1)
+    for _ in range(20):
+        assert site.bundles() == [site.chain().bundle] * 3
+        site.wait(1)
+    assert site.chain().previous
