@@ -15,6 +15,8 @@ from opkit._runtime.cache import store
 # `benchmarks` is not installed with the package. Append the path, so that the installed opkit is still the one tested.
 sys.path.append(str(Path(__file__).parents[1]))
 
+pytest.register_assert_rewrite("tests.support.webhook_cases")
+
 # The recorded projects in it have tests of their own, which run in a subprocess.
 collect_ignore = ["compat"]
 

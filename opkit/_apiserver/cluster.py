@@ -276,7 +276,7 @@ class SimulatedCluster:
                     continue
                 is_closed = watcher.is_closed  # further events may arrive during a conversion
                 if seen := watcher.drain():
-                    yield await transport.run(self.store.webhooks, functools.partial(self._events, endpoint, seen))
+                    yield await self.converting(functools.partial(self._events, endpoint, seen))
                 elif not is_woken:
                     yield [bookmark(endpoint, self.store.version)]
                 if is_closed:
@@ -284,6 +284,10 @@ class SimulatedCluster:
         finally:
             self.faults.closed(stream)
             watcher.close()
+
+    async def converting(self, read: Callable[[], _T]) -> _T:
+        """Call a function that decodes the objects of a watch, waiting for the conversions that it needs."""
+        return await transport.run(self.store.webhooks, read)
 
     def _events(self, endpoint: Endpoint, changes: Sequence[tuple[str, Record]]) -> Batch:
         """

@@ -258,6 +258,11 @@ class ClusterStore:
         record = self.get(endpoint, name, namespace)
         return delete(self._context, endpoint, record, options or DeleteOptions())
 
+    def discard(self, endpoint: Endpoint, name: str, namespace: str | None) -> None:
+        """Remove an object if it exists, without admission and despite its finalizers."""
+        if (record := self.find(endpoint, name, namespace)) is not None:
+            self._storage.remove(endpoint.kind.key, record)
+
     def delete_collection(
         self, endpoint: Endpoint, selection: Selection, options: DeleteOptions | None = None
     ) -> ListPage:

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from opkit.testing._conformance.backlogs import BacklogConformance
     from opkit.testing._conformance.queues import QueueConformance
     from opkit.testing._embedded import EmbeddedCluster
-    from opkit.testing._failures import NotSettled
+    from opkit.testing._failures import NotSettled, WebhookFailed
     from opkit.testing._injector import FakeEventInjector
     from opkit.testing._kube import KubeServer
     from opkit.testing._replicas.group import Overlap, ReplicaGroup, Town
@@ -27,6 +27,7 @@ __all__ = [
     "QueueConformance",
     "ReplicaGroup",
     "Town",
+    "WebhookFailed",
     "disturb",
 ]
 
@@ -40,6 +41,7 @@ _MODULES = {
     "QueueConformance": "_conformance.queues",
     "ReplicaGroup": "_replicas.group",
     "Town": "_replicas.group",
+    "WebhookFailed": "_failures",
     "disturb": "_replicas.random_faults",
 }
 

@@ -1,31 +1,38 @@
 """
 Let a test read and modify the simulated cluster as another client would.
 
-Writes are validated as the API server would validate them. The operator sees them when the test next calls `drain`,
+Writes are validated and admitted as by the API server. The operator sees them when the test next calls `drain`,
 `advance` or `settle`.
 """
 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping, Sequence
+import functools
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any, TypeVar, get_args
 
 from opkit._apiserver.faults import FaultPlan, RequestFailure
+from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
+from opkit._apiserver.webhooks.exchange import ADMIN, Exchange
 from opkit._apiserver.writes import payloads
 from opkit._apiserver.writes.options import DeleteOptions, Options
-from opkit._core.api.body import Body, clone, metadata, serialize
+from opkit._core.api.body import Body, Raw, clone, metadata, serialize
 from opkit._core.api.protocol import Propagation
 from opkit._core.api.resource import Resource
 from opkit._core.crd.objects import as_json
 from opkit._registry.plan.plan import Plan
+from opkit.errors import ApiError
 from opkit.testing._convergence import recorded
 from opkit.testing._guesses import PlaceholderCrds
 from opkit.testing._recorder import Recorder
 from opkit.testing._references import Handle, NameResolver, Reference, ResourceName, Target, endpoint_of
+
+T = TypeVar("T")
 
 # A separate field manager, so that the test's fields conflict with the operator's as they would in a cluster.
 _OTHER_CLIENT = Options(manager="someone-else")
@@ -40,6 +47,33 @@ class ClusterEdits:
         self._recorder = recorder
         self._guesses = PlaceholderCrds(store, plan)
         self._names = NameResolver(store, plan, self._guesses)
+        self._user = ADMIN
+        self._bypasses_webhooks = False
+
+    @recorded
+    def _act_as(self, user: Raw, bypasses_webhooks: bool) -> None:
+        self._user, self._bypasses_webhooks = user, bypasses_webhooks
+
+    def _request(self, request: Callable[[], T]) -> T:
+        """Run one of the test's requests on the store, with the webhooks that it needs."""
+        dispatcher = self.store.webhooks.dispatcher
+        if dispatcher.transport is None:
+            return request()
+        exchange = Exchange(dispatcher, request, self._user, is_bypassing=self._bypasses_webhooks)
+        if not exchange.attempt():
+            self._finish(exchange)
+        return exchange.result()
+
+    def _finish(self, exchange: Exchange[Any]) -> None:
+        """Run the operator until a request that waits for its webhooks has ended."""
+        raise NotImplementedError
+
+    def _create(self, endpoint: Endpoint, raw: Raw, namespace: str | None) -> Record:
+        return self._request(functools.partial(self.store.create, endpoint, raw, namespace, _OTHER_CLIENT))
+
+    def _patch(self, target: Target, patch: Raw, options: Options) -> None:
+        endpoint = endpoint_of(self.store, target.resource)
+        self._request(lambda: self.store.patch(endpoint, target.name, target.namespace, patch, "merge", options))
 
     @recorded
     def add(
@@ -67,12 +101,17 @@ class ClusterEdits:
         meta.update({key: value for key, value in given.items() if value is not None})
         raw = as_received({"apiVersion": found.api_version, "kind": found.kind, "metadata": meta, **body})
         endpoint = endpoint_of(self.store, found)
-        record = self.store.create(endpoint, raw, place, _OTHER_CLIENT)
+        record = self._create(endpoint, raw, place)
         handle = Handle(found, name, place, record.uid)
         self._recorder.note("added", handle)
         # The API server drops the status of a new object, so it needs a second write.
         if body.get("status") and "status" in found.subresources:
-            self.modify_status(handle, body["status"])
+            try:
+                self.modify_status(handle, body["status"])
+            except ApiError:
+                if self.store.webhooks.admission:  # a denied call stores nothing
+                    self.store.discard(endpoint, name, place)
+                raise
         return handle
 
     @recorded
@@ -85,23 +124,20 @@ class ClusterEdits:
             namespace = (metadata(raw).get("namespace") or "default") if endpoint.kind.namespaced else None
             if namespace is not None:
                 self._ensure_namespace(namespace)
-            self.store.create(endpoint, raw, namespace, _OTHER_CLIENT)
+            self._create(endpoint, raw, namespace)
             self._recorder.note("added", f"{raw.get('kind')} {metadata(raw).get('name')}")
 
     def _ensure_namespace(self, name: str) -> None:
         namespaces = self.store.endpoint("", "v1", "namespaces")
         if self.store.find(namespaces, name) is None:
-            self.store.create(namespaces, {"metadata": {"name": name}}, None, _OTHER_CLIENT)
+            self._create(namespaces, {"metadata": {"name": name}}, None)
 
     @recorded
     def modify(self, ref: Reference, merge_patch: Mapping[str, Any]) -> None:
         """Update an object with a JSON merge patch."""
         target = self._target(ref)
         self._recorder.note("modified", f"{describe(target)} {dict(merge_patch)}")
-        patch = as_received(merge_patch, nulls=True)
-        self.store.patch(
-            endpoint_of(self.store, target.resource), target.name, target.namespace, patch, "merge", _OTHER_CLIENT
-        )
+        self._patch(target, as_received(merge_patch, nulls=True), _OTHER_CLIENT)
 
     @recorded
     def modify_status(self, ref: Reference, patch: Mapping[str, Any]) -> None:
@@ -113,9 +149,7 @@ class ClusterEdits:
         if "status" in target.resource.subresources:
             options = dataclasses.replace(_OTHER_CLIENT, subresource="status")
         self._recorder.note("status", f"{describe(target)} {body}")
-        self.store.patch(
-            endpoint_of(self.store, target.resource), target.name, target.namespace, clone(body), "merge", options
-        )
+        self._patch(target, clone(body), options)
 
     @recorded
     def delete(self, ref: Reference, propagation: Propagation = "background") -> None:
@@ -130,7 +164,7 @@ class ClusterEdits:
         self._recorder.note("deleted", describe(target))
         endpoint = endpoint_of(self.store, target.resource)
         options = DeleteOptions(uid=target.uid, propagation=propagation.capitalize())
-        self.store.delete(endpoint, target.name, target.namespace, options)
+        self._request(lambda: self.store.delete(endpoint, target.name, target.namespace, options))
 
     @recorded
     def set_log(self, pod: Reference, text: str | bytes, container: str | None = None, previous: bool = False) -> None:
@@ -162,13 +196,16 @@ class ClusterEdits:
         """Return an object from the simulated cluster, not from the operator's cache. Raises `NotFound`."""
         target = self._named(resource, name, namespace)
         endpoint = endpoint_of(self.store, target.resource)
-        return Body.of(endpoint.decode(self.store.get(endpoint, target.name, target.namespace)))
+        record = self.store.get(endpoint, target.name, target.namespace)
+        return Body.of(self._request(lambda: endpoint.decode(record)))
 
     def list(self, resource: ResourceName, namespace: str | None = None) -> Sequence[Body]:
         """Return the objects of a resource, in one namespace or in all."""
         found = self._names.resource(resource)
         endpoint = endpoint_of(self.store, found)
-        return [Body.of(endpoint.decode(one)) for one in self.store.list(endpoint, Selection(namespace)).records]
+        return self._request(
+            lambda: [Body.of(endpoint.decode(one)) for one in self.store.list(endpoint, Selection(namespace)).records]
+        )
 
     def exists(self, resource: ResourceName | Handle, name: str | None = None, namespace: str = "default") -> bool:
         """Return whether an object exists. If it is given as the handle that `add` returned, its UID must match too."""

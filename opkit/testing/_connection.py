@@ -7,8 +7,10 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._apiserver.cluster import SimulatedCluster
+from opkit._apiserver.faults import Fault
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
+from opkit._apiserver.webhooks.exchange import Exchange
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError
@@ -74,7 +76,16 @@ class ProcessConnection(SimulatedCluster):
     ) -> T:
         """Execute a request for a caller that blocks the event loop, and for which no time can pass."""
         REQUESTS.note(verb, resource, subresource)
-        return self._execute(self.faults.take(verb, resource.plural, subresource), resource, request)
+        return self._execute_now(self.faults.take(verb, resource.plural, subresource), resource, request)
+
+    def _execute_now(self, fault: Fault, resource: Resource, request: Callable[[Endpoint], T]) -> T:
+        exchange = Exchange(self.store.webhooks.dispatcher, lambda: self._execute(fault, resource, request), self.user)
+        if not exchange.attempt():
+            raise RuntimeError(
+                f"can't send this request for {resource.plural} here, because it needs a webhook that can't run while "
+                "the client blocks: send it from a synchronous handler's own thread, or await an async client"
+            )
+        return exchange.result()
 
     def cut(self) -> None:
         """Make all further API requests fail, because the simulated process was killed."""

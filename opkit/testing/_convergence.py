@@ -27,8 +27,8 @@ from opkit.testing._references import Handle, endpoint_of
 M = TypeVar("M", bound=Callable[..., Any])
 R = TypeVar("R")
 
-# Steps that only advance time. A kill after one is equivalent to a kill before the next step.
-_TIME = frozenset({"drain", "advance", "settle"})
+# Steps that only advance time or choose the test's user. A kill after one equals a kill before the next step.
+_TIME = frozenset({"drain", "advance", "settle", "_act_as"})
 
 # Resources that are not part of the state that an operator produces.
 _NO_STATE = frozenset({"events", "leases", "customresourcedefinitions"})
@@ -52,6 +52,8 @@ class Replayable(Protocol):
     def restart(self, kill: bool = False) -> None: ...
 
     def timeline(self, last: int | None = None) -> str: ...
+
+    def _request(self, request: Callable[[], R]) -> R: ...
 
     def __enter__(self) -> Self: ...
 
@@ -166,22 +168,21 @@ def _by_name(value: Any) -> Any:
 
 
 def check(
-    history: History, expected: ClusterStore, fresh: Callable[[], Replayable], ignore: Collection[str] = ()
+    history: History, wanted: Mapping[str, Raw], fresh: Callable[[], Replayable], ignore: Collection[str] = ()
 ) -> None:
     """
-    Replay a test once per step, killing the operator at that step, and compare the final cluster with `expected`.
+    Replay a test once per step, killing the operator at that step, and compare the final `state` with `wanted`.
 
     Each step is tried twice: the operator is killed before it sees the step's change, and after it has started to act
     on it. Raises `AssertionError` for the first final state that differs.
     """
-    wanted = state(expected, ignore)
     for position, step in enumerate(history.steps):
         if step.method in _TIME:
             continue
         for begun in (False, True):
             with fresh() as injector:
                 _play(injector, history.steps, position, begun)
-                found = state(injector.store, ignore)
+                found = injector._request(functools.partial(state, injector.store, ignore))
             if found != wanted:
                 moment = (
                     "after the operator had begun to act on the change"

@@ -27,6 +27,30 @@ class NotSettled(OpkitError):
     """
 
 
+class WebhookFailed(OpkitError):
+    """
+    Report a bug in a webhook handler: an unexpected exception, a change that is not stored, a mutation that is not
+    idempotent, or a conversion that loses data. A denial is an `opkit.ApiError` instead.
+
+    ```python
+    import pytest
+
+    from opkit.testing import WebhookFailed
+
+
+    def test_finds_a_bug(event_injector):
+        registry = opkit.Registry()
+
+        @opkit.validate("example.com", "v1", "widgets", registry=registry)
+        def check_size(spec):
+            assert spec["size"] > 0
+
+        with pytest.raises(WebhookFailed, match="KeyError"):
+            event_injector(registry).add("widgets", "a", spec={})
+    ```
+    """
+
+
 class LeftRunning(OpkitError):
     """Report tasks that a handler started and that were still running after the operator stopped."""
 

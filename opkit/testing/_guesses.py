@@ -13,7 +13,7 @@ from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.storage.storage import Key
 from opkit._apiserver.store import ClusterStore
-from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.resource import ResourceSelector, version_rank
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import parameter_names, plural_of, singular_of
 from opkit.testing._crds import crds_of, permissive_crd
@@ -23,7 +23,7 @@ _GROUP = "example.com"
 
 def named_resources(plan: Plan) -> list[ResourceSelector]:
     """Return the resources that opkit's and kopf's handlers name."""
-    return [*plan.named_resources(), *_of_kopf(plan)]
+    return [*plan.named_resources(), *_of_kopf(plan), *(one.resource for one in plan.webhooks)]
 
 
 def _of_kopf(plan: Plan) -> list[ResourceSelector]:
@@ -43,6 +43,11 @@ class PlaceholderCrds:
 
     def define_missing(self) -> None:
         """Create a permissive CRD for each resource that the handlers name but the simulated cluster lacks."""
+        for one in self._plan.conversions:
+            # A real CRD need not serve every version that can be converted.
+            if self._store.kind_at((one.group, one.plural)) is None:
+                for version in sorted(one.versions, key=version_rank, reverse=True):  # the first is stored
+                    self._define(ResourceSelector(one.plural, one.group, version), one.group, version)
         for selector in named_resources(self._plan):
             if not self._is_served(selector):
                 self._define(selector, selector.group or _GROUP, selector.version or "v1")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import abc
+import asyncio
 import contextlib
 import datetime
 import random
@@ -11,7 +12,10 @@ from types import TracebackType
 from typing import Any
 
 from opkit._apiserver.store import ClusterStore
+from opkit._apiserver.webhooks.exchange import Call, Exchange, Outcome
+from opkit._core.api import namespace_patterns
 from opkit._core.config.settings import Settings
+from opkit._registry.plan.simulated_webhooks import registration
 from opkit.testing._convergence import History
 from opkit.testing._crds import define
 from opkit.testing._failures import verify
@@ -19,10 +23,14 @@ from opkit.testing._observations import Records
 from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
 from opkit.testing._sources import HandlerModules, Handlers
-from opkit.testing._virtual_time import VirtualLoop, no_real_sleep
+from opkit.testing._virtual_time import VirtualLoop, in_handler_thread, no_real_sleep
+from opkit.testing._webhooks import WebhookControls, WebhookTransport
 
 START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 """The default wall-clock time at which a test starts."""
+
+STARTUP_TIMEOUT = 600.0
+"""The virtual seconds for which a test's request waits for the startup handlers, if it needs a webhook."""
 
 
 class Harness(Records, abc.ABC):
@@ -70,6 +78,53 @@ class Harness(Records, abc.ABC):
             super().__init__(store, self._plan, Recorder(now))
             define(store, self._plan, self._code.folders)
             self._guesses.define_missing()
+            self._transport = WebhookTransport(self)
+            if self._plan.has_webhooks:
+                store.webhooks.install(registration(self._plan, namespace_patterns.split(namespaces)), self._transport)
+
+    @property
+    def webhooks(self) -> WebhookControls:
+        """
+        Return the controls of the operator's webhooks: `warnings`, `as_user(name, groups)`, `bypassed()`, and the
+        faults `down()`, `slow(seconds)` and `lose_response()`, which `up()` ends.
+        """
+        if not self._plan.has_webhooks:
+            raise ValueError("the operator has no handlers of @opkit.validate, @opkit.mutate or @opkit.convert")
+        return WebhookControls(self._transport, self, self._recorder)
+
+    @abc.abstractmethod
+    def _deliver(self, call: Call, reply: Callable[[Outcome], None]) -> None:
+        """Pass a webhook call to an operator process, and its outcome to `reply`."""
+
+    @abc.abstractmethod
+    def _after(self, seconds: float, callback: Callable[[], None]) -> None:
+        """Call a function of the simulated API server after some virtual seconds."""
+
+    @abc.abstractmethod
+    def _run_until_done(self, exchange: Exchange[Any]) -> None:
+        """Start the operator if needed, and run it until a request that waits for webhooks has ended."""
+
+    @abc.abstractmethod
+    def _wake(self, process: Process, callback: Callable[[], None]) -> None:
+        """Call a function in a process's event loop."""
+
+    def _finish(self, exchange: Exchange[Any]) -> None:
+        if (process := self._running_process()) is None:
+            self._run_until_done(exchange)
+            return
+        # The test acts from inside a handler, for example in a mock's side effect.
+        if not in_handler_thread():
+            raise RuntimeError(
+                "this request needs a webhook, which can't run while an async handler blocks the event loop: call "
+                "the method through `await asyncio.to_thread(...)`, or in a `with op.webhooks.bypassed():` block"
+            )
+
+        async def wait() -> None:
+            ended = asyncio.Event()
+            exchange.finish(lambda: self._wake(process, ended.set))
+            await ended.wait()
+
+        process.wait(wait())
 
     @abc.abstractmethod
     def _processes(self) -> Sequence[Process]:

@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import contextlib
 import datetime
-from collections.abc import Collection, Iterator, Mapping, Sequence
+import math
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, Literal
 
 from opkit._apiserver.faults import StreamFailure
 from opkit._apiserver.store import ClusterStore
+from opkit._apiserver.webhooks.exchange import Call, Exchange, Outcome
 from opkit._core.api.body import Raw, metadata
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.triggers import Trigger
 from opkit.testing._cluster_edits import as_received, describe
 from opkit.testing._connection import ProcessConnection
-from opkit.testing._convergence import check, recorded
+from opkit.testing._convergence import check, recorded, state
 from opkit.testing._failures import NotSettled
 from opkit.testing._gates import Gate, Gates
-from opkit.testing._harness import Harness
+from opkit.testing._harness import STARTUP_TIMEOUT, Harness
 from opkit.testing._observations import Observations
 from opkit.testing._process import Process, copy_of
 from opkit.testing._recorder import KOPF
@@ -108,6 +110,33 @@ class FakeEventInjector(Harness, Observations):
         with self._guarded():
             yield self._process
 
+    def _deliver(self, call: Call, reply: Callable[[Outcome], None]) -> None:
+        assert self._process is not None
+        self._process.call_webhook(call, reply)
+
+    def _after(self, seconds: float, callback: Callable[[], None]) -> None:
+        if seconds:
+            self._loop.call_later(seconds, callback)
+        else:
+            self._loop.call_soon(callback)
+
+    def _wake(self, process: Process, callback: Callable[[], None]) -> None:
+        self._loop.call_soon(callback)
+
+    def _run_until_done(self, exchange: Exchange[Any]) -> None:
+        loop = self._loop
+        with self._running() as process:
+            self._run_while(lambda: not (process.serves_webhooks or process.has_ended), loop.time() + STARTUP_TIMEOUT)
+            # Watch events wait for `drain`, as they do without webhooks, unless the request takes time.
+            loop.run_apart(lambda: exchange.finish(loop.stop))
+            self._run_while(lambda: not exchange.is_done, math.inf)
+
+    def _run_while(self, condition: Callable[[], bool], deadline: float) -> None:
+        if condition():
+            self._loop.run_now()
+        while condition() and (timer := self._loop.next_timer()) is not None and timer <= deadline:
+            self._loop.run_until(timer)
+
     def _new_process(self) -> Process:
         # kopf reconnects a watch that is silent for 70 s, and lists again if its version has expired by then.
         bookmarks = _BOOKMARK_INTERVAL if self._plan.kopf_handlers else None
@@ -187,7 +216,7 @@ class FakeEventInjector(Harness, Observations):
         own_streams = len(open_streams) - len(process.cluster.http_watches)
         streaming = statistics.listed and own_streams >= len(statistics.streams)
         silent = any(stream.is_silent for stream in open_streams)
-        if process.kopf_work():
+        if process.kopf_work() or self.store.webhooks.dispatcher.in_flight:
             return True
         return not streaming or silent or bool(statistics.running) or operator.next_due(ignoring=_RESYNC) is not None
 
@@ -343,6 +372,7 @@ class FakeEventInjector(Harness, Observations):
         not replayed, and state outside the cluster is not reset. Raises `AssertionError` with the differences.
         """
         self.settle()
+        wanted = self._request(lambda: state(self.store, ignore))
 
         def fresh() -> FakeEventInjector:
             self._code.restart()
@@ -359,7 +389,7 @@ class FakeEventInjector(Harness, Observations):
             return injector
 
         with self._code.preserving_modules():
-            check(self.history, self.store, fresh, ignore)
+            check(self.history, wanted, fresh, ignore)
 
 
 def _versions(store: ClusterStore) -> dict[str, int]:

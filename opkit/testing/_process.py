@@ -11,6 +11,7 @@ import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from opkit._apiserver.webhooks import exchange
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.report import Call, Outcome
 from opkit._core.timing.clock import LoopClock
@@ -23,9 +24,11 @@ from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.operator import Operator
 from opkit.testing._collectors import process_context
 from opkit.testing._connection import ProcessConnection
+from opkit.testing._failures import WebhookFailed
 from opkit.testing._gates import Gates
 from opkit.testing._recorder import KOPF, describe_call
 from opkit.testing._virtual_time import VirtualLoop, thread_sleep
+from opkit.testing._webhooks import REFUSED
 
 if TYPE_CHECKING:
     from opkit._runtime.kopf.host import KopfHost
@@ -126,7 +129,13 @@ class Process:
         if self.operator.plan.kopf_handlers:
             loop.number_tasks()  # kopf keeps its tasks in sets
         self._before = asyncio.all_tasks(loop)
-        self._task = loop.create_task(self.operator.run(), name="operator", context=process_context())
+        self._context = process_context()
+        self._webhook_calls: set[asyncio.Task[Any]] = set()
+        cluster.user = exchange.service_account("default", settings.name)
+        if (host := self.operator._internals.webhooks) is not None:
+            host.on_error = self._on_webhook_error
+            host.on_mistake = lambda mistake: loop.fail(WebhookFailed(f"the webhook {mistake}"))
+        self._task = loop.create_task(self.operator.run(), name="operator", context=self._context.copy())
         if self.operator.plan.kopf_handlers:
             self._adapt_kopf_settings()
             self._task.add_done_callback(self._end_threads)
@@ -159,6 +168,39 @@ class Process:
             ]
             lines.append("; ".join([str(one), *notes]))
         return lines
+
+    @property
+    def serves_webhooks(self) -> bool:
+        """Return whether the operator has started, and has neither stopped nor been killed."""
+        host = self.operator._internals.webhooks
+        return host is not None and host.is_ready and not (self.has_ended or self.cluster.is_cut)
+
+    def call_webhook(self, call: exchange.Call, reply: Callable[[exchange.Outcome], None]) -> None:
+        """Run a webhook in this process's event loop, and pass the outcome to `reply`."""
+        from opkit.testing._webhook_checks import respond
+
+        host = self.operator._internals.webhooks
+        if host is None or self.has_ended or self.cluster.is_cut:
+            reply(REFUSED)
+            return
+
+        def end(task: asyncio.Task[Any]) -> None:
+            self._webhook_calls.discard(task)
+            if not task.cancelled() and (error := task.exception()) is not None:
+                self._loop.fail(error)
+            reply("EOF" if task.cancelled() or task.exception() or self.cluster.is_cut else task.result())
+
+        responding = respond(host, self.cluster.store, call)
+        task = self._loop.create_task(responding, name=f"webhook {call.path}", context=self._context.copy())
+        self._webhook_calls.add(task)
+        task.add_done_callback(end)
+
+    def _on_webhook_error(self, error: BaseException) -> None:
+        failure = WebhookFailed(
+            f"a webhook handler raised {type(error).__name__}: {error}; to reject a request, raise opkit.Denied"
+        )
+        failure.__cause__ = error
+        self._loop.fail(failure)
 
     def _make_invoker(self, pool: Pool, _clients: object) -> Invoker:
         return self._gates.invoker(self._call_hosted, pool, self._client)
@@ -285,7 +327,9 @@ class Process:
 
     def leftovers(self) -> list[str]:
         """Return the names of the operator's and handlers' unfinished tasks."""
-        return [task.get_name() for task in self._tasks() if task not in self.cluster.http_watches]
+        return [
+            task.get_name() for task in self._tasks() if task not in self.cluster.http_watches | self._webhook_calls
+        ]
 
     def _tasks(self) -> list[asyncio.Task[Any]]:
         """Return the event loop's tasks that were created since this simulated process started."""

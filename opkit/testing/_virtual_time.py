@@ -330,6 +330,16 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def run_now(self) -> None:
         self.run_until(self._now)
 
+    def run_apart(self, begin: Callable[[], None]) -> None:
+        """Call `begin`, and run only the work that it causes now, until `stop` is called. Earlier work stays ready."""
+        earlier = list(self._ready)
+        self._ready.clear()
+        try:
+            self.call_soon(begin)
+            self.run_now()
+        finally:
+            self._ready.extendleft(reversed(earlier))
+
     def sleep_until(self, when: float) -> None:
         """Advance the clock without running anything, as in a paused process."""
         self._now = max(self._now, when)

@@ -66,6 +66,33 @@ def decoded(endpoint: Endpoint, body: Raw, unknown: list[str]) -> Raw:
     return as_served(endpoint, builtin_rules.decoded(endpoint, given, unknown))
 
 
+def with_unknown(endpoint: Endpoint, mutated: Raw | None, completed: Raw, subresource: str = "") -> Raw:
+    """
+    Put back the unknown fields that a mutating webhook added to the part of a custom object that the request writes.
+
+    kube-apiserver prunes them only as it stores the object: later webhooks see them, and they increase the generation.
+    """
+    if mutated is None or endpoint.version.schema is None:
+        return completed
+    written = {
+        key: value
+        for key, value in without_metadata(endpoint.to_storage(mutated)).items()
+        if not endpoint.version.has_status or (key == "status") == (subresource == "status")
+    }
+    merged: Raw = unpruned(written, completed)
+    return merged
+
+
+def unpruned(given: Any, completed: Any) -> Any:
+    """Return a pruned and defaulted value with the pruned fields of `given` put back."""
+    if isinstance(given, list) and isinstance(completed, list):
+        return [unpruned(*pair) for pair in zip(given, completed, strict=True)]
+    if not (isinstance(given, dict) and isinstance(completed, dict)):
+        return completed
+    pruned = {key: value for key, value in given.items() if key not in completed and value is not None}
+    return {key: one if key == "metadata" else unpruned(given.get(key), one) for key, one in completed.items()} | pruned
+
+
 def as_served(endpoint: Endpoint, body: Raw) -> Raw:
     """Return the object that a write works on in the request's API version, with `apiVersion` and `kind`."""
     return endpoint.typed(body if endpoint.version.from_storage is None else endpoint.version.from_storage(body))

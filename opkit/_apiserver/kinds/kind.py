@@ -196,7 +196,7 @@ class Endpoint:
         """Return a shallow copy of a body with this endpoint's `apiVersion` and `kind`."""
         return {"apiVersion": self.api_version, "kind": self.kind.kind, **_untyped(body)}
 
-    def convert(self, body: Raw, target: Endpoint, *, is_partial: bool = False) -> Raw:
+    def convert(self, body: Raw, target: Endpoint, *, is_partial: bool = False, prunes: bool = True) -> Raw:
         """Convert an object from this API version to another. The result has `apiVersion` and `kind`."""
         if self.api_version == target.api_version:
             return self.typed(body)
@@ -204,7 +204,7 @@ class Endpoint:
             return target.typed(target.from_stored(self.to_storage(body), 0))
         if self.has_converter and self.kind.converter is not None:
             (body,) = self.kind.converter.convert(self.kind, [self.typed(body)], target.api_version, is_partial)
-        return target.typed(body if target.version.schema is None else target.version.schema.prune(body))
+        return target.typed(target.version.schema.prune(body) if prunes and target.version.schema else body)
 
     def prefetch(self, records: Iterable[Record]) -> None:
         """Convert the stored objects that need it in one webhook call, instead of one for each `decode`."""

@@ -141,13 +141,22 @@ class Admission:
         if self._has_other_kind or body["apiVersion"] == target.api_version:
             return body
         versions = [self.attributes.endpoint, *(one for _, one in self.webhooks)]
-        return next(one for one in versions if one.api_version == body["apiVersion"]).convert(body, target)
+        source = next(one for one in versions if one.api_version == body["apiVersion"])
+        try:
+            # kube-apiserver does not prune what it converts for a webhook.
+            return source.convert(body, target, prunes=False)
+        except ApiError as error:
+            raise errors.internal(errors.internal(error.message).message) from None  # it wraps the error twice
 
     def _patched(self, target: Endpoint, body: Raw, operations: list[Raw]) -> Raw:
-        """Apply a webhook's patch, and prune and default the result. Raises 500, whatever the failure policy."""
+        """Apply a webhook's patch, and default the result. Raises 500, whatever the failure policy."""
         try:
             patched = patches.apply_json_patch(clone(body), operations)
-            return patched if self._has_other_kind else bodies.decoded(target, patched, [])
+            if self._has_other_kind:
+                return patched
+            decoded = bodies.decoded(target, patched, [])
+            result: Raw = decoded if target.kind.is_builtin else bodies.unpruned(patched, decoded)
+            return result
         except errors.DecodeError as error:
             raise errors.internal(str(error)) from None
         except ApiError as error:

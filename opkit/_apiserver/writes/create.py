@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
+
 from opkit._apiserver import errors
 from opkit._apiserver.admission import bodies, metadata
 from opkit._apiserver.errors import bad_value
@@ -40,20 +42,21 @@ def create(
     namespace = _namespace_of(endpoint, meta, namespace)
     if kind.namespaced:
         _require_namespace(context, kind, namespace or "", meta.get("name") or "")
-    is_apply = entries is not None
+    is_apply, mutated = entries is not None, None
     admission = context.admission(endpoint, "CREATE", meta.get("name") or "", namespace, options)
     if admission is not None and admission.mutates:
         sent, owners = _as_sent(context, endpoint, body, namespace, options, entries)
         if (mutated := admission.mutate(sent, None)) is not None:
             # The fields that a webhook adds have no manager.
-            body, meta, entries, unknown = mutated, mutated["metadata"], owners, []
+            body, meta, entries = mutated, mutated["metadata"], owners
+            options = dataclasses.replace(options, field_validation="Ignore")  # the request itself was checked
             _namespace_of(endpoint, meta, namespace)
     new = _new_state(context, endpoint, meta, body, namespace, options, unknown, is_apply)
     if entries is None:
         entries = managers.created(endpoint, new, options.manager, context.time())
     managers.write(meta, entries)
     if admission is not None:
-        admission.validate(bodies.as_served(endpoint, new), None)
+        admission.validate(bodies.as_served(endpoint, bodies.with_unknown(endpoint, mutated, new)), None)
     # Checked last, because kube-apiserver reports an invalid body before a name conflict.
     if context.find(endpoint, meta["name"], namespace) is not None:
         raise errors.already_exists(kind, meta["name"])

@@ -91,23 +91,25 @@ def update(
     with errors.converting_decode_errors(endpoint, patched):
         meta = metadata.clean(body, unknown)
     _check_identity(endpoint, record, meta, is_patch)
-    is_apply = entries is not None
+    is_apply, mutated = entries is not None, None
     admission = context.admission(endpoint, "UPDATE", record.name, record.namespace, options)
     if admission is not None and admission.mutates:
         sent, owners = _as_sent(context, endpoint, old, body, options, patched, entries)
         if (mutated := admission.mutate(sent, endpoint.decode(record))) is not None:
             # The fields that a webhook adds have no manager.
-            body, meta, entries, unknown = mutated, mutated["metadata"], owners, []
+            body, meta, entries = mutated, mutated["metadata"], owners
+            options = dataclasses.replace(options, field_validation="Ignore")  # the request itself was checked
             meta.pop("managedFields", None)
             _check_identity(endpoint, record, meta, is_patch)
     _check_version(endpoint, record, meta, is_patch)
     new = _next_state(endpoint, old, meta, body, options, unknown, patched, is_apply)
+    seen = bodies.with_unknown(endpoint, mutated, new, options.subresource)
     # 1.0 differs from the stored 1, so writing it again increases the generation again.
-    if endpoint.kind.has_generation and not same(_generation_fields(endpoint, old), _generation_fields(endpoint, new)):
+    if endpoint.kind.has_generation and not same(_generation_fields(endpoint, old), _generation_fields(endpoint, seen)):
         new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
     keeps_managers = entries is None or _same_managers(entries, managers.read(old["metadata"]), is_apply)
     if admission is not None:
-        seen = {**new, "metadata": dict(new["metadata"])}
+        seen = {**seen, "metadata": dict(new["metadata"])}
         managers.write(seen["metadata"], _managers(context, endpoint, old, new, options, entries))
         admission.validate(bodies.as_served(endpoint, seen), endpoint.decode(record))
     # As in kube-apiserver, a no-op write creates no version and no event, unless it changes the storage version.

@@ -40,6 +40,8 @@ class Connection(Protocol):
 
     async def discover(self, read: Callable[[], T]) -> T: ...
 
+    async def converting(self, read: Callable[[], T]) -> T: ...
+
     async def _request(
         self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T]
     ) -> T: ...
@@ -163,9 +165,14 @@ async def _watch(connection: Connection, request: Request, route: Route, deadlin
     query = queries.parse_list(request.as_aiohttp(), route.namespace, store.shards)
     response, version = Response(200), query.version or store.version
     if query.initial_events:
-        page = store.list(endpoint, query.selection)
-        view, version = views.FullView(endpoint), page.version
-        response.add(b"".join(view.event("ADDED", record) for record in page.records))
+        view = views.FullView(endpoint)
+
+        def read() -> int:
+            page = store.list(endpoint, query.selection)
+            response.add(b"".join(view.event("ADDED", record) for record in page.records))
+            return page.version
+
+        version = await connection.converting(read)
         if query.bookmarks and "sendInitialEvents" in request.query:
             response.add(views.bookmark(endpoint, view, version, is_end_of_list=True))
     opened = asyncio.get_running_loop().create_future()

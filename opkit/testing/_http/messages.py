@@ -156,7 +156,7 @@ def respond(store: ClusterStore, request: Request) -> Response:
     """Return the embedded API server's response to a request that is not a watch. This needs no event loop."""
     handling = ApiServer(store, token=_TOKEN)._handle(request.as_aiohttp())
     try:
-        # Without faults and sockets, the handler never waits.
+        # Without faults and sockets, the handler never waits. If it needs a webhook, the caller's request is repeated.
         contextvars.Context().run(handling.send, None)
     except StopIteration as end:
         response: web.Response = end.value

@@ -12,6 +12,8 @@ import collections
 import contextlib
 import datetime
 import functools
+import itertools
+import math
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
@@ -19,6 +21,7 @@ from typing import Any, Protocol
 from opkit._apiserver import topology
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
+from opkit._apiserver.webhooks import exchange
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
 from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit._core.config.settings import LeaderElectionMode, Settings
@@ -34,7 +37,7 @@ from opkit._runtime.observers.observer import Observer, Refusal
 from opkit.errors import OpkitError
 from opkit.testing._failures import NotSettled
 from opkit.testing._gates import Gates
-from opkit.testing._harness import Harness
+from opkit.testing._harness import STARTUP_TIMEOUT, Harness
 from opkit.testing._process import Process
 from opkit.testing._references import endpoint_of
 from opkit.testing._replicas.leases import Lease
@@ -42,6 +45,7 @@ from opkit.testing._replicas.network import Network, NetworkConnection, Simulate
 from opkit.testing._replicas.replica import Replica
 from opkit.testing._sources import HandlerModules, Handlers
 from opkit.testing._virtual_time import call_outside_running_loop
+from opkit.testing._webhooks import REFUSED
 
 # Resources that any replica may write at any time: those of leader election, and Events.
 _FREE = frozenset({"leases", "selfsubjectaccessreviews", "events"})
@@ -265,6 +269,7 @@ class ReplicaGroup(Harness):
             collect_garbage=collect_garbage,
             now=lambda: timeline.now,
         )
+        self._webhook_calls = itertools.count()
         self._elects = settings is None and n > 1
         self._has_peers = n > 1
         self._replicas: list[Replica] = []
@@ -311,6 +316,40 @@ class ReplicaGroup(Harness):
         for method in ("gain_lead", "lose_lead") if self._elects else ():
             setattr(process.operator, method, functools.partial(self._set_leadership_manually, replica, method))
         return process
+
+    def _deliver(self, call: exchange.Call, reply: Callable[[exchange.Outcome], None]) -> None:
+        """Send a webhook call over the network to the ready replicas in turn, as a Service does."""
+        ready = [one for one in self._replicas if one.process.serves_webhooks]
+        # A paused or partitioned pod fails its readiness probe.
+        candidates = [one for one in ready if not one.is_stuck] or ready
+        if not candidates:
+            reply(REFUSED)
+            return
+        replica = candidates[next(self._webhook_calls) % len(candidates)]
+
+        def respond(outcome: exchange.Outcome) -> None:
+            replica.requests.send(functools.partial(reply, outcome))
+
+        arrive = functools.partial(replica.process.call_webhook, call, respond)
+        replica.replies.send(functools.partial(replica.receive, arrive))
+
+    def _after(self, seconds: float, callback: Callable[[], None]) -> None:
+        self._timeline.after(seconds, callback)
+
+    def _wake(self, process: Process, callback: Callable[[], None]) -> None:
+        for replica in self._replicas:
+            if replica.process is process:
+                replica.receive(callback)
+
+    def _run_until_done(self, request: exchange.Exchange[Any]) -> None:
+        def has_started() -> bool:
+            alive = [one for one in self._replicas if one.is_running and not one.is_paused]
+            return not alive or any(one.process.serves_webhooks for one in alive)
+
+        with self._running():
+            self._run_until(self.now + STARTUP_TIMEOUT, has_started)
+            request.finish(lambda: None)
+            self._run_until(math.inf, lambda: request.is_done)
 
     def _set_leadership_manually(self, replica: Replica, method: str) -> None:
         """
@@ -381,6 +420,8 @@ class ReplicaGroup(Harness):
         """Describe what keeps the replicas from being idle, or return "" if they are idle."""
         if self._network.in_flight or self._next() <= self.now:
             return "network messages are still in flight, or a replica has tasks that are ready to run"
+        if self.store.webhooks.dispatcher.in_flight:
+            return "the API server is waiting for a webhook"
         if self.api.is_down:
             return "the API server is down"
         if not any(replica.leads for replica in self._replicas):
@@ -440,7 +481,7 @@ class ReplicaGroup(Harness):
         """
         self._require_reconciles("check_served")
         self.settle()
-        if missing := list(self._served.missing(self.store, self._plan)):
+        if missing := self._request(lambda: list(self._served.missing(self.store, self._plan))):
             lines = "\n  ".join(missing)
             raise AssertionError(
                 f"these objects were not reconciled after their last change:\n  {lines}\n{self.timeline(_LAST)}"

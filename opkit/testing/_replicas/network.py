@@ -26,6 +26,7 @@ from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.watchers import Selection, Watcher
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.wakeup import Wakeup
+from opkit._apiserver.webhooks.exchange import Exchange
 from opkit._core.api.body import identity
 from opkit._core.api.protocol import Batch, Topology
 from opkit._core.api.resource import Resource, ResourceSelector
@@ -167,8 +168,8 @@ class NetworkRequest:
     verb: str
     resource: Resource
     subresource: str | None
-    execute: Callable[[Fault], Any]
-    """The callback that executes the request in the API server. It returns the response or raises `ApiError`."""
+    begin: Callable[[Fault], Exchange[Any]]
+    """The callback that prepares the execution of the request in the API server."""
     reply: Callable[[Any], None]
     """The callback that sends the response, or an `ApiError`, back to the client."""
     closed: float = math.inf
@@ -229,11 +230,19 @@ class SimulatedApiServer:
             self._execute_and_reply(request, fault)
 
     def _execute_and_reply(self, request: NetworkRequest, fault: Fault) -> None:
-        try:
-            response = request.execute(fault)
-        except ApiError as error:
-            response = error
-        request.reply(response)
+        exchange = request.begin(fault)
+
+        def reply() -> None:
+            try:
+                response = exchange.result()
+            except ApiError as error:
+                response = error
+            request.reply(response)
+
+        if exchange.attempt():
+            reply()
+        else:
+            exchange.finish(reply)
 
     def feed(self, send: Callable[[Any], None]) -> WatchFeed:
         """Open the server's end of a watch."""
@@ -359,7 +368,9 @@ class NetworkConnection(ProcessConnection):
             verb,
             resource,
             subresource,
-            execute=lambda fault: self._execute(fault, resource, request),
+            begin=lambda fault: Exchange(
+                self.store.webhooks.dispatcher, lambda: self._execute(fault, resource, request), self.user
+            ),
             reply=lambda result: self._reply(functools.partial(_settle, response, result)),
         )
         self._pod.requests.send(functools.partial(self._server.receive, sent))
@@ -385,7 +396,9 @@ class NetworkConnection(ProcessConnection):
         fault = self._server.faults.take(verb, resource.plural, subresource)
         if self._pod.replies.is_cut:
             fault = Fault(error=fault.error and _closed(), reply_lost=True)
-        return self._execute(fault, resource, request if verb in _READS else self._with_write_callback(verb, request))
+        return self._execute_now(
+            fault, resource, request if verb in _READS else self._with_write_callback(verb, request)
+        )
 
     def _with_write_callback(self, verb: str, request: Callable[[Endpoint], _T]) -> Callable[[Endpoint], _T]:
         """Wrap an API write so that it is reported to `on_write` at the moment when the server executes it."""
@@ -427,7 +440,15 @@ class NetworkConnection(ProcessConnection):
                 if isinstance(item, int):
                     yield [bookmark(endpoint, item)]
                 else:
-                    yield self._events(endpoint, item)
+                    yield await self.converting(functools.partial(self._events, endpoint, item))
+
+    async def converting(self, read: Callable[[], _T]) -> _T:
+        exchange = Exchange(self.store.webhooks.dispatcher, read)
+        if not exchange.attempt():
+            ended = asyncio.get_running_loop().create_future()
+            exchange.finish(functools.partial(self._arrive, functools.partial(_settle, ended, None)))
+            await ended
+        return exchange.result()
 
     async def topology(
         self, selectors: frozenset[ResourceSelector], namespaces: frozenset[str], clusterwide: bool

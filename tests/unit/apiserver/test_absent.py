@@ -118,7 +118,9 @@ def quotas(cluster):
 
 
 def webhooks(cluster):
-    """Admission and conversion webhooks are never called."""
+    """
+    Webhook configurations and a CRD's `spec.conversion` are only stored: no webhooks are called but the operator's own.
+    """
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["*"]}
     hook = {
         "name": "no.example.com",

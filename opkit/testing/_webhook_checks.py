@@ -1,0 +1,100 @@
+"""Call a webhook for a test, and check that its mutation is idempotent or that its conversion loses no data."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Iterator
+from typing import Any
+
+from opkit._apiserver.admission import bodies
+from opkit._apiserver.errors import DecodeError
+from opkit._apiserver.merging.patches import apply_json_patch
+from opkit._apiserver.store import ClusterStore
+from opkit._apiserver.webhooks.exchange import Call
+from opkit._core.api.body import Raw, clone, reference
+from opkit._core.api.patches import same
+from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
+from opkit._runtime.webhooks.host import WebhookHost
+from opkit.errors import NotFound
+
+
+async def respond(host: WebhookHost, store: ClusterStore, call: Call) -> Raw:
+    """Return a webhook's response. A failed check is reported to the host's `on_mistake`."""
+    review = await host.respond(call.path, call.review, call.timeout)
+    webhook, response = host.webhooks[call.path], review["response"]
+    if isinstance(webhook, AdmissionWebhook):
+        if "patch" in response:
+            await _check_idempotent(host, store, webhook, call, _operations(response))
+    elif "convertedObjects" in response and not call.is_partial:
+        for original, converted in zip(call.review["request"]["objects"], response["convertedObjects"], strict=True):
+            await _check_round_trip(host, store, webhook, call, original, converted)
+    return review
+
+
+def _operations(response: Raw) -> list[Raw]:
+    operations: list[Raw] = json.loads(base64.b64decode(response["patch"])) if "patch" in response else []
+    return operations
+
+
+async def _check_idempotent(
+    host: WebhookHost, store: ClusterStore, webhook: AdmissionWebhook, call: Call, operations: list[Raw]
+) -> None:
+    request = call.review["request"]
+    if (once := _patched(store, request["object"], operations)) is None:
+        return
+    # A handler with side effects skips them in a dry run.
+    again = {**request, "object": once, "dryRun": request["dryRun"] or not webhook.dry_run_safe}
+    response = (await host.respond(call.path, {**call.review, "request": again}, call.timeout))["response"]
+    operations = _operations(response)
+    if operations and not same(once, _patched(store, once, operations)):
+        paths = [operation["path"] for operation in operations]
+        host.on_mistake(
+            f"{webhook.handler.name}() is not idempotent: {', '.join(paths)} of {reference(once)} changed again in a "
+            "second call; leave an object unchanged if it already has the change"
+        )
+
+
+def _patched(store: ClusterStore, body: Raw, operations: list[Raw]) -> Raw | None:
+    """Return an object after a patch, pruning and defaulting, or `None` if the API server rejects the result."""
+    patched = apply_json_patch(clone(body), operations)
+    try:
+        return bodies.decoded(store.endpoint_of(patched), patched, [])
+    except NotFound:  # the body of a subresource
+        return patched
+    except DecodeError:
+        return None
+
+
+async def _check_round_trip(
+    host: WebhookHost, store: ClusterStore, webhook: ConversionWebhook, call: Call, original: Raw, converted: Raw
+) -> None:
+    source, target = (body["apiVersion"].rpartition("/")[2] for body in (original, converted))
+    kind = store.kind_at((webhook.group, webhook.plural))
+    if kind is None or webhook.route(target, source) is None:
+        return
+    schemas = {version.name: version.schema for version in kind.versions}
+    if (schema := schemas.get(target)) is not None:
+        converted = schema.prune(converted)
+    request = {**call.review["request"], "desiredAPIVersion": original["apiVersion"], "objects": [converted]}
+    response = (await host.respond(call.path, {**call.review, "request": request}, call.timeout))["response"]
+    for back in response.get("convertedObjects") or ():  # a handler's exception is already reported
+        if (schema := schemas.get(source)) is not None:
+            original, back = schema.prune(original), schema.complete(back, [])
+        if lost := list(_lost({**original, "metadata": None}, back, "")):
+            host.on_mistake(
+                f"{webhook.name} loses data: {', '.join(lost)} of {reference(original)} changed in a conversion from "
+                f"{source} to {target} and back; keep a field that {target} lacks in an annotation"
+            )
+
+
+def _lost(original: Any, back: Any, path: str) -> Iterator[str]:
+    """Yield the paths of the values that a round trip has removed or changed. Added fields are no loss."""
+    if isinstance(original, dict) and isinstance(back, dict | None):
+        for key, value in original.items():
+            yield from _lost(value, (back or {}).get(key), f"{path}.{key}" if path else key)
+    elif isinstance(original, list) and isinstance(back, list) and len(original) == len(back):
+        for index, pair in enumerate(zip(original, back, strict=True)):
+            yield from _lost(*pair, f"{path}[{index}]")
+    elif original is not None and not (original == [] and back is None) and not same(original, back):
+        yield path

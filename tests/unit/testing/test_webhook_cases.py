@@ -1,0 +1,33 @@
+"""Run the shared webhook cases against the event injector."""
+
+import json
+import urllib.parse
+
+import pytest
+
+from opkit.testing import FakeEventInjector
+from opkit.testing._http.messages import Request, respond
+from tests.support.client import JSON, Answer, Api
+from tests.support.webhook_cases import HANDLERS, Cases
+
+
+class InjectorApi(Api):
+    """Send HTTP requests as an injector's own client, because its methods cover only a few verbs."""
+
+    def __init__(self, op):
+        self.op = op
+
+    def request(self, method, path, body=None, type=JSON, **query):
+        url, data = f"{path}?{urllib.parse.urlencode(query)}", body is not None and json.dumps(body)
+        response = self.op._request(lambda: respond(self.op.store, Request(method, url, {"Content-Type": type}, data)))
+        return Answer(response.status, response.body.decode(), response.header_values("Warning"))
+
+
+@pytest.fixture
+def api():
+    with FakeEventInjector(HANDLERS) as op:
+        yield InjectorApi(op)
+
+
+class TestInjector(Cases):
+    pass
