@@ -1,13 +1,14 @@
 """Check that the event injector and replica groups call an operator's webhooks."""
 
 import asyncio
+import contextlib
 import functools
 import types
 
 import pytest
 
 import opkit
-from opkit.testing import WebhookFailed
+from opkit.testing import WebhookFailed, disturb
 
 V1, ALPHA = ("example.com", "v1", "webapps"), ("example.com", "v1alpha1", "webapps")
 DENIED = 'admission webhook "limit.example.com" denied the request: too many replicas'
@@ -406,6 +407,26 @@ def test_any_replica_responds(on, replicas):
         replica.kill()
     with pytest.raises(opkit.ApiError, match="connection refused"):
         group.add("webapps", "shop")
+
+
+@pytest.mark.opkit_interleavings(3)
+def test_replicas_converge_through_random_faults(on, replicas):
+    rename_size(on)
+    limit_replicas(on)
+
+    @on.reconcile(*ALPHA)
+    async def reconcile(spec, patch):
+        patch.status["size"] = spec["size"]
+
+    def change():
+        with contextlib.suppress(opkit.ApiError):  # no replica may be reachable
+            group.modify(shop, {"spec": {"replicas": int(group.now) % 8}})
+
+    group = replicas(on.registry)
+    shop = group.add(V1, "shop", spec={"replicas": 1})
+    disturb(group, 120, change=change)
+    group.check_served()
+    assert group.get(shop).status["size"] == group.get(shop).spec["replicas"] <= 5
 
 
 def test_controls_need_webhooks(event_injector):
