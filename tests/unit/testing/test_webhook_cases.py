@@ -8,7 +8,7 @@ import pytest
 from opkit.testing import FakeEventInjector
 from opkit.testing._http.messages import Request, respond
 from tests.support.client import JSON, Answer, Api
-from tests.support.webhook_cases import HANDLERS, Cases
+from tests.support.webhook_cases import HANDLERS, Cases, things
 
 
 class InjectorApi(Api):
@@ -31,3 +31,8 @@ def api():
 
 class TestInjector(Cases):
     pass
+
+
+def test_field_selector_in_a_converted_version_is_an_error(api):
+    refused = api.get(things("v1alpha1"), fieldSelector="spec.size=1").refused(501)
+    assert "cannot select by spec.size in example.com/v1alpha1" in refused["message"]

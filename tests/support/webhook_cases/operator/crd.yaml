@@ -27,6 +27,7 @@ spec:
       served: true
       storage: false
       subresources: {status: {}}
+      selectableFields: [{jsonPath: .spec.size}]
       schema:
         openAPIV3Schema:
           type: object
