@@ -207,7 +207,7 @@ class Endpoint:
         return target.typed(target.version.schema.prune(body) if prunes and target.version.schema else body)
 
     def prefetch(self, records: Iterable[Record]) -> None:
-        """Convert the stored objects that need it in one webhook call, instead of one for each `decode`."""
+        """Convert the stored objects that need it together, instead of calling the webhook for each `decode`."""
         if self.has_converter and self.kind.converter is not None:
             foreign = [(self.sibling(one.stored_as), one) for one in records if one.stored_as != self.version.name]
             if bodies := [source.typed(source._defaulted(one.body())) for source, one in foreign]:

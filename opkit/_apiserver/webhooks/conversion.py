@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Any
 
 from opkit._apiserver.kinds.kind import Kind
@@ -14,6 +14,7 @@ from opkit.errors import ApiError
 
 _REVIEW = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "ConversionReview"}
 _TIMEOUT = 30
+_BATCH_BYTES = 2 * 1024 * 1024
 
 _CHANGEABLE = ("labels", "annotations")
 
@@ -41,12 +42,27 @@ class WebhookConverter:
         keys = [(api_version, _identity(body)) for body in bodies]
         missing = {key: body for key, body in zip(keys, bodies, strict=True) if key not in exchange.memo}
         if missing:
-            objects = decode(encode(list(missing.values())))
-            request = {"uid": self._dispatcher.next_uid(), "desiredAPIVersion": api_version, "objects": objects}
-            path = self.paths[kind.qualified]
-            record = functools.partial(_record, exchange.memo, list(missing), path)
-            raise Pending([Call(path, {**_REVIEW, "request": request}, _TIMEOUT, record, is_partial)])
+            path, calls = self.paths[kind.qualified], []
+            for batch in _batches(missing):
+                objects = decode(encode([missing[key] for key in batch]))
+                request = {"uid": self._dispatcher.next_uid(), "desiredAPIVersion": api_version, "objects": objects}
+                record = functools.partial(_record, exchange.memo, batch, path)
+                calls.append(Call(path, {**_REVIEW, "request": request}, _TIMEOUT, record, is_partial))
+            raise Pending(calls)
         return [_result(body, exchange.memo[key]) for key, body in zip(keys, bodies, strict=True)]
+
+
+def _batches(bodies: Mapping[tuple[str, bytes], Raw]) -> Iterator[list[tuple[str, bytes]]]:
+    """Group the keys of objects so that each review stays well below the size limit of a webhook server."""
+    batch, size = [], 0
+    for key, body in bodies.items():
+        batch.append(key)
+        size += len(encode(body))
+        if size >= _BATCH_BYTES:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch
 
 
 def _identity(body: Raw) -> bytes:

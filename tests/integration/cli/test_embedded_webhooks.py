@@ -1,6 +1,7 @@
 """Test that the embedded API server calls the webhooks under `opkit run --embedded` and `opkit dev`."""
 
 import contextlib
+import json
 import re
 import signal
 import subprocess
@@ -83,6 +84,14 @@ def test_manifests_are_converted_and_mutated_and_survive_a_restart(tmp_path):
         assert result.returncode == 0, result.stderr
         assert "a has 2 replicas on port 80" in result.stderr
         assert "The operator created no objects." in result.stdout
+
+
+def test_converted_list_may_exceed_the_size_limit_of_a_review(tmp_path):
+    handlers = HANDLERS.replace("dict[str, int]", "dict[str, object]").replace("reconcile(App)", "reconcile(Old)")
+    app = {"apiVersion": "example.com/v1", "kind": "App", "spec": {"replicas": 1, "text": "x" * 1_000_000}}
+    manifest = json.dumps({"kind": "List", "items": [{**app, "metadata": {"name": f"a{n}"}} for n in range(8)]})
+    result = run(tmp_path, handlers.replace('spec["replicas"], ', 'spec["size"], '), manifest, "--until-idle")
+    assert result.returncode == 0 and result.stderr.count("has 1 replicas") == 8, result.stderr
 
 
 @pytest.mark.parametrize("mode", [["--until-idle"], PROCESSES], ids=["one process", "two processes"])
