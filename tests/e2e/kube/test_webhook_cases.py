@@ -46,5 +46,6 @@ def api(module_kube, tmp_path_factory):
             yield api
 
 
+@pytest.mark.rule("23.17")
 class TestKube(Cases, WatchCases):
     pass

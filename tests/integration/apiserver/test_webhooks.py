@@ -44,6 +44,7 @@ def serving(cluster):
         cluster._wait(stack.aclose())
 
 
+@pytest.mark.rule("23.17")
 class TestEmbedded(Cases, WatchCases):
     @pytest.fixture(scope="class")
     @staticmethod

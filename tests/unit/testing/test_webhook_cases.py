@@ -29,6 +29,7 @@ def api():
         yield InjectorApi(op)
 
 
+@pytest.mark.rule("23.17")
 class TestInjector(Cases):
     pass
 

@@ -57,6 +57,7 @@ def protect_config_maps(on, users):
 
 
 @pytest.mark.parametrize("resource", [V1, ("webapps",), ("WebApp",), ("example.com", "webapp")])
+@pytest.mark.rule("23.17")
 def test_denied_writes_store_nothing(on, start, resource):
     limit_replicas(on, *resource)
     op = start()
@@ -218,6 +219,7 @@ def test_write_from_inside_a_handler(on, start):
     ids=["down", "slow", "lost"],
 )
 @pytest.mark.parametrize("policy", ["fail", "ignore"])
+@pytest.mark.rule("23.17")
 def test_failure_policy(on, start, fault, cause, seconds, policy):
     limit_replicas(on, on_failure=policy)
     op = start()
@@ -260,6 +262,7 @@ def test_change_during_a_call_is_reviewed_again(on, start):
 
 
 @pytest.mark.parametrize("policy", ["fail", "ignore"])
+@pytest.mark.rule("23.18")
 def test_unexpected_exception_fails_the_test(on, start, policy):
     @on.validate(*V1, on_failure=policy)
     def broken(spec):
@@ -270,6 +273,7 @@ def test_unexpected_exception_fails_the_test(on, start, policy):
     assert isinstance(raised.value.__cause__, KeyError)
 
 
+@pytest.mark.rule("23.18")
 def test_change_that_is_not_stored_fails_the_test(on, start):
     @on.mutate(*V1)
     def set_status(patch):
@@ -279,6 +283,7 @@ def test_change_that_is_not_stored_fails_the_test(on, start):
         start().add("webapps", "shop")
 
 
+@pytest.mark.rule("23.18")
 def test_mutation_that_is_not_idempotent_fails_the_test(on, start):
     @on.mutate(*V1)
     def add_sidecar(spec, patch):
@@ -288,6 +293,7 @@ def test_mutation_that_is_not_idempotent_fails_the_test(on, start):
         start().add("webapps", "shop", spec={})
 
 
+@pytest.mark.rule("23.18")
 def test_conversion_that_loses_data_fails_the_test(on, start):
     @on.convert("example.com", "webapps", from_="v1alpha1", to="v1")
     def to_v1(body):
@@ -377,6 +383,7 @@ def test_namespace_deletion_waits_for_the_webhook(on, start):
 @pytest.mark.parametrize(
     ("watched", "checked"), [((), ["default", "team-a"]), (("team-*",), ["team-a"]), (("default",), ["default"])]
 )
+@pytest.mark.rule("23.19")
 def test_default_namespaces(on, event_injector, watched, checked):
     seen = []
 

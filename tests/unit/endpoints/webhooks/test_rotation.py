@@ -191,6 +191,7 @@ def messages(caplog, level):
     return [one.getMessage() for one in caplog.records if one.levelno == level]
 
 
+@pytest.mark.rule("23.15")
 def test_replicas_that_start_together_share_one_secret(site, caplog):
     caplog.set_level(logging.DEBUG)
     replicas = [site.start() for _ in range(4)]
@@ -245,6 +246,7 @@ def test_replicas_on_different_hosts_agree_on_one_certificate(site):
     assert first.served == site.chain().leaf
 
 
+@pytest.mark.rule("23.15")
 def test_serving_certificate_is_renewed_after_60_days(site, pair):
     before = site.chain()
     site.advance(59)
@@ -271,6 +273,7 @@ def assert_rotated(site, old):
 
 
 @pytest.mark.parametrize("joins_after", [0, 15, 65])
+@pytest.mark.rule("23.15")
 def test_ca_is_replaced_with_overlap_while_a_replica_joins(site, pair, joins_after):
     old = site.chain().ca.certificate
     site.advance(486)
@@ -282,6 +285,7 @@ def test_ca_is_replaced_with_overlap_while_a_replica_joins(site, pair, joins_aft
     assert len(site.serving) == 3
 
 
+@pytest.mark.rule("23.15")
 def test_ca_is_not_used_until_every_bundle_has_it(site, pair, caplog):
     old = site.chain().ca.certificate
     site.advance(486)
@@ -311,6 +315,7 @@ def test_slow_replica_does_not_write_an_outdated_bundle(site, pair, resource):
     assert site.chain().previous == (old,)
 
 
+@pytest.mark.rule("23.16")
 def test_deleted_secret_rotates_the_ca(site, pair, caplog):
     old = site.chain().ca.certificate
     site.verify(5)
@@ -341,6 +346,7 @@ def test_running_replicas_stay_trusted_if_a_new_one_recreates_the_secret(site, p
         ("ca.crt", "aHVudGVyMg==", "ca.crt is missing or is not a PEM certificate"),
     ],
 )
+@pytest.mark.rule("23.16")
 def test_corrupt_secret_is_replaced(site, pair, caplog, key, value, reason):
     old = site.chain().ca.certificate
     site.call(site.cluster.patch(SECRETS, "hook", "default", {"data": {key: value, "other": "eA=="}}))
@@ -371,6 +377,7 @@ def test_empty_secret_is_filled(site, data):
 
 
 @pytest.mark.parametrize("annotations", [{}, {rotation.MARKER: "auto", "cert-manager.io/certificate-name": "hook"}])
+@pytest.mark.rule("23.16")
 def test_foreign_secret_is_never_overwritten(site, caplog, annotations):
     site.create_secret({"tls.crt": "aHVudGVyMg=="}, annotations=annotations)
     before, replica = site.secret(), site.start()
@@ -406,6 +413,7 @@ def test_replica_with_a_wrong_clock_breaks_nothing(site, pair, days):
     assert site.cluster.store.version == version
 
 
+@pytest.mark.rule("23.16")
 def test_dropped_bundles_are_restored(site, pair):
     for target, body in site.manifests().items():
         site.replace(target, body)
@@ -424,6 +432,7 @@ def test_configurations_may_appear_later(empty, caplog):
     assert empty.bundles() == [empty.chain().bundle] * 3
 
 
+@pytest.mark.rule("23.16")
 def test_entries_of_others_are_not_changed(site, caplog):
     manifests = site.manifests()
     (ours,) = manifests[site.validating]["webhooks"]

@@ -1,0 +1,172 @@
+"""Test what admission handlers receive, and what their results mean for the client."""
+
+import asyncio
+
+import pydantic
+import pytest
+
+import opkit
+from tests.unit.runtime.conftest import WEBAPPS
+
+
+class Spec(pydantic.BaseModel):
+    image: str
+    replicas: int = 1
+
+    @pydantic.field_validator("image")
+    @classmethod
+    def has_tag(cls, image):
+        if ":" not in image:
+            raise ValueError("needs a tag")
+        return image
+
+
+@pytest.fixture(autouse=True)
+def default_registry(registry):
+    with registry.as_default():
+        yield
+
+
+@pytest.fixture
+def start(registry, event_injector):
+    return lambda: event_injector(registry)
+
+
+@pytest.mark.rule("23.1")
+def test_arguments_describe_the_request(start):
+    seen = []
+
+    @opkit.validate(*WEBAPPS, operations=["create", "update", "delete"])
+    def check(name, namespace, spec, old, operation, dry_run, subresource, resource):
+        assert (name, namespace, dry_run, subresource, resource.plural) == ("a", "default", False, None, "webapps")
+        seen.append((operation, old and old.spec["n"], spec["n"]))
+
+    op = start()
+    web = op.add("webapps", "a", spec={"n": 1})
+    op.modify(web, {"spec": {"n": 2}})
+    op.delete(web)
+    assert seen == [("create", None, 1), ("update", 1, 2), ("delete", 2, 2)]
+
+
+@pytest.mark.rule("23.1")
+@pytest.mark.parametrize("decorator", [opkit.validate, opkit.mutate])
+def test_denied_write_stores_nothing(start, decorator):
+    @decorator(*WEBAPPS)
+    async def check():
+        raise opkit.Denied("no", status=409)
+
+    op = start()
+    with pytest.raises(opkit.ApiError) as caught:
+        op.add("webapps", "a")
+    assert caught.value.status == 409
+    assert caught.value.message == 'admission webhook "check.webapps.example.com" denied the request: no'
+    assert op.list("webapps") == []
+
+
+def test_false_condition_allows_the_write_without_a_call(start):
+    @opkit.validate(*WEBAPPS, when=lambda body: body.spec["strict"])
+    def check():
+        raise opkit.Denied("no")
+
+    op = start()
+    assert op.exists(op.add("webapps", "a", spec={"strict": False}))
+    with pytest.raises(opkit.ApiError, match="denied"):
+        op.add("webapps", "b", spec={"strict": True})
+
+
+@pytest.mark.rule("23.3")
+def test_python_validator_rejects_the_write(start):
+    @opkit.validate(*WEBAPPS)
+    def check(spec: Spec): ...
+
+    with pytest.raises(opkit.ApiError, match=r"denied the request: spec\.image: .*needs a tag") as caught:
+        start().add("webapps", "a", spec={"image": "nginx"})
+    assert caught.value.status == 422
+
+
+@pytest.mark.rule("23.3")
+def test_optional_parameter_lets_a_mutating_webhook_repair_the_object(start):
+    @opkit.mutate(*WEBAPPS)
+    def repair(spec: Spec | None, body, patch):
+        if spec is None:
+            patch.spec["image"] = body.spec["image"] + ":1"
+
+    op = start()
+    assert op.get(op.add("webapps", "a", spec={"image": "nginx"}))["spec"] == {"image": "nginx:1"}
+
+
+@pytest.mark.rule("23.4")
+def test_typed_patch_keeps_fields_that_the_model_lacks(start):
+    @opkit.mutate(*WEBAPPS)
+    def scale(spec: Spec, patch):
+        patch.spec = spec.model_copy(update={"replicas": 3})
+
+    op = start()
+    web = op.add("webapps", "a", spec={"image": "a:1", "other": [1]})
+    assert op.get(web)["spec"] == {"image": "a:1", "other": [1], "replicas": 3}
+
+
+@pytest.mark.rule("23.7")
+@pytest.mark.parametrize("is_async", [False, True])
+def test_webhook_can_read_other_objects(start, is_async):
+    def decide(found):
+        if not found:
+            raise opkit.Denied("no ConfigMaps")
+
+    async def asynchronous(cluster):
+        decide(await cluster.list("configmaps"))
+
+    def plain(cluster):
+        decide(cluster.list("configmaps"))
+
+    opkit.validate(*WEBAPPS)(asynchronous if is_async else plain)
+    op = start()
+    with pytest.raises(opkit.ApiError, match="no ConfigMaps"):
+        op.add("webapps", "a")
+    op.add("configmaps", "settings")
+    assert op.exists(op.add("webapps", "a"))
+
+
+@pytest.mark.rule("23.6")
+def test_new_rule_cannot_block_the_removal_of_a_finalizer(start):
+    rules = []
+
+    @opkit.reconcile(*WEBAPPS)
+    def reconcile(): ...
+
+    @opkit.finalizer(*WEBAPPS)
+    def clean_up(): ...
+
+    @opkit.validate(*WEBAPPS)
+    def check():
+        if rules:
+            raise opkit.Denied("no")
+
+    op = start()
+    web = op.add("webapps", "a")
+    op.settle()
+    rules.append("deny everything")
+    with op.hold("clean_up"):
+        op.delete(web)
+        op.drain()
+        for change in ({"spec": {"n": 1}}, {"spec": {"n": 1}, "metadata": {"finalizers": []}}):
+            with pytest.raises(opkit.ApiError, match="denied"):
+                op.modify(web, change)
+    op.settle()
+    assert not op.exists(web)
+
+
+@pytest.mark.rule("23.5")
+@pytest.mark.parametrize("on_failure", ["fail", "ignore"])
+def test_slow_handler_is_cancelled_before_the_server_times_out(start, on_failure):
+    @opkit.validate(*WEBAPPS, timeout=10, on_failure=on_failure)
+    async def check():
+        await asyncio.sleep(9.5)
+        raise opkit.Denied("too late")
+
+    op = start()
+    if on_failure == "ignore":
+        assert op.exists(op.add("webapps", "a"))
+    else:
+        with pytest.raises(opkit.ApiError, match="did not finish within 9 s"):
+            op.add("webapps", "a")
