@@ -32,7 +32,8 @@ def service_and_certificates(installation: Installation) -> Iterator[Raw]:
         metadata = {**installation.metadata(installation.namespace), "name": name + suffix}
         return {"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}
 
-    port = {"name": "webhook", "port": _SERVICE_PORT, "targetPort": "webhook"}
+    # On Kubernetes 1.20, server-side apply needs the protocol.
+    port = {"name": "webhook", "port": _SERVICE_PORT, "protocol": "TCP", "targetPort": "webhook"}
     yield manifest("v1", "Service", "", selector=installation.selector, ports=[port])
     if installation.webhook_certs is not Certificates.CERT_MANAGER:
         return

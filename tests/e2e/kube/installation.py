@@ -83,12 +83,12 @@ def at_work(deployment, folder, kubeconfig, log):
 
 
 class Installed:
-    """Apply an operator's manifests, and run it as its ServiceAccount."""
+    """Apply an operator's manifests, and run it as its ServiceAccount. `edit` can change their text."""
 
-    def __init__(self, site, folder, *options):
+    def __init__(self, site, folder, *options, edit=str):
         self.site = site
         self.folder = folder
-        text = generate("all", folder, *options)
+        self.text = text = edit(generate("all", folder, *options))
         site.kubectl("apply", "-f", "-", text=text)
         self.objects = list(yaml.safe_load_all(text))
         self.deployment = self.object("Deployment")

@@ -49,7 +49,8 @@ SPARE = {
 
 
 def test_every_sample_is_covered():
-    assert {path.parent.name for path in SAMPLES.glob("*/handlers.py")} == {*SPARE, "database"}  # see test_database.py
+    elsewhere = ("database", "versioned")  # see test_database.py and test_generated_webhooks.py
+    assert {path.parent.name for path in SAMPLES.glob("*/handlers.py")} == {*SPARE, *elsewhere}
 
 
 @pytest.mark.parametrize("sample", SPARE)

@@ -1,0 +1,55 @@
+"""Define both versions of the Memcached resource. `opkit generate crd` turns these classes into its CRD."""
+
+from typing import Annotated, Literal
+
+from pydantic import BaseModel, Field
+
+import opkit
+
+Replicas = Annotated[int, Field(ge=0, description="The number of Memcached servers.")]
+Megabytes = Annotated[int, Field(ge=16, description="The memory for items on each server, in MiB.")]
+
+
+class Memory(BaseModel):
+    """The memory of each server."""
+
+    megabytes: Megabytes = 64
+    whenFull: Annotated[Literal["Evict", "Reject"], Field(description="What happens to a new item.")] = "Evict"
+
+
+class MemcachedSpec(BaseModel):
+    """Desired state."""
+
+    replicas: Replicas = 1
+    memory: Memory = Memory()
+
+
+class AlphaSpec(BaseModel):
+    """Desired state."""
+
+    size: Replicas = 1
+    megabytes: Megabytes = 64
+
+
+class MemcachedStatus(BaseModel):
+    """Observed state."""
+
+    conditions: Annotated[list[opkit.Condition], opkit.schema.conditions()] = []
+
+
+@opkit.resource(
+    "example.com", "v1", "memcacheds", columns=[opkit.column("Ready", '.status.conditions[?(@.type=="Ready")].status')]
+)
+class Memcached(opkit.Object):
+    """A group of Memcached servers."""
+
+    spec: MemcachedSpec
+    status: MemcachedStatus | None = None
+
+
+@opkit.resource("example.com", "v1alpha1", "memcacheds", kind="Memcached", storage=False)
+class AlphaMemcached(opkit.Object):
+    """A group of Memcached servers."""
+
+    spec: AlphaSpec
+    status: MemcachedStatus | None = None
