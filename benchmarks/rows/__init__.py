@@ -33,6 +33,7 @@ ROWS = {
     "live-refused": _of("live", "measure_refused"),
     "live-reconciled": _of("live", "measure_reconciled"),
     "latency": _of("latency"),
+    "webhooks": _of("webhooks"),
     "queue": _of("queue"),
     "shared": _of("shared"),
     "idle": _of("idle"),
