@@ -41,8 +41,8 @@ def validate(
     - `when`: a condition on the object, `(body)`. If it is false, the write is allowed without a call.
     - `label_selector`: the objects for which the API server calls the webhook. On an update, either the old or the
       new object must match.
-    - `namespace_selector`: the labels of the namespaces in which it does (default: all that the operator watches,
-      except for its own namespace and kube-system).
+    - `namespace_selector`: the labels of the namespaces in which it does (default: those after `-n`; without `-n` or
+      with a pattern, all but the operator's own namespace and kube-system).
     - `match`: CEL expressions that must all be true for the API server to call the webhook (Kubernetes 1.28).
     - `dry_run_safe`: `False` declares that the function has side effects, which it skips if `dry_run` is true.
     - `registry`: the registry to use.

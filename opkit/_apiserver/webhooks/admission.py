@@ -129,8 +129,8 @@ class Admission:
         if not given.namespace:
             return True
         if given.endpoint.kind.namespaced or new is None or given.subresource:
-            return webhook.selects_namespace(given.namespace, self.namespace_labels(given.namespace))
-        return webhook.selects_namespace(given.namespace, metadata(new).get("labels"))  # the Namespace itself
+            return webhook.namespaces.matches(self.namespace_labels(given.namespace))
+        return webhook.namespaces.matches(metadata(new).get("labels"))  # the Namespace itself
 
     @property
     def _has_other_kind(self) -> bool:

@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from opkit._apiserver.kinds.catalog import Catalog
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.schemas import cel_rules
-from opkit._core.api import namespace_patterns
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import LabelSelector
@@ -31,7 +30,6 @@ class Webhook:
     is_mutating: bool
     rules: tuple[_Rule, ...]
     namespaces: LabelSelector
-    patterns: tuple[str, ...]
     objects: LabelSelector
     conditions: tuple[str, ...]
     timeout: int
@@ -44,7 +42,7 @@ class Webhook:
         Read an entry of a registration, whose match policy is always `Equivalent`.
 
         It was built before discovery, so a rule names its resource as a decorator does, with `*` for an omitted group
-        or version. `namespacePatterns` are those of `--namespace`.
+        or version.
         """
         rules = tuple(
             _Rule(
@@ -63,7 +61,6 @@ class Webhook:
             is_mutating=is_mutating,
             rules=rules,
             namespaces=LabelSelector.parse(entry.get("namespaceSelector")),
-            patterns=tuple(entry.get("namespacePatterns") or ()),
             objects=LabelSelector.parse(entry.get("objectSelector")),
             conditions=tuple(one["expression"] for one in entry.get("matchConditions") or ()),
             timeout=entry["timeoutSeconds"],
@@ -80,10 +77,6 @@ class Webhook:
                     if found.kind.key == endpoint.kind.key and has_subresource:
                         return found
         return None
-
-    def selects_namespace(self, name: str, labels: Raw | None) -> bool:
-        is_named = not self.patterns or any(namespace_patterns.matches(name, one) for one in self.patterns)
-        return is_named and self.namespaces.matches(labels)
 
     def selects_any(self, bodies: Iterable[Raw | None]) -> bool:
         return any(body is not None and self.objects.matches(metadata(body).get("labels")) for body in bodies)

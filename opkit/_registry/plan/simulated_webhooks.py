@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from opkit._core.api import namespace_patterns
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
 from opkit._registry.plan import webhook_manifests
@@ -16,16 +17,15 @@ def registration(plan: Parts, namespaces: Collection[str] = ()) -> Raw:
 
     `namespaces` are the names and patterns that the operator watches, or empty for all namespaces.
     """
-    configurations = webhook_manifests.configurations(plan, "opkit", _unresolved, lambda path: {"url": path})
-    by_default = {one.path for one in plan.webhooks if one.namespace_selector is None}
+    # As in generated manifests, where a label selector can't express a pattern.
+    listed = namespaces if namespace_patterns.exact(namespaces) == set(namespaces) else ()
+    configurations = webhook_manifests.configurations(
+        plan, "opkit", _unresolved, lambda path: {"url": path}, namespaces=listed
+    )
     for configuration in configurations:
         for webhook in configuration["webhooks"]:
             for rule in webhook["rules"]:
                 rule["scope"] = "*"
-            if namespaces and webhook["clientConfig"]["url"] in by_default:
-                # A label selector can't express a pattern.
-                del webhook["namespaceSelector"]
-                webhook["namespacePatterns"] = list(namespaces)
     return {"configurations": configurations, "conversions": {one.name: one.path for one in plan.conversions}}
 
 

@@ -381,7 +381,8 @@ def test_namespace_deletion_waits_for_the_webhook(on, start):
 
 
 @pytest.mark.parametrize(
-    ("watched", "checked"), [((), ["default", "team-a"]), (("team-*",), ["team-a"]), (("default",), ["default"])]
+    ("watched", "checked"),
+    [((), ["default", "team-a"]), (("team-*",), ["default", "team-a"]), (("default",), ["default"])],
 )
 @pytest.mark.rule("23.19")
 def test_default_namespaces(on, event_injector, watched, checked):
