@@ -213,7 +213,7 @@ class ClusterStore:
         if (admission := self.admission(endpoint, "CREATE", name, namespace, options)) is not None:
             with errors.converting_decode_errors(posted):
                 meta = {"name": name, "namespace": namespace, **metadata.clean(body, [])}
-            body = {**posted.typed({}), **body, "metadata": meta}
+            body = {**posted.with_type_meta({}), **body, "metadata": meta}
             body = admission.mutate(body, None) or body
             admission.validate(body, None)
         # The webhooks of the main resource are not called: an eviction is no DELETE request.

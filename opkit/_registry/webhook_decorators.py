@@ -109,7 +109,8 @@ def convert(
     missing fields, which server-side apply sends.
 
     It returns the converted body. opkit sets `apiVersion` and `kind`, and keeps the metadata, of which only labels and
-    annotations may change. A result without a `status` key keeps the status.
+    annotations may change. If the result has only those under `metadata`, they are merged, and `None` removes one. A
+    result without a `status` key keeps the status.
 
     - `from_`, `to`: the versions, each a name or an `opkit.Object` subclass.
     - `registry`: the registry to use.

@@ -12,7 +12,7 @@ from opkit._apiserver.errors import DecodeError
 from opkit._apiserver.merging.patches import apply_json_patch
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.exchange import Call
-from opkit._core.api.body import Raw, clone, reference
+from opkit._core.api.body import Raw, clone, metadata, reference
 from opkit._core.api.patches import same
 from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._runtime.webhooks.host import WebhookHost
@@ -46,9 +46,9 @@ async def _check_idempotent(
     # A handler with side effects skips them in a dry run.
     again = {**request, "object": once, "dryRun": request["dryRun"] or not webhook.dry_run_safe}
     response = (await host.respond(call.path, {**call.review, "request": again}, call.timeout))["response"]
-    operations = _operations(response)
-    if operations and not same(once, _patched(store, once, operations)):
-        paths = [operation["path"] for operation in operations]
+    second = _operations(response)
+    if second and not same(once, _patched(store, once, second)):
+        paths = [operation["path"] for operation in second]
         host.on_mistake(
             f"{webhook.handler.name}() is not idempotent: {', '.join(paths)} of {reference(once)} changed again in a "
             "second call; leave an object unchanged if it already has the change"
@@ -81,7 +81,8 @@ async def _check_round_trip(
     for back in response.get("convertedObjects") or ():  # a handler's exception is already reported
         if (schema := schemas.get(source)) is not None:
             original, back = schema.prune(original), schema.complete(back, [])
-        if lost := list(_lost({**original, "metadata": None}, back, "")):
+        meta = {key: metadata(original).get(key) for key in ("labels", "annotations")}
+        if lost := list(_lost({**original, "metadata": meta}, back, "")):
             host.on_mistake(
                 f"{webhook.name} loses data: {', '.join(lost)} of {reference(original)} changed in a conversion from "
                 f"{source} to {target} and back; keep a field that {target} lacks in an annotation"

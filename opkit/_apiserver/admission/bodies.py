@@ -62,7 +62,7 @@ def decoded(endpoint: Endpoint, body: Raw, unknown: list[str]) -> Raw:
     """Return a pruned and defaulted body in its own API version, as mutating webhooks get it. Raises `DecodeError`."""
     given = {"metadata": metadata.clean(body, unknown), **without_metadata(endpoint.to_storage(body))}
     if endpoint.version.schema is not None:
-        return endpoint.typed(_complete_custom(endpoint.version.schema, given, unknown))
+        return endpoint.with_type_meta(_complete_custom(endpoint.version.schema, given, unknown))
     return as_served(endpoint, builtin_rules.decoded(endpoint, given, unknown))
 
 
@@ -95,7 +95,9 @@ def unpruned(given: Any, completed: Any) -> Any:
 
 def as_served(endpoint: Endpoint, body: Raw) -> Raw:
     """Return the object that a write works on in the request's API version, with `apiVersion` and `kind`."""
-    return endpoint.typed(body if endpoint.version.from_storage is None else endpoint.version.from_storage(body))
+    return endpoint.with_type_meta(
+        body if endpoint.version.from_storage is None else endpoint.version.from_storage(body)
+    )
 
 
 def _complete_custom(schema: Schema, new: Raw, unknown: list[str]) -> Raw:

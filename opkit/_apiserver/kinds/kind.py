@@ -192,25 +192,27 @@ class Endpoint:
         """Return this kind in another version, which need not be served or even be in the CRD any more."""
         return Endpoint(self.kind, next((one for one in self.kind.versions if one.name == name), KindVersion(name)))
 
-    def typed(self, body: Raw) -> Raw:
+    def with_type_meta(self, body: Raw) -> Raw:
         """Return a shallow copy of a body with this endpoint's `apiVersion` and `kind`."""
         return {"apiVersion": self.api_version, "kind": self.kind.kind, **_untyped(body)}
 
     def convert(self, body: Raw, target: Endpoint, *, is_partial: bool = False, prunes: bool = True) -> Raw:
         """Convert an object from this API version to another. The result has `apiVersion` and `kind`."""
         if self.api_version == target.api_version:
-            return self.typed(body)
+            return self.with_type_meta(body)
         if self.kind.is_builtin:
-            return target.typed(target.from_stored(self.to_storage(body), 0))
+            return target.with_type_meta(target.from_stored(self.to_storage(body), 0))
         if self.has_converter and self.kind.converter is not None:
-            (body,) = self.kind.converter.convert(self.kind, [self.typed(body)], target.api_version, is_partial)
-        return target.typed(target.version.schema.prune(body) if prunes and target.version.schema else body)
+            (body,) = self.kind.converter.convert(
+                self.kind, [self.with_type_meta(body)], target.api_version, is_partial
+            )
+        return target.with_type_meta(target.version.schema.prune(body) if prunes and target.version.schema else body)
 
     def prefetch(self, records: Iterable[Record]) -> None:
         """Convert the stored objects that need it together, instead of calling the webhook for each `decode`."""
         if self.has_converter and self.kind.converter is not None:
             foreign = [(self.sibling(one.stored_as), one) for one in records if one.stored_as != self.version.name]
-            if bodies := [source.typed(source._defaulted(one.body())) for source, one in foreign]:
+            if bodies := [source.with_type_meta(source._defaulted(one.body())) for source, one in foreign]:
                 self.kind.converter.convert(self.kind, bodies, self.api_version)
 
     def prepare_response(self, stored: Raw) -> None:

@@ -13,7 +13,7 @@ from typing import Any
 
 import aiohttp.web
 
-logger = logging.getLogger("opkit.doors")
+logger = logging.getLogger("opkit.webhooks")
 
 # Seconds. Longer than the API server's 90, so that it never sends a request on a connection that is being closed.
 _IDLE_TIMEOUT = 120.0

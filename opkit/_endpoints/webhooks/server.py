@@ -23,7 +23,7 @@ from opkit._endpoints.webhooks.routes import route_group
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
-logger = logging.getLogger("opkit.doors")
+logger = logging.getLogger("opkit.webhooks")
 
 SHUTDOWN_DELAY = 5.0
 """The seconds for which a stopping operator still serves, so that its Service has time to drop the pod."""

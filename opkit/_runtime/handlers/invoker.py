@@ -11,6 +11,7 @@ A child process that a function forks exits when that function ends. Otherwise i
 from __future__ import annotations
 
 import asyncio
+import collections
 import concurrent.futures
 import contextvars
 import functools
@@ -64,7 +65,7 @@ T = TypeVar("T")
 # Threads for startup handlers, polls and probes. They mostly wait for the network, so they may outnumber the cores.
 _ACTIVITIES = 16
 
-# Threads for each kind of webhook.
+# Threads for each webhook handler.
 _WEBHOOKS = 32
 
 
@@ -121,8 +122,8 @@ class Pool:
     def __init__(self, handlers: int | Callable[[], int]) -> None:
         self.handlers = Threads(handlers, "opkit-handler")
         self.activities = Threads(_ACTIVITIES, "opkit-activity")
-        # Two pools, because the read of an admission handler may need a conversion.
-        self.webhooks = {name: Threads(_WEBHOOKS, f"opkit-{name}") for name in ("admission", "conversion")}
+        # One pool each, so that a handler that hangs, or waits for a conversion, can't block the others.
+        self.webhooks: dict[Handler, Threads] = collections.defaultdict(lambda: Threads(_WEBHOOKS, "opkit-webhook"))
 
     def _all(self) -> list[Threads]:
         return [self.handlers, self.activities, *self.webhooks.values()]
@@ -317,16 +318,18 @@ class Invoker:
             future = self.pool.handlers.start(call, f"{handler.name} on {where}")
         else:
             # After a cancellation the thread keeps running, and stays listed under this name.
-            threads = self.pool.webhooks[source.threads] if source.threads else self.pool.activities
+            threads = self.pool.webhooks[handler] if source.is_webhook else self.pool.activities
             future = threads.start(call, source.what or handler.name)
         try:
-            return await (
-                _await_thread_with_timeout(future, source, timeout)
-                if isinstance(source, Run)
-                else asyncio.shield(future)
-            )
+            if isinstance(source, Run):
+                return await _await_thread_with_timeout(future, source, timeout)
+            if not source.is_webhook:
+                return await asyncio.shield(future)
+            # From Python 3.14 on, `shield` logs a late exception, which may quote the object.
+            await asyncio.wait([future])
+            return future.result()
         except BaseException:
-            is_abandoned = source.threads is not None
+            is_abandoned = source.is_webhook
             future.add_done_callback(_close_coroutine)
             raise
 

@@ -82,8 +82,8 @@ class Source:
 
     makers: ClassVar[Makers] = {}
 
-    threads: str | None = None
-    """The thread pool for a synchronous webhook handler: `admission` or `conversion`."""
+    is_webhook: ClassVar[bool] = False
+    """Whether a synchronous handler runs in a thread pool of its own."""
 
     calls: Calls
     """

@@ -509,7 +509,8 @@ class Manager:
         assert self.runtime is not None
         lead = LeaderState(self.clock.now, Counters(()).lease)
         writer = Writer(cluster, Observer(), lead, self._counters.writes, ChildWriter(cluster, self.settings.name, []))
-        host.start(Components(self.settings, cluster, writer, self._invoker, self.runtime.run_numbers))
+        numbers, kopf = self.runtime.run_numbers, self.runtime.kopf_state()
+        host.start(Components(self.settings, cluster, writer, self._invoker, numbers, kopf))
         tasks = [asyncio.create_task(prepare(), name="start of webhooks"), asyncio.create_task(self._stop.wait())]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

@@ -10,14 +10,15 @@ from typing import Any
 from opkit._core.api import cleanups
 from opkit._core.api.body import Body, Raw, clone, finalizers, is_deleting, metadata, serialize
 from opkit._core.api.patches import same
-from opkit._core.api.resource import ResourceSelector
 from opkit._core.crd.objects import as_json
 from opkit._registry.plan.parts import AdmissionWebhook, Handler
+from opkit._registry.predicates.kopf_state import KopfState
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import ObjectSource, typed_values
 from opkit._runtime.webhooks.arguments import AdmissionSource
 from opkit._runtime.webhooks.mutation import json_patch
-from opkit.errors import ApiError, Denied, InvalidObject
+from opkit._runtime.webhooks.undeclared import with_undeclared
+from opkit.errors import Denied, InvalidObject
 
 # The reasons that differ from the HTTP status text.
 _REASONS = {410: "Gone", 413: "RequestEntityTooLarge", 422: "Invalid", 500: "InternalError", 504: "Timeout"}
@@ -26,11 +27,13 @@ _REASONS = {410: "Gone", 413: "RequestEntityTooLarge", 422: "Invalid", 500: "Int
 _MAX_ERRORS = 10
 
 
-def only_removes_finalizers(request: Raw) -> bool:
-    """Return whether a request does nothing but remove finalizers from a terminating object."""
+def only_advances_deletion(request: Raw, kopf: KopfState | None) -> bool:
+    """Return whether a request only removes finalizers from a terminating object, or records kopf's progress on it."""
     old, new = request.get("oldObject"), request.get("object")
     if old is None or new is None or not is_deleting(old):
         return False
+    if kopf is not None and kopf.is_only_change(new, old):
+        return True
     kept, before = finalizers(new), finalizers(old)
     is_removal = len(kept) < len(before) and all(name in before for name in kept)
     return is_removal and same(_without_finalizers(old), _without_finalizers(new))
@@ -49,6 +52,8 @@ async def admit(webhook: AdmissionWebhook, source: AdmissionSource, invoker: Inv
         return []
     if handler.typed:
         source.__dict__["typed"] = _typed(webhook, source)
+        if webhook.kind == "mutate":
+            source.declared = source.typed_json()
     result = await invoker.call(handler, source)
     # Otherwise, `return False` or `return opkit.Denied(...)` would allow the request.
     if result is not None and result is not True:
@@ -60,7 +65,7 @@ async def admit(webhook: AdmissionWebhook, source: AdmissionSource, invoker: Inv
     if "patch" not in source.__dict__:
         return []
     source.patch._follow_models()
-    return json_patch(source.raw, as_json(source.patch, nulls=True))
+    return json_patch(source.raw, with_undeclared(as_json(source.patch, nulls=True), source.raw, source.declared))
 
 
 def _typed(webhook: AdmissionWebhook, source: AdmissionSource) -> dict[str, Any]:
@@ -87,34 +92,6 @@ def _typed(webhook: AdmissionWebhook, source: AdmissionSource) -> dict[str, Any]
 
 def _with_typed(handler: Handler, typed: list[Any]) -> Handler:
     return dataclasses.replace(handler, typed=tuple(typed))
-
-
-async def find_mistake(source: AdmissionSource, operations: list[Raw]) -> str | None:
-    """Describe a change by a mutating handler that will not be stored, or return `None`."""
-    name, made = source.handler.name, source.__dict__
-    if not operations:
-        is_edited = any(key in made for key in ("body", "spec", "meta")) and not same(source.body, source.raw)
-        if is_edited and not made.get("patch"):
-            return f"{name}() edited its copy of the object, which has no effect; write the changes to `patch`"
-        return None
-    parts = {operation["path"].split("/")[1] for operation in operations}
-    if (subresource := source.request.get("subResource")) == "status" and "spec" in parts:
-        return f"{name}() patched the spec in a write to the status subresource, so the API server drops the change"
-    if not subresource and "status" in parts and await _has_status_subresource(source):
-        return (
-            f"{name}() patched the status, which the API server drops in a write to the main resource; set it in a "
-            'reconcile handler, or use subresource="status"'
-        )
-    return None
-
-
-async def _has_status_subresource(source: AdmissionSource) -> bool:
-    named = source.resource
-    try:
-        resource = await source.api.resolve(ResourceSelector(named.plural, named.group, named.version))
-    except ApiError:
-        return False
-    return "status" in resource.subresources
 
 
 def allowed(operations: list[Raw]) -> Raw:

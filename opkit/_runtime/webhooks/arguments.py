@@ -11,6 +11,7 @@ from opkit._core.api.body import Body, Raw, clone, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.config.settings import Settings
+from opkit._core.crd.objects import as_json
 from opkit._core.reconcile.report import object_reference
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan.parts import AdmissionWebhook, Handler
@@ -46,12 +47,12 @@ class WebhookSource(ObjectSource):
     """Provide the arguments that all webhook handlers have."""
 
     role = HandlerRole.CONVERT
+    is_webhook = True
     logger: logging.LoggerAdapter[logging.Logger]
 
     def __init__(self, handler: Handler, raw: Raw, resource: Resource, settings: Settings) -> None:
         super().__init__(raw, resource, f"the webhook {handler.name}", settings=settings)
         self.handler = handler
-        self.threads = "conversion"
 
     def names(self) -> frozenset[str]:
         return self.role.known
@@ -73,12 +74,25 @@ class AdmissionSource(WebhookSource):
         self.namespace = (request.get("namespace") or None) if (group, plural) != ("", "namespaces") else None
         resource = Resource(group, named["version"], plural, request["kind"]["kind"], namespaced=bool(self.namespace))
         super().__init__(webhook.handler, raw, resource, settings)
-        self.threads = "admission"
         self.role = HandlerRole.MUTATE if webhook.kind == "mutate" else HandlerRole.VALIDATE
         self.request = request
         self.api = api
         self.writer = writer
         self.warnings: list[str] = []
+        self.declared: Raw = {}
+        """The result of `typed_json` before a mutating handler is called."""
+
+    def typed_json(self) -> Raw:
+        """Serialize the parts of the new object that the handler has received as models."""
+        values = self.__dict__.get("typed") or {}
+        parts: dict[str, Any] = {}
+        for one in self.handler.typed:
+            if one.parameter != "old" and (value := values.get(one.parameter)) is not None:
+                parts |= (
+                    {one.part: value} if one.part else {name: getattr(value, name) for name in value.__opkit_parts__}
+                )
+        found: Raw = as_json(parts, nulls=True)
+        return found
 
     def add_warning(self, message: str) -> None:
         """Add a warning on one line, because the API server drops those with control characters."""

@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from opkit._core.api.body import Raw, metadata, serialize
+from opkit._core.api.body import Body, Raw, metadata, serialize
 from opkit._core.api.resource import Resource
 from opkit._core.config.settings import Settings
 from opkit._core.crd.objects import Object, as_json
 from opkit._registry.plan.parts import ConversionWebhook
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.webhooks.arguments import WebhookSource
+
+_CHANGEABLE = ("labels", "annotations")
 
 
 async def convert(webhook: ConversionWebhook, raw: Raw, api_version: str, settings: Settings, invoker: Invoker) -> Raw:
@@ -31,19 +33,21 @@ async def convert(webhook: ConversionWebhook, raw: Raw, api_version: str, settin
 def _completed(result: Any, raw: Raw, api_version: str, name: str) -> Raw:
     """Add to a function's result what it must not change or has left out."""
     if isinstance(result, Object):
-        result = result.body
+        # Its spec and status are copies, so edits to them would be lost.
+        raise TypeError(f"{name}() must return a dict, such as dict(spec=NewSpec(...)), not the typed object")
     if not isinstance(result, Mapping):
         raise TypeError(f"{name}() must return the converted body as a dict, not a {type(result).__name__}")
-    kept = {key: raw[key] for key in ("status",) if key in raw}
-    body = {key: value for key, value in {**kept, **as_json(result)}.items() if value is not None}
-    meta = dict(metadata(raw))
+    status = {"status": raw["status"]} if "status" in raw else {}
+    body = {key: value for key, value in {**status, **as_json(result)}.items() if value is not None}
+    meta, is_own_body = dict(metadata(raw)), isinstance(result, Body)
     if (given := body.get("metadata")) is not None:
-        # A copy of the whole metadata can remove all labels or annotations; a fragment keeps those that it omits.
-        is_whole = given.keys() - {"labels", "annotations"} >= meta.keys() - {"labels", "annotations"}
-        for key in ("labels", "annotations"):
-            if key in given or is_whole:
-                meta.pop(key, None)
-                meta |= {key: given[key]} if given.get(key) else {}
+        # A copy of the whole metadata replaces the labels and annotations. A fragment is merged into them.
+        is_whole = is_own_body or (bool(others := meta.keys() - set(_CHANGEABLE)) and given.keys() >= others)
+        for key in _CHANGEABLE:
+            before = meta.pop(key, None) or {}
+            merged = {**({} if is_whole else before), **(given.get(key) or {})}
+            if kept := {entry: text for entry, text in merged.items() if text is not None}:
+                meta[key] = kept
     body |= {"apiVersion": api_version, "kind": raw.get("kind"), "metadata": meta}
     serialize(body)  # raises here, where the error can name the object
     return body

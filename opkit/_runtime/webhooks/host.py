@@ -21,9 +21,11 @@ from opkit._core.reconcile.report import run_id
 from opkit._core.safe_text import escape_controls, escape_line
 from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._registry.plan.plan import Plan
+from opkit._registry.predicates.kopf_state import KopfState
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.webhooks import admission, conversion, reviews
 from opkit._runtime.webhooks.arguments import AdmissionSource
+from opkit._runtime.webhooks.mistakes import find_mistake
 from opkit._runtime.webhooks.redaction import redacted_traceback
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import Denied
@@ -47,6 +49,8 @@ class Components:
     """A writer that only reads, and is independent of leadership and of the caches."""
     invoker: Invoker
     run_numbers: Iterator[int]
+    kopf: KopfState | None
+    """The places in which hosted kopf handlers store their progress."""
 
 
 class WebhookHost:
@@ -114,7 +118,7 @@ class WebhookHost:
 
     async def _admit(self, webhook: AdmissionWebhook, request: Raw, limit: float) -> Raw:
         # An object that was stored before a rule existed must remain deletable.
-        if admission.only_removes_finalizers(request):
+        if admission.only_advances_deletion(request, self._components.kopf if self._components else None):
             return admission.allowed([])
         source = None
         try:
@@ -127,7 +131,7 @@ class WebhookHost:
                     response = admission.denied(error, source)
                 else:
                     response = admission.allowed(operations)
-                    if webhook.kind == "mutate" and (mistake := await admission.find_mistake(source, operations)):
+                    if webhook.kind == "mutate" and (mistake := await find_mistake(source, operations)):
                         self.on_mistake(mistake)
         except (Exception, SystemExit, asyncio.CancelledError) as error:
             _raise_if_cancelled(error)

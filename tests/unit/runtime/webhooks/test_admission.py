@@ -6,6 +6,7 @@ import pydantic
 import pytest
 
 import opkit
+from opkit.testing import WebhookFailed
 from tests.unit.runtime.conftest import WEBAPPS
 
 
@@ -104,6 +105,144 @@ def test_typed_patch_keeps_fields_that_the_model_lacks(start):
     op = start()
     web = op.add("webapps", "a", spec={"image": "a:1", "other": [1]})
     assert op.get(web)["spec"] == {"image": "a:1", "other": [1], "replicas": 3}
+
+
+class Port(pydantic.BaseModel):
+    containerPort: int
+
+
+class Container(pydantic.BaseModel):
+    name: str
+    image: str
+    ports: list[Port] = []
+
+
+class PodSpec(pydantic.BaseModel):
+    containers: list[Container]
+
+
+SIDECAR = Container(name="sidecar", image="proxy")
+APP = {"name": "app", "image": "shop", "args": ["-v"], "ports": [{"containerPort": 80, "name": "http"}]}
+
+
+def edit_image(spec, patch):
+    spec.containers[0].image = "mirror/shop"
+    patch.spec = spec
+
+
+def insert_sidecar(spec, patch):
+    spec.containers.insert(0, SIDECAR)
+    patch.spec = spec
+
+
+def assign_models(spec, patch):
+    patch.spec["containers"] = [*spec.containers, SIDECAR]
+
+
+def assign_dumps(spec, patch):
+    patch.spec["containers"] = [one.model_dump(exclude_unset=True) for one in (*spec.containers, SIDECAR)]
+
+
+def add_port(spec, patch):
+    spec.containers[0].ports.insert(0, Port(containerPort=81))
+    patch.spec = spec
+
+
+def mutate_pods_once(change):
+    @opkit.mutate("pods", when=lambda body: not body.labels)
+    def mutate(spec: PodSpec, patch):
+        patch.metadata.labels["mutated"] = "true"
+        change(spec, patch)
+
+
+@pytest.mark.rule("23.4")
+@pytest.mark.parametrize("change", [edit_image, insert_sidecar, assign_models, assign_dumps, add_port])
+def test_list_items_keep_fields_that_their_model_lacks(start, change):
+    mutate_pods_once(change)
+    op = start()
+    containers = op.get(op.add("pods", "a", spec={"containers": [APP]})).spec["containers"]
+    (app,) = (one for one in containers if one["name"] == "app")
+    assert (app["args"], app["ports"][-1]["name"]) == (["-v"], "http")
+    assert len(containers) == 2 or app["image"] == "mirror/shop" or len(app["ports"]) == 2
+    assert all("args" not in one for one in containers if one is not app)
+
+
+@pytest.mark.rule("23.4")
+def test_changed_item_without_a_name_fails_instead_of_losing_fields(start):
+    def change_port(spec, patch):
+        spec.containers[0].ports[0].containerPort = 81
+        patch.spec = spec
+
+    mutate_pods_once(change_port)
+    with pytest.raises(WebhookFailed, match=r"delete fields from the items of spec\.containers\[0\]\.ports"):
+        start().add("pods", "a", spec={"containers": [APP]})
+
+
+def test_typed_handler_can_remove_an_undeclared_field_through_the_body(start):
+    @opkit.mutate("pods")
+    def drop_args(spec: PodSpec, body, patch):
+        containers = body.spec["containers"]
+        patch.spec["containers"] = [{key: one[key] for key in one if key != "args"} for one in containers]
+
+    op = start()
+    assert "args" not in op.get(op.add("pods", "a", spec={"containers": [APP]})).spec["containers"][0]
+
+
+def edit_model(spec: Spec):
+    spec.replicas = 2
+
+
+def edit_list_and_patch_label(spec, patch):
+    spec["hosts"].append("b")
+    patch.metadata.labels["a"] = "b"
+
+
+@pytest.mark.rule("23.18")
+@pytest.mark.parametrize("handler", [edit_model, edit_list_and_patch_label])
+def test_edit_that_is_not_in_the_patch_fails_the_test(start, handler):
+    opkit.mutate(*WEBAPPS)(handler)
+    with pytest.raises(WebhookFailed, match="edited its copy"):
+        start().add("webapps", "a", spec={"image": "a:1", "hosts": ["a"]})
+
+
+def test_copy_may_be_edited_to_build_the_patch(start):
+    @opkit.mutate(*WEBAPPS)
+    def add_host(spec, patch):
+        spec.pop("image")
+        if "b" not in spec.setdefault("hosts", []):
+            spec["hosts"].append("b")
+        patch.spec["hosts"] = spec["hosts"]
+
+    op = start()
+    assert op.get(op.add("webapps", "a", spec={"image": "a:1"})).spec == {"image": "a:1", "hosts": ["b"]}
+
+
+KOPF = """
+import kopf, opkit
+
+@opkit.validate("example.com", "v1", "webapps")
+def check(spec):
+    if spec["image"] == "old":
+        raise opkit.Denied("no")
+
+@kopf.on.delete("example.com", "v1", "webapps")
+def clean_up(retry, **_):
+    if not retry:
+        raise kopf.TemporaryError("not yet", delay=5)
+"""
+
+
+@pytest.mark.rule("23.6")
+def test_new_rule_cannot_block_the_retry_of_a_kopf_delete_handler(event_injector, tmp_path):
+    (tmp_path / "handlers.py").write_text(KOPF)
+    op = event_injector(tmp_path / "handlers.py")
+    web = op.add("webapps", "a", spec={"image": "new"})
+    op.settle()
+    with op.webhooks.bypassed():
+        op.modify(web, {"spec": {"image": "old"}})
+    op.delete(web)
+    op.advance(100)
+    assert not op.exists(web)
 
 
 @pytest.mark.rule("23.7")

@@ -2,6 +2,8 @@
 
 import asyncio
 import base64
+import contextlib
+import copy
 import json
 import random
 import threading
@@ -48,21 +50,25 @@ def conversion(version, objects=(OBJECT,)):
     return {"apiVersion": "apiextensions.k8s.io/v1", "kind": "ConversionReview", "request": request}
 
 
+@contextlib.asynccontextmanager
+async def running(registry):
+    operator = opkit.Operator(registry=registry, cluster=SimulatedCluster(ClusterStore(time_of_day, random.Random(0))))
+    task = asyncio.create_task(operator.run())
+    try:
+        yield operator._internals.webhooks
+    finally:
+        operator.stop()
+        await task
+
+
 @pytest.fixture
 def respond(registry):
     """Return a function that starts an operator with one webhook, and returns its response to a review."""
 
     async def run(review):
-        operator = opkit.Operator(
-            registry=registry, cluster=SimulatedCluster(ClusterStore(time_of_day, random.Random(0)))
-        )
-        running, host = asyncio.create_task(operator.run()), operator._internals.webhooks
-        try:
+        async with running(registry) as host:
             (path,) = host.webhooks
             return json.loads(json.dumps((await host.respond(path, review))["response"]))
-        finally:
-            operator.stop()
-            await running
 
     return lambda review: asyncio.run(run(review))
 
@@ -168,6 +174,32 @@ def test_first_request_waits_for_the_startup_handlers(respond):
     assert respond(admission())["allowed"]
 
 
+@pytest.mark.rule("23.9", "23.13")
+def test_hanging_handler_blocks_no_other_and_its_late_error_is_not_logged(registry, caplog):
+    release = threading.Event()
+
+    @opkit.validate(*WEBAPPS, name="hangs.example.com")
+    def hang(spec):
+        release.wait()
+        raise ValueError(spec["password"])
+
+    opkit.validate(*WEBAPPS, name="works.example.com")(lambda: None)
+
+    async def run():
+        async with running(registry) as host:
+            await host.wait_until_ready()
+            try:
+                await asyncio.gather(
+                    *(host.respond("/validate/hangs.example.com", admission(), 0.05) for _ in range(40))
+                )
+                return await host.respond("/validate/works.example.com", admission())
+            finally:
+                release.set()
+
+    assert asyncio.run(run())["response"]["allowed"]
+    assert SECRET not in caplog.text
+
+
 def chain(first):
     """Register conversions between v1, v2 and v3. `first` converts from v1 to v2."""
     opkit.convert("webapps.example.com", from_="v1", to="v2")(first)
@@ -182,6 +214,40 @@ def test_conversions_are_chained_and_keep_the_order_status_and_identity(respond)
     metadata = {**OBJECT["metadata"], "annotations": {"x": "y"}}
     converted = {**current, "metadata": metadata, "spec": {"n": 1}}
     assert respond(conversion("v3", [current, OBJECT, current]))["convertedObjects"] == [current, converted, current]
+
+
+def without_labels(body):
+    del body["metadata"]["labels"]
+    return body
+
+
+@pytest.mark.parametrize(
+    ("function", "labels"),
+    [
+        (lambda: {"metadata": {"labels": {"c": "d"}}}, {"a": "b", "c": "d"}),
+        (lambda: {"metadata": {"labels": {"a": None, "c": "d"}}}, {"c": "d"}),
+        (lambda: {"metadata": {"labels": {}}}, {"a": "b"}),
+        (without_labels, None),
+        (lambda body: copy.deepcopy(dict(without_labels(body))), None),
+    ],
+)
+def test_metadata_fragment_is_merged_but_whole_metadata_replaces(respond, function, labels):
+    chain(function)
+    assert respond(conversion("v2"))["convertedObjects"][0]["metadata"].get("labels") == labels
+
+
+def test_converter_cannot_return_its_typed_object(respond, caplog):
+    @opkit.resource(*WEBAPPS)
+    class WebApp(opkit.Object):
+        spec: dict[str, str]
+
+    def up(app: WebApp):
+        app.spec["lost"] = "edit"
+        return app
+
+    chain(up)
+    assert respond(conversion("v2"))["result"]["status"] == "Failure"
+    assert "not the typed object" in caplog.text
 
 
 @pytest.mark.rule("23.9", "23.10")
