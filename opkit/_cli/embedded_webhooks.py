@@ -66,7 +66,12 @@ class WebhookClient:
         await self._post("/", {}, 1)
 
     async def _call(self, path: str, review: Raw, timeout: float) -> Raw:
-        response = await self._post(path, review, timeout)
+        try:
+            # A running operator responds within 90 % of the timeout.
+            async with asyncio.timeout(0.98 * timeout):
+                response = await self._post(path, review, timeout)
+        except TimeoutError:
+            response = "the operator is not running, or its event loop is blocked"
         if isinstance(response, str):
             raise RuntimeError(response)
         return response

@@ -138,7 +138,10 @@ def _parse(
     if (found := re.fullmatch(f"({_LABEL})/({_LABEL})", service)) is None:
         raise ValueError(f"--webhook-service needs a namespace and a name like shop/shop-webhook, not {service!r}")
     if importlib.util.find_spec("cryptography") is None:
-        raise ValueError("--webhook-certs auto needs cryptography: pip install 'opkit-k8s[webhooks]'")
+        raise ValueError(
+            "--webhook-certs auto needs cryptography: run `pip install cryptography`, "
+            "or install opkit with the extra `webhooks`"
+        )
     return WebhookOptions(address, (found[1], found[2]))
 
 

@@ -196,9 +196,8 @@ class Process:
         task.add_done_callback(end)
 
     def _on_webhook_error(self, error: BaseException) -> None:
-        failure = WebhookFailed(
-            f"a webhook handler raised {type(error).__name__}: {error}; to reject a request, raise opkit.Denied"
-        )
+        hint = "" if "opkit.Denied" in str(error) else "; to reject a write, raise opkit.Denied"
+        failure = WebhookFailed(f"a webhook handler raised {type(error).__name__}: {error}{hint}")
         failure.__cause__ = error
         self._loop.fail(failure)
 

@@ -25,6 +25,7 @@ async def respond(host: WebhookHost, store: ClusterStore, call: Call) -> Raw:
     webhook, response = host.webhooks[call.path], review["response"]
     if isinstance(webhook, AdmissionWebhook):
         if "patch" in response:
+            _check_known_fields(host, store, webhook, call, _operations(response))
             await _check_idempotent(host, store, webhook, call, _operations(response))
     elif "convertedObjects" in response and not call.is_partial:
         for original, converted in zip(call.review["request"]["objects"], response["convertedObjects"], strict=True):
@@ -35,6 +36,18 @@ async def respond(host: WebhookHost, store: ClusterStore, call: Call) -> Raw:
 def _operations(response: Raw) -> list[Raw]:
     operations: list[Raw] = json.loads(base64.b64decode(response["patch"])) if "patch" in response else []
     return operations
+
+
+def _check_known_fields(
+    host: WebhookHost, store: ClusterStore, webhook: AdmissionWebhook, call: Call, operations: list[Raw]
+) -> None:
+    body, unknown = call.review["request"]["object"], list[str]()
+    _patched(store, body, operations, unknown)
+    if unknown:
+        host.on_mistake(
+            f"{webhook.handler.name}() set {', '.join(unknown)} of {reference(body)}, which the API server drops "
+            f"because {body['apiVersion']} has no such field; check the spelling"
+        )
 
 
 async def _check_idempotent(
@@ -55,11 +68,11 @@ async def _check_idempotent(
         )
 
 
-def _patched(store: ClusterStore, body: Raw, operations: list[Raw]) -> Raw | None:
+def _patched(store: ClusterStore, body: Raw, operations: list[Raw], unknown: list[str] | None = None) -> Raw | None:
     """Return an object after a patch, pruning and defaulting, or `None` if the API server rejects the result."""
     patched = apply_json_patch(clone(body), operations)
     try:
-        return bodies.decoded(store.endpoint_of(patched), patched, [])
+        return bodies.decoded(store.endpoint_of(patched), patched, [] if unknown is None else unknown)
     except NotFound:  # the body of a subresource
         return patched
     except DecodeError:
@@ -85,7 +98,8 @@ async def _check_round_trip(
         if lost := list(_lost({**original, "metadata": meta}, back, "")):
             host.on_mistake(
                 f"{webhook.name} loses data: {', '.join(lost)} of {reference(original)} changed in a conversion from "
-                f"{source} to {target} and back; keep a field that {target} lacks in an annotation"
+                f"{source} to {target} and back; convert it in both directions, or keep it in an annotation "
+                f"if {target} lacks it"
             )
 
 

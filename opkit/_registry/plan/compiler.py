@@ -36,7 +36,7 @@ from opkit._registry.declarations.declarations import (
 )
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options, resources
-from opkit._registry.plan.conversions import compile_conversions
+from opkit._registry.plan.conversions import compile_conversions, missing_conversions
 from opkit._registry.plan.crds import compile_definitions, declared_classes
 from opkit._registry.plan.functions import compile_handler
 from opkit._registry.plan.group import ResourceGroup
@@ -249,6 +249,7 @@ class _Compiler:
             strays.plan()
         definitions = compile_definitions(declared_classes(self._declarations), self.problems)
         converters = [one for one in self._declarations if isinstance(one, ConvertDeclaration)]
+        conversions = compile_conversions(converters, definitions.bodies, self.problems)
         return Plan(
             resources=named_for_metrics([group.plan() for group in self._groups]),
             startup=self._activities(Activity.STARTUP),
@@ -257,16 +258,16 @@ class _Compiler:
             probes=self._probes(),
             permissions=self._permissions(),
             definitions=definitions.bodies,
-            notes=definitions.notes,
+            notes=(*definitions.notes, *missing_conversions(definitions.bodies, conversions)),
             kopf_handlers=tuple(KopfHandler.of(one) for one in self._declarations if isinstance(one, KopfDeclaration)),
-            webhooks=self._webhooks(),
-            conversions=compile_conversions(converters, definitions.bodies, self.problems),
+            webhooks=self._webhooks(definitions.bodies),
+            conversions=conversions,
         )
 
-    def _webhooks(self) -> tuple[AdmissionWebhook, ...]:
+    def _webhooks(self, definitions: Sequence[dict[str, Any]]) -> tuple[AdmissionWebhook, ...]:
         found = [one for one in self._declarations if isinstance(one, AdmissionDeclaration)]
         selectors = [(one, self._named.get(id(one), _UNREADABLE)) for one in found]
-        return compile_webhooks(selectors, [group.resource for group in self._groups], self.problems)
+        return compile_webhooks(selectors, [group.resource for group in self._groups], definitions, self.problems)
 
     def _name_resources(self) -> None:
         for declaration in self._declarations:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import itertools
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw
@@ -45,6 +45,26 @@ def compile_conversions(
     for webhook in webhooks:
         problems.attempt(last[webhook.group, webhook.plural].place, _check_routes, webhook, declared)
     return tuple(webhooks)
+
+
+def missing_conversions(definitions: Sequence[Raw], webhooks: Iterable[ConversionWebhook]) -> Iterator[str]:
+    """Yield a note for each served version whose spec fields are dropped, because nothing converts them."""
+    converted = {one.name for one in webhooks}
+    for crd in (one for one in definitions if one["metadata"]["name"] not in converted):
+        versions = crd["spec"]["versions"]
+        for stored, served in itertools.product((one for one in versions if one["storage"]), versions):
+            kept = _spec(stored)
+            lost = [name for name in _spec(served).get("properties", ()) if name not in kept.get("properties", ())]
+            if lost and served["served"] and not kept.get("x-kubernetes-preserve-unknown-fields"):
+                yield (
+                    f"{crd['metadata']['name']}: writes in {served['name']} lose spec.{', spec.'.join(lost)}, which "
+                    f"the storage version {stored['name']} lacks; add functions with @opkit.convert"
+                )
+
+
+def _spec(version: Raw) -> Raw:
+    found: Raw = version["schema"]["openAPIV3Schema"].get("properties", {}).get("spec", {})
+    return found
 
 
 def _named(declaration: ConvertDeclaration) -> tuple[str, str, str, str]:

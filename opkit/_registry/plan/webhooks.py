@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
+from opkit._core.api.body import Raw
 from opkit._core.api.names import DNS_LABEL, DOMAIN, bounded
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import LabelSelector
@@ -38,6 +39,7 @@ _MAX_CONDITIONS = 64
 def compile_webhooks(
     declarations: Iterable[tuple[AdmissionDeclaration, ResourceSelector]],
     known: Sequence[ResourceSelector],
+    definitions: Sequence[Raw],
     problems: Problems,
 ) -> tuple[AdmissionWebhook, ...]:
     """Compile admission handlers with their resources. `known` are resources that may complete a partial name."""
@@ -46,6 +48,7 @@ def compile_webhooks(
         if len(same := resources.matching(resource, known)) == 1:
             resource = resources.joined(resource, same[0])
         webhook = _compile(declaration, resource, problems)
+        problems.attempt(declaration.place, _check_served, resource, definitions)
         if found.setdefault(webhook.path, webhook) is not webhook:
             problems.add(declaration.place, f"there already is a webhook {webhook.name}; name this one with name=")
     return tuple(found.values())
@@ -73,6 +76,17 @@ def _compile(declaration: AdmissionDeclaration, resource: ResourceSelector, prob
         typed = tuple(dataclasses.replace(one, is_none_if_invalid=False) for one in handler.typed)
         return dataclasses.replace(webhook, handler=dataclasses.replace(handler, typed=typed))
     return webhook
+
+
+def _check_served(resource: ResourceSelector, definitions: Sequence[Raw]) -> None:
+    """Raise `ValueError` for a version that the resource's generated CRD doesn't serve."""
+    for crd in definitions:
+        name, served = crd["metadata"]["name"], [one["name"] for one in crd["spec"]["versions"] if one["served"]]
+        if name == f"{resource.name}.{resource.group}" and resource.version not in (None, *served):
+            raise ValueError(
+                f"{name} is not served as {resource.version}, so the webhook would never be called; "
+                f"use {' or '.join(sorted(served))}"
+            )
 
 
 def _check_combination(webhook: AdmissionWebhook) -> None:

@@ -57,10 +57,10 @@ async def admit(webhook: AdmissionWebhook, source: AdmissionSource, invoker: Inv
     result = await invoker.call(handler, source)
     # Otherwise, `return False` or `return opkit.Denied(...)` would allow the request.
     if result is not None and result is not True:
-        action = "change the object through `patch`, and " if webhook.kind == "mutate" else ""
+        action = "write changes to `patch`, " if webhook.kind == "mutate" else ""
         raise TypeError(
-            f"{handler.name}() returned a {type(result).__name__}, but a webhook's result is not used: {action}"
-            "raise opkit.Denied to reject the request"
+            f"{handler.name}() returned a {type(result).__name__}; return nothing to allow the request, {action}"
+            "or raise opkit.Denied to reject it"
         )
     if "patch" not in source.__dict__:
         return []

@@ -25,9 +25,17 @@ async def convert(webhook: ConversionWebhook, raw: Raw, api_version: str, settin
     for step in route:
         is_namespaced = bool(metadata(raw).get("namespace"))
         resource = Resource(group, step.source, webhook.plural, str(raw.get("kind")), namespaced=is_namespaced)
-        result = await invoker.call(step.handler, WebhookSource(step.handler, raw, resource, settings))
+        arguments = WebhookSource(step.handler, raw, resource, settings)
+        result = await invoker.call(step.handler, arguments)
+        if _is_spec(result, arguments):
+            raise TypeError(f"{step.handler.name}() returned the spec; return the whole body, or dict(spec=spec)")
         raw = _completed(result, raw, f"{group}/{step.target}", step.handler.name)
     return raw
+
+
+def _is_spec(result: Any, arguments: WebhookSource) -> bool:
+    made = arguments.__dict__
+    return result is not None and (result is made.get("spec") or result is made.get("body", {}).get("spec"))
 
 
 def _completed(result: Any, raw: Raw, api_version: str, name: str) -> Raw:
@@ -36,7 +44,8 @@ def _completed(result: Any, raw: Raw, api_version: str, name: str) -> Raw:
         # Its spec and status are copies, so edits to them would be lost.
         raise TypeError(f"{name}() must return a dict, such as dict(spec=NewSpec(...)), not the typed object")
     if not isinstance(result, Mapping):
-        raise TypeError(f"{name}() must return the converted body as a dict, not a {type(result).__name__}")
+        found = "nothing" if result is None else f"a {type(result).__name__}"
+        raise TypeError(f"{name}() returned {found}; return the whole converted body as a dict")
     status = {"status": raw["status"]} if "status" in raw else {}
     body = {key: value for key, value in {**status, **as_json(result)}.items() if value is not None}
     meta, is_own_body = dict(metadata(raw)), isinstance(result, Body)

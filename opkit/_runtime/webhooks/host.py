@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import collections
 import dataclasses
+import functools
 import logging
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
@@ -23,7 +24,7 @@ from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._registry.plan.plan import Plan
 from opkit._registry.predicates.kopf_state import KopfState
 from opkit._runtime.handlers.invoker import Invoker
-from opkit._runtime.webhooks import admission, conversion, reviews
+from opkit._runtime.webhooks import admission, conversion, reviews, version_skew
 from opkit._runtime.webhooks.arguments import AdmissionSource
 from opkit._runtime.webhooks.mistakes import find_mistake
 from opkit._runtime.webhooks.redaction import redacted_traceback
@@ -124,21 +125,41 @@ class WebhookHost:
         try:
             async with asyncio.timeout(limit) as deadline:
                 parts = await self.wait_until_ready()
-                source = AdmissionSource(webhook, request, parts.settings, parts.cluster, parts.writer)
+                own, convert = request, functools.partial(self._convert_one, parts, request["resource"])
+                if version_skew.is_skewed(webhook, request):
+                    own = await version_skew.converted_request(request, str(webhook.resource.version), convert)
+                source = AdmissionSource(webhook, own, parts.settings, parts.cluster, parts.writer)
                 try:
                     operations = await admission.admit(webhook, source, parts.invoker)
                 except Denied as error:
                     response = admission.denied(error, source)
                 else:
-                    response = admission.allowed(operations)
                     if webhook.kind == "mutate" and (mistake := await find_mistake(source, operations)):
                         self.on_mistake(mistake)
+                    if operations and own is not request:
+                        operations = await version_skew.converted_patch(
+                            operations, source.raw, request["object"], convert
+                        )
+                    response = admission.allowed(operations)
         except (Exception, SystemExit, asyncio.CancelledError) as error:
             _raise_if_cancelled(error)
             objects = [request.get("object"), request.get("oldObject")]
             code, message = self._report(webhook, objects, error, limit if deadline.expired() else None)
             return admission.allowed([]) if webhook.on_failure == "ignore" else admission.rejected(code, message)
         return {**response, "warnings": source.warnings} if source.warnings else response
+
+    async def _convert_one(self, parts: Components, resource: Raw, raw: Raw, api_version: str) -> Raw:
+        """Convert the object of an admission request. Raises `LookupError` if its resource has no converters."""
+        for webhook in self.webhooks.values():
+            if (
+                isinstance(webhook, ConversionWebhook)
+                and webhook.name == f"{resource['resource']}.{resource.get('group')}"
+            ):
+                return await conversion.convert(webhook, raw, api_version, parts.settings, parts.invoker)
+        raise LookupError(
+            f"the API server sent {raw.get('apiVersion')}, but the handler takes {api_version} and nothing converts "
+            "it; apply the webhook configuration that matches this version of the operator"
+        )
 
     async def _convert(self, webhook: ConversionWebhook, request: Raw, limit: float) -> Raw:
         converted: list[Raw] = []
@@ -174,7 +195,8 @@ class WebhookHost:
         self.errors[webhook.path] += 1
         run = run_id(next(self._components.run_numbers))
         details = escape_controls(redacted_traceback(error, objects))
-        logger.error("The webhook %s failed for %s (run %s).\n%s", webhook.name, subject, run, details)
+        kind = "webhook" if isinstance(webhook, AdmissionWebhook) else "conversion webhook"
+        logger.error("The %s %s failed for %s (run %s).\n%s", kind, webhook.name, subject, run, details)
         self.on_error(error)
         return 500, f"internal error (run {run})"
 

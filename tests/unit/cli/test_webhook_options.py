@@ -44,7 +44,7 @@ def test_auto_names_its_extra(opkit_command, monkeypatch):
     find = importlib.util.find_spec
     monkeypatch.setattr(importlib.util, "find_spec", lambda name, *more: None if name == "cryptography" else find(name))
     result = opkit_command("run", "--webhook", ":9443", "--webhook-certs", "auto", "--webhook-service", "a/b")
-    assert result.exit_code == 2 and "pip install 'opkit-k8s[webhooks]'" in result.output
+    assert result.exit_code == 2 and "the extra `webhooks`" in result.output
 
 
 @pytest.mark.parametrize("is_embedded", [False, True])

@@ -24,7 +24,9 @@ class InjectorApi(Api):
 
 
 @pytest.fixture
-def api():
+def api(monkeypatch):
+    # Some cases add an unknown field on purpose, to compare how it is pruned.
+    monkeypatch.setattr("opkit.testing._webhook_checks._check_known_fields", lambda *_: None)
     with FakeEventInjector(HANDLERS) as op:
         yield InjectorApi(op)
 

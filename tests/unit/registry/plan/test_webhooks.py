@@ -138,8 +138,7 @@ def test_conversion_needs_both_directions(registry):
 @pytest.mark.rule("23.10")
 def test_every_declared_version_needs_a_conversion(registry):
     for version in ("v1", "v2", "v3"):
-        cls = type("WebApp", (opkit.Object,), {"__annotations__": {"spec": Spec}, "__module__": __name__})
-        opkit.resource("example.com", version, "webapps", storage=version == "v3")(cls)
+        declare(version, Spec, storage=version == "v3")
     convert("v1", "v2")
     convert("v2", "v1")
     assert "nothing converts webapps.example.com from" in problem(registry)
@@ -170,3 +169,24 @@ def test_direction_has_one_conversion_function(registry):
 def test_denied_rejects_invalid_arguments(arguments):
     with pytest.raises((TypeError, ValueError), match=r"opkit\.Denied"):
         opkit.Denied("no", **arguments)
+
+
+def declare(version, spec, **options):
+    cls = type("WebApp", (opkit.Object,), {"__annotations__": {"spec": spec}, "__module__": __name__})
+    opkit.resource("example.com", version, "webapps", **options)(cls)
+
+
+def test_webhook_for_a_version_that_is_not_served_is_a_problem(registry):
+    declare("v2", Spec)
+    opkit.validate(*WEB)(check_image)
+    assert "not served as v1, so the webhook would never be called; use v2" in problem(registry)
+
+
+def test_versions_with_different_fields_get_a_note_until_they_are_converted(registry):
+    declare("v1", pydantic.create_model("Old", container=(str, ...)), storage=False)
+    declare("v2", Spec)
+    opkit.validate(*WEB)(check_image)
+    assert "writes in v1 lose spec.container, which the storage version v2 lacks" in str(registry.compile())
+    convert("v1", "v2")
+    convert("v2", "v1")
+    assert registry.compile().notes == ()

@@ -205,6 +205,30 @@ def test_edit_that_is_not_in_the_patch_fails_the_test(start, handler):
         start().add("webapps", "a", spec={"image": "a:1", "hosts": ["a"]})
 
 
+@pytest.mark.rule("23.18")
+def test_misspelled_field_fails_the_test(start):
+    @opkit.mutate("pods")
+    def default(patch):
+        patch.spec["hostnme"] = "a"
+
+    with pytest.raises(WebhookFailed, match=r"set spec\.hostnme of default/a, which the API server drops"):
+        start().add("pods", "a", spec={"containers": [APP]})
+
+
+@pytest.mark.rule("23.18")
+def test_conversion_that_loses_an_annotation_fails_the_test(start):
+    def forget(body):
+        body["metadata"].pop("annotations", None)
+        return body
+
+    for source, target in (("v1", "v2"), ("v2", "v1")):
+        cls = type("WebApp", (opkit.Object,), {"__annotations__": {"spec": dict[str, str]}, "__module__": __name__})
+        opkit.resource("example.com", source, "webapps", storage=source == "v2")(cls)
+        opkit.convert("webapps.example.com", from_=source, to=target)(forget)
+    with pytest.raises(WebhookFailed, match=r"metadata\.annotations\.team"):
+        start().add(WEBAPPS, "a", annotations={"team": "shop"})
+
+
 def test_copy_may_be_edited_to_build_the_patch(start):
     @opkit.mutate(*WEBAPPS)
     def add_host(spec, patch):

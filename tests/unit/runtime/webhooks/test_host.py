@@ -8,6 +8,7 @@ import json
 import random
 import threading
 
+import jsonpatch
 import pydantic
 import pytest
 
@@ -63,11 +64,11 @@ async def running(registry):
 
 @pytest.fixture
 def respond(registry):
-    """Return a function that starts an operator with one webhook, and returns its response to a review."""
+    """Return a function that starts an operator and returns its first webhook's response to a review."""
 
     async def run(review):
         async with running(registry) as host:
-            (path,) = host.webhooks
+            path = next(iter(host.webhooks))
             return json.loads(json.dumps((await host.respond(path, review))["response"]))
 
     return lambda review: asyncio.run(run(review))
@@ -251,10 +252,60 @@ def test_converter_cannot_return_its_typed_object(respond, caplog):
 
 
 @pytest.mark.rule("23.9", "23.10")
-@pytest.mark.parametrize("function", [FAILURES["int"], FAILURES["body"], lambda body: None, lambda body: {"a": {1j}}])
+@pytest.mark.parametrize(
+    "function",
+    [
+        FAILURES["int"],
+        FAILURES["body"],
+        lambda body: None,
+        lambda spec: spec,
+        lambda body: body.spec,
+        lambda body: {"a": {1j}},
+    ],
+)
 def test_failed_conversion_names_the_object(respond, caplog, function):
     chain(function)
     response = respond(conversion("v2"))
     assert response["result"]["status"] == "Failure" and "convertedObjects" not in response
     assert response["result"]["message"].startswith("cannot convert default/a from example.com/v1 to example.com/v2")
     assert SECRET not in caplog.text + str(response)
+
+
+def rename_password():
+    """Register conversions between v1, and v2 in which the password is called `token`."""
+    for source, target, old, new in (("v1", "v2", "password", "token"), ("v2", "v1", "token", "password")):
+        opkit.convert("webapps.example.com", from_=source, to=target)(
+            lambda spec, old=old, new=new: {"spec": {new if key == old else key: spec[key] for key in spec}}
+        )
+
+
+@pytest.mark.rule("23.20")
+@pytest.mark.parametrize("operation", ["UPDATE", "DELETE"])
+def test_request_in_another_version_is_converted_for_validation(respond, operation):
+    @opkit.validate("example.com", "v2", "webapps", operations=["update", "delete"])
+    def check(body, old, resource):
+        raise opkit.Denied(f"{resource.version} {body['apiVersion']} {[*body.spec, *old.spec]}")
+
+    rename_password()
+    review = admission(operation=operation, oldObject=OBJECT, object=OBJECT if operation == "UPDATE" else None)
+    assert respond(review)["status"]["message"] == "v2 example.com/v2 ['token', 'token']"
+
+
+@pytest.mark.rule("23.20")
+def test_mutation_in_another_version_is_converted_back(respond):
+    @opkit.mutate("example.com", "v2", "webapps")
+    def change(spec, patch):
+        patch.spec["token"] = spec["token"].upper()
+        patch.metadata["finalizers"] = ["example.com/a"]
+
+    rename_password()
+    patched = jsonpatch.apply_patch(OBJECT, json.loads(base64.b64decode(respond(admission())["patch"])))
+    metadata = {**OBJECT["metadata"], "finalizers": ["example.com/a"]}
+    assert patched == {**OBJECT, "metadata": metadata, "spec": {"password": SECRET.upper()}}
+
+
+@pytest.mark.rule("23.20")
+def test_request_in_another_version_fails_without_converters(respond, caplog):
+    opkit.validate("example.com", "v2", "webapps", name="a.b.c")(lambda: None)
+    assert respond(admission())["status"]["code"] == 500
+    assert "the API server sent example.com/v1, but the handler takes example.com/v2" in caplog.text
