@@ -40,6 +40,10 @@ async def reconcile(spec, patch):
 async def release(spec):
     if spec.get("stays"):
         raise opkit.TemporaryError("still in use")
+
+@opkit.validate(*WEBAPPS)
+def check():
+    pass  # some metrics exist only in an operator with webhooks
 """
 
 LABELS = {"namespace": "shop", "pod": "operator-1"}
