@@ -16,9 +16,18 @@ import pytest
 RELEASES = Path(__file__).with_name("releases")
 ENVIRONMENT = {key: value for key, value in os.environ.items() if not key.startswith(("OPKIT_", "KUBE"))}
 
-each_release = pytest.mark.parametrize(
-    "release", [pytest.param(path, id=path.name) for path in sorted(RELEASES.iterdir()) if path.is_dir()]
-)
+# The files of formats that are newer than a release.
+NOT_RECORDED = {"a443451": {"synced.json", "selected.json", "cleanups.json", "certificates.json"}}
+
+
+def each_release_with(file):
+    """Parametrize a test with the releases that have a format. The test fails if one of them lacks the file."""
+    folders = sorted(path for path in RELEASES.iterdir() if path.is_dir())
+    found = [pytest.param(path, id=path.name) for path in folders if file not in NOT_RECORDED.get(path.name, ())]
+    return pytest.mark.parametrize("release", found)
+
+
+each_release = each_release_with("surface.json")
 
 
 def read_json(path):

@@ -12,7 +12,18 @@
       served: true
       storage: true
       subresources: {status: {}}
-      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+      schema: &anything {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+/apis/apiextensions.k8s.io/v1/customresourcedefinitions/gadgets.example.com:
+  apiVersion: apiextensions.k8s.io/v1
+  kind: CustomResourceDefinition
+  metadata: {name: gadgets.example.com}
+  spec:
+    group: example.com
+    scope: Namespaced
+    names: {plural: gadgets, kind: Gadget}
+    versions:
+    - {name: v1alpha1, served: true, storage: false, schema: *anything}
+    - {name: v1, served: true, storage: true, schema: *anything}
 /api/v1/namespaces/shop:
   apiVersion: v1
   kind: Namespace
@@ -31,6 +42,11 @@
   apiVersion: example.com/v1
   kind: Widget
   metadata: {name: terminating, finalizers: [example.com/keep]}
+/apis/example.com/v1/namespaces/shop/gadgets/old:
+  apiVersion: example.com/v1
+  kind: Gadget
+  metadata: {name: old}
+  spec: {size: 1}
 /api/v1/namespaces/shop/services/web:
   apiVersion: v1
   kind: Service

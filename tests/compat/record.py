@@ -9,7 +9,7 @@ from pathlib import Path
 
 import redis
 
-from tests.compat import RELEASES, objects, queues, run_module, state_file, surface
+from tests.compat import RELEASES, certificates, children, finalizers, objects, queues, run_module, state_file, surface
 from tests.e2e.backlog.postgres_server import postgres_server
 from tests.e2e.backlog.redis_server import redis_server
 from tests.e2e.prepare import RECIPES
@@ -23,6 +23,10 @@ def record(folder, scratch):
     write("surface.json", surface.snapshot(surface.python_api.read_documents(ROOT)))
     write("state-objects.json", state_file.record_state(folder / "state.jsonl"))
     write("children.json", objects.record_children())
+    write("synced.json", children.record_synced())
+    write("selected.json", finalizers.record_selected())
+    write("cleanups.json", finalizers.record_cleanups())
+    write("certificates.json", certificates.record_certificates())
     for mode in ("single", *objects.SHARDS):
         write(f"leases-{mode}.json", objects.record_leases(mode))
 
@@ -34,7 +38,7 @@ def record(folder, scratch):
 
     run_module("opkit", "init", "shop-operator", cwd=scratch)
     project, usage = scratch / "shop-operator", folder / "rbac-usage.json"
-    unused = shutil.ignore_patterns(".*", "__pycache__", "*.md", "*.toml", "Dockerfile", "kustom*", "monitoring*")
+    unused = shutil.ignore_patterns(".*", "_*", "*.md", "*.toml", "Dockerfile", "kustom*", "monitoring*")
     shutil.copytree(project, folder / "project", ignore=unused)
     run_module("pytest", "--opkit-rbac", usage, cwd=project)
     (folder / "rbac-observed.yaml").write_text(

@@ -1,6 +1,7 @@
 """Produce a state file of `opkit apiserver --data`."""
 
 import contextlib
+import copy
 import subprocess
 import sys
 import tempfile
@@ -13,6 +14,8 @@ from tests.support.client import Api
 
 CORE = "/api/v1/namespaces/shop"
 WIDGETS = "/apis/example.com/v1/namespaces/shop/widgets"
+GADGET = "/apis/example.com/v1/namespaces/shop/gadgets/old"
+GADGETS_CRD = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/gadgets.example.com"
 DEPLOYMENT = "/apis/apps/v1/namespaces/shop/deployments/web"
 
 MANIFESTS = yaml.safe_load(Path(__file__).with_name("manifests.yaml").read_bytes())
@@ -39,6 +42,16 @@ def apply(api, path, body):
     return api.patch(path, body, type="application/apply-patch+yaml", fieldManager="test").ok()
 
 
+def store_in_former_version(api):
+    """Leave the gadget stored as v1alpha1, although the storage version of its CRD is v1."""
+    former = copy.deepcopy(MANIFESTS[GADGETS_CRD])
+    for version in former["spec"]["versions"]:
+        version["storage"] = not version["storage"]
+    apply(api, GADGETS_CRD, former)
+    api.patch(GADGET, {"spec": {"color": "red"}}).ok(200)
+    apply(api, GADGETS_CRD, MANIFESTS[GADGETS_CRD])
+
+
 def record_state(state):
     """Write the state file, and return the objects by their paths."""
     with serving(state) as api:
@@ -49,4 +62,5 @@ def record_state(state):
         api.patch(f"{WIDGETS}/child", {"metadata": {"ownerReferences": [owner]}}).ok(200)
         api.patch(f"{WIDGETS}/child/status", {"status": {"phase": "Ready"}}).ok(200)
         api.delete(f"{WIDGETS}/terminating").ok(200)
+        store_in_former_version(api)
         return {path: api.get(path).ok(200) for path in MANIFESTS}

@@ -29,6 +29,7 @@ OPAQUE = {
     "loop",
     "meters",
     "process",
+    "room_of",
     "rooms",
     "store",
 }
@@ -212,6 +213,10 @@ def handler_arguments(words):
 
     def typed(spec: model): ...
 
+    def convert(function):
+        for source, target in (("v1", "v2"), ("v2", "v1")):
+            opkit.convert("example.com", "webapps", from_=source, to=target)(function)
+
     kinds = {
         "reconcile": lambda f: opkit.reconcile(*RESOURCE)(f),
         "on_invalid": lambda f: opkit.reconcile(*RESOURCE, on_invalid=f)(typed),
@@ -220,6 +225,10 @@ def handler_arguments(words):
         "secondary": lambda f: opkit.secondary("apps.example.com", "v1", "webapps", of=RESOURCE)(f),
         "poll each": lambda f: opkit.poll(of=RESOURCE, interval=60, each=True)(f),
         "poll": lambda f: opkit.poll(of=RESOURCE, interval=60)(f),
+        "references": lambda f: opkit.references("secrets", of=RESOURCE)(f),
+        "validate": lambda f: opkit.validate(*RESOURCE)(f),
+        "mutate": lambda f: opkit.mutate(*RESOURCE)(f),
+        "convert": convert,
         **{name: lambda f, name=name: getattr(opkit, name)()(f) for name in ("startup", "shutdown", "probe")},
     }
 
@@ -240,7 +249,7 @@ def handler_arguments(words):
         first = "webapp, " if accepts(kind, "webapp") else ""
         return [word for word in words if accepts(kind, first + word)]
 
-    known = sorted({word for kind in ("reconcile", "delete", "on_invalid") for word in accepted(kind, words)})
+    known = sorted({word for kind in ("reconcile", "delete", "on_invalid", "mutate") for word in accepted(kind, words)})
     for_object = [
         name
         for name in ["webapp", "webapps", "web_app", "app", "obj", "object", "cr", "item"]

@@ -49,3 +49,7 @@ def test_released_redis_queue_can_be_used(release, tmp_path):
         for command in stored["commands"]:
             server.ask(*command)
         asyncio.run(check(server.url, stored))
+        # Old workers reject a queue with another format version.
+        for _, key, *values in stored["commands"]:
+            if key.endswith(":format"):
+                assert [server.ask("GET", key).decode()] == values

@@ -1,6 +1,7 @@
 """Check that the state file and the RBAC usage file of a release can still be used."""
 
 import copy
+import json
 import shutil
 
 import yaml
@@ -34,6 +35,17 @@ def test_the_state_file_opens_whole_and_its_objects_can_be_changed(release, tmp_
         api.patch(f"{WIDGETS}/terminating", {"metadata": {"finalizers": None}}).ok(200)
         api.delete(f"{CORE}/secrets/owner").ok(200)
         eventually(lambda: not api.get(WIDGETS).ok(200)["items"])
+
+
+def test_objects_keep_their_storage_version_when_the_state_file_is_saved_again(release, tmp_path):
+    def annotations(path):
+        objects = [json.loads(line)["object"]["metadata"] for line in path.read_bytes().splitlines()[1:]]
+        return {one["uid"]: one.get("annotations") for one in objects if one["name"] != "new"}
+
+    with serving(shutil.copy(release / "state.jsonl", tmp_path)) as api:
+        api.post(f"{CORE}/configmaps", {"metadata": {"name": "new"}}).ok(201)
+        eventually(lambda: b'"new"' in (tmp_path / "state.jsonl").read_bytes())
+    assert annotations(tmp_path / "state.jsonl") == annotations(release / "state.jsonl")
 
 
 def test_the_rbac_usage_file_gives_the_same_rules(release):

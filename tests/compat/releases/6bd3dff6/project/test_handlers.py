@@ -1,0 +1,38 @@
+"""Test the handlers against a simulated cluster, in virtual time."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+from opkit.testing import FakeEventInjector
+
+HANDLERS = Path(__file__).with_name("handlers.py")
+Injector = Callable[..., FakeEventInjector]
+
+
+def test_creates_a_deployment(event_injector: Injector) -> None:
+    op = event_injector(HANDLERS)
+    shopoperator = op.add("shopoperators", "first", spec={"replicas": 2})
+    op.drain()
+    assert op.get("deployments", "first").spec["replicas"] == 2
+    op.modify(shopoperator, {"spec": {"replicas": 3}})
+    op.drain()
+    assert op.get("deployments", "first").spec["replicas"] == 3
+
+
+def test_reports_ready_replicas(event_injector: Injector) -> None:
+    op = event_injector(HANDLERS)
+    shopoperator = op.add("shopoperators", "first", spec={"replicas": 2})
+    op.drain()
+    op.modify_status(("deployments", "first"), {"readyReplicas": 2})
+    op.drain()
+    assert op.get(shopoperator).status == {"replicas": 2}
+    op.check_idempotent(shopoperator)
+
+
+def test_reverts_manual_changes(event_injector: Injector) -> None:
+    op = event_injector(HANDLERS)
+    op.add("shopoperators", "first", spec={"replicas": 2})
+    op.drain()
+    op.modify(("deployments", "first"), {"spec": {"replicas": 0}})
+    op.drain()
+    assert op.get("deployments", "first").spec["replicas"] == 2
