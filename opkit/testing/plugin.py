@@ -206,6 +206,8 @@ def pytest_runtest_makereport(
     report = yield
     for one in item.stash.get(_MADE, []) if report.failed else ():
         report.sections.append((f"opkit timeline (reproduce with --opkit-seed={one.seed})", one.timeline(_LAST)))
+    if call.when == "teardown" and _MADE in item.stash:
+        del item.stash[_MADE]  # pytest keeps each item until the session ends
     return report
 
 

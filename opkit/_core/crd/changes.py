@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Hashable
 from typing import Any
 
@@ -43,12 +42,12 @@ def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any
     return _object_patch(before, after, stored, given, _schema(type_))
 
 
-@functools.cache
+@models.cached_by_type
 def _schema(type_: Hashable) -> Schema:
     return StructuralSchema(json_schema(type_), "").schema
 
 
-@functools.cache
+@models.cached_by_type
 def _conditions(type_: Hashable) -> tuple[str, ...]:
     """Return the names of a status model's fields that hold Kubernetes conditions."""
     fields = json_schema(type_).get("properties", {})

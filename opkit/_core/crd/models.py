@@ -20,8 +20,11 @@ from opkit.errors import describe
 
 SECRETS = (pydantic.SecretStr, pydantic.SecretBytes, pydantic.Secret)
 
+# Bounded, because each test and each simulated restart defines the models again, and a model keeps its module alive.
+cached_by_type = functools.lru_cache(maxsize=256)
 
-@functools.cache
+
+@cached_by_type
 def adapter(type_: Any) -> pydantic.TypeAdapter[Any]:
     """
     Return the type adapter for a type, cached because creating one takes milliseconds.
@@ -53,13 +56,13 @@ _MADE = frozenset({
 _HOLDS = {"list": "items_schema", "dict": "values_schema", "set": "items_schema", "frozenset": "items_schema"}
 
 
-@functools.cache
+@cached_by_type
 def may_alias_input(type_: Any) -> bool:
     """Return whether validating against this type may return mutable parts of the input uncopied, as `Any` does."""
     return not all(map(_is_made, _schemas(adapter(type_).core_schema)))
 
 
-@functools.cache
+@cached_by_type
 def _is_strict(type_: Any) -> bool:
     """Return whether any part of a type is validated in pydantic's strict mode."""
     schemas = _schemas(adapter(type_).core_schema)

@@ -81,6 +81,42 @@ def test_a_failing_test_shows_the_timeline_and_its_seed(session):
     )
 
 
+def test_a_failing_teardown_shows_the_timeline(session):
+    result = session("""
+        import pytest
+
+        @pytest.fixture
+        def op(event_injector):
+            yield event_injector("handlers.py")
+            raise RuntimeError
+
+        def test_it(op):
+            op.add("webapps", "shop")
+            op.settle()
+    """)
+    result.assert_outcomes(passed=1, errors=1)
+    assert any("opkit timeline" in title for one in result.reprec.getfailures() for title, _ in one.sections)
+
+
+@pytest.mark.parametrize("fixture", ["event_injector", "replicas"])
+def test_a_finished_test_releases_its_cluster_and_handlers(session, fixture):
+    session(f"""
+        import gc, sys, weakref
+
+        used = []
+
+        def test_one({fixture}):
+            op = {fixture}("handlers.py")
+            op.add("webapps", "shop")
+            op.settle()
+            used.extend(map(weakref.ref, (op, op.store, sys.modules["handlers"].reconcile)))
+
+        def test_two():
+            gc.collect()
+            assert [one() for one in used] == [None] * 3
+    """).assert_outcomes(passed=2)
+
+
 def test_interleavings_run_a_test_with_many_seeds(session):
     """Tests that do not use the fixture run once."""
     result = session(TEST + "\n    def test_other(): pass\n", "--opkit-interleavings=4", "-v")

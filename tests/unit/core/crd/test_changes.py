@@ -3,6 +3,8 @@
 import copy
 import dataclasses
 import datetime
+import gc
+import weakref
 from typing import Annotated, Any
 
 import pydantic
@@ -225,3 +227,14 @@ def test_an_assigned_status_has_its_defaults():
     patch = opkit.Patch()
     patch.status = Progress(message="waiting")
     assert patch == {"status": {"phase": "Pending", "message": "waiting"}}
+
+
+def test_models_of_earlier_tests_are_released():
+    def use_a_new_model():
+        model = pydantic.create_model("Status", phase=(str, "Pending"))
+        assert changes({}, read(model, {}, "status")) == {"phase": "Pending"}
+        return weakref.ref(model)
+
+    first, *_ = [use_a_new_model() for _ in range(300)]
+    gc.collect()
+    assert first() is None
