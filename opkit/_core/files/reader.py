@@ -92,12 +92,14 @@ def read_bytes(path: str | os.PathLike[str]) -> bytes:
     """Return the bytes of a file or pipe, up to the size limit."""
     data = bytearray()
     with open(path, "rb", buffering=0) as file:
+        size = os.fstat(file.fileno()).st_size
         # The size of a pipe is unknown until it ends.
-        while chunk := file.read(limits.MIB):
+        while size <= limits.FILE_BYTES and (chunk := file.read(limits.MIB)):
             data += chunk
-            if len(data) > limits.FILE_BYTES:
-                limit = f"{limits.FILE_BYTES // limits.MIB} MiB"
-                raise FileError(f"{path}: larger than the limit of {limit}; check the path, or split the file")
+            size = len(data)
+    if size > limits.FILE_BYTES:
+        limit = f"{limits.FILE_BYTES // limits.MIB} MiB"
+        raise FileError(f"{path}: larger than the limit of {limit}; check the path, or split the file")
     return bytes(data)
 
 
