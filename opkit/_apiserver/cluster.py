@@ -79,10 +79,10 @@ class SimulatedCluster:
         self._bookmark_interval = bookmark_interval
 
     async def resolve(self, selector: ResourceSelector) -> Resource:
-        found = selector.select(topology.resources(self.store))
+        found = selector.select(self.store.resources())
         if len(found) == 1:
             return found[0]
-        raise resolution_error(selector, topology.resources(self.store))
+        raise resolution_error(selector, self.store.resources())
 
     async def get(
         self, resource: Resource, name: str, namespace: str | None = None, *, subresource: str | None = None

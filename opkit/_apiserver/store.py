@@ -40,6 +40,7 @@ from opkit._apiserver.writes.requests import BINDING, TOKEN_REQUEST, bind, issue
 from opkit._apiserver.writes.stamps import Stamps
 from opkit._apiserver.writes.update import patch, replace
 from opkit._core.api.body import Raw, clone
+from opkit._core.api.resource import Resource
 from opkit.errors import ApiError
 
 _FIRST_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
@@ -74,6 +75,7 @@ class ClusterStore:
         self._context = WriteContext(self._storage, self._catalog, Stamps(clock, rng), self.webhooks)
         self.admission = self._context.admission
         self._observers: list[Callable[[], None]] = []
+        self._resources: tuple[list[Kind], list[Resource]] = ([], [])
         self.logs = PodLogs(clock)
         self.sharding = Sharding.OFF
         """How this server treats the `shardSelector` parameter, which differs between Kubernetes versions."""
@@ -101,6 +103,14 @@ class ClusterStore:
     def kinds(self) -> list[Kind]:
         """Return all served kinds."""
         return self._catalog.all()
+
+    def resources(self) -> list[Resource]:
+        """Return all served resources, in every version."""
+        # Cached, because the resources are requested often and rarely change. A changed CRD produces a new Kind.
+        if (kinds := self.kinds()) != self._resources[0]:
+            endpoints = (kind.endpoint(version) for kind in kinds for version in kind.served_versions)
+            self._resources = (kinds, [endpoint.resource() for endpoint in endpoints if endpoint is not None])
+        return self._resources[1]
 
     def kind_at(self, key: Key) -> Kind | None:
         return self._catalog.get(key)

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import weakref
 from collections.abc import Collection
 
 from opkit._apiserver.kinds import crds
-from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api import namespace_patterns
 from opkit._core.api.protocol import Topology
@@ -15,25 +13,6 @@ from opkit._core.api.resource import Resource, ResourceSelector
 
 WATCHED = ((crds.GROUP, "v1", crds.PLURAL), ("", "v1", "namespaces"))
 """The resources whose changes can alter what an operator should watch: CRDs and namespaces."""
-
-
-# Cached, because the resources are requested often and rarely change.
-_known: weakref.WeakKeyDictionary[ClusterStore, tuple[list[Kind], list[Resource]]] = weakref.WeakKeyDictionary()
-
-
-def resources(store: ClusterStore) -> list[Resource]:
-    """Return all served resources, in every version."""
-    kinds, known = store.kinds(), _known.get(store)
-    if known is not None and known[0] == kinds:  # a changed CRD produces a new Kind
-        return known[1]
-    found = [
-        endpoint.resource()
-        for kind in kinds
-        for version in kind.served_versions
-        if (endpoint := kind.endpoint(version)) is not None
-    ]
-    _known[store] = (kinds, found)
-    return found
 
 
 def of(
@@ -48,7 +27,7 @@ def of(
 
     `before` is the previous result. Empty `patterns` mean all namespaces.
     """
-    served = resources(store)
+    served = store.resources()
     claims = {}
     for selector in selectors:
         last = before.claims.get(selector) if before is not None else None

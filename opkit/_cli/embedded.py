@@ -16,7 +16,6 @@ from pathlib import Path
 
 import yaml
 
-from opkit._apiserver import topology
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.store import ClusterStore
 from opkit._cli.failure import Failure
@@ -122,7 +121,7 @@ class CreatedObjects:
         Return a tip with two shell commands: `opkit run` without `--until-idle`, and `kubectl get` for its objects.
         """
         command = [*_program(), "run", *_without_idle_options(arguments, add_kubeconfig=kubeconfig is None)]
-        served = topology.resources(self._store)
+        served = self._store.resources()
         handled = [*(one.resource for one in self._plan.resources), *(one.resource for one in self._plan.kopf_handlers)]
         primary = [found for one in handled if one is not None for found in one.select(served)]
         names = dict.fromkeys(one.kind_name for one in (*primary, *(resource for resource, _ in self._created())))

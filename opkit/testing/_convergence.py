@@ -16,7 +16,6 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from types import TracebackType
 from typing import Any, Protocol, Self, TypeVar, cast
 
-from opkit._apiserver import topology
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, clone, metadata
@@ -212,7 +211,7 @@ def state(store: ClusterStore, ignore: Collection[str] = ()) -> dict[str, Raw]:
     UIDs, resource versions, timestamps and the dotted field paths in `ignore` are left out.
     """
     bodies: dict[str, Raw] = {}
-    for resource in topology.resources(store):
+    for resource in store.resources():
         if resource.plural in _NO_STATE:
             continue
         endpoint = endpoint_of(store, resource)

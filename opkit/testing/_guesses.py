@@ -8,7 +8,6 @@ exact names.
 
 from __future__ import annotations
 
-from opkit._apiserver import topology
 from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.storage.storage import Key
@@ -67,7 +66,7 @@ class PlaceholderCrds:
 
     def _correct(self, kind: Kind, selector: ResourceSelector, wanted: ResourceSelector) -> None:
         # Owner references name the kind of a primary resource, so its objects keep their group and spelling.
-        served = [one for one in topology.resources(self._store) if one.kind_key == kind.key]
+        served = [one for one in self._store.resources() if one.kind_key == kind.key]
         is_primary = any(
             one.select(served) for one in (*(one.resource for one in self._plan.resources), *_of_kopf(self._plan))
         )
@@ -85,7 +84,7 @@ class PlaceholderCrds:
             self._store.add_kind_alias((group, kind.plural), wanted.name, rename=not is_primary)
 
     def _is_served(self, selector: ResourceSelector) -> bool:
-        return bool(selector.select(topology.resources(self._store)))
+        return bool(selector.select(self._store.resources()))
 
     def _define(self, selector: ResourceSelector, group: str, version: str) -> None:
         """Create a placeholder CRD for a resource that the test did not define, or add a version to such a CRD."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 
-from opkit._apiserver import topology
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
@@ -71,7 +70,7 @@ class NameResolver:
         """Return the resource for a name. Raises `UnknownResource`."""
         if isinstance(name, Resource):
             return name
-        served = topology.resources(self._store)
+        served = self._store.resources()
         if served is not self._served:  # the CRDs have changed
             self._served = served
             self._known.clear()
@@ -86,7 +85,7 @@ class NameResolver:
     def _find(self, name: str | tuple[str, ...]) -> Resource:
         selector = ResourceSelector.parse(*((name,) if isinstance(name, str) else name))
         self._guesses.learn(selector)
-        found = selector.select(topology.resources(self._store))
+        found = selector.select(self._store.resources())
         if len(found) > 1:
             found = [one for one in found if any(plan.select([one]) for plan in self._planned)] or found
         if len(found) == 1:

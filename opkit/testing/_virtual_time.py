@@ -44,6 +44,9 @@ MAX_CALLS = 1_000
 
 _REALLY_SLEEP = time.sleep
 
+# The unfinished tasks of closed loops. Collecting them would run their `finally` blocks during a later test.
+_abandoned: set[asyncio.Task[Any]] = set()
+
 thread_sleep: contextvars.ContextVar[Callable[[float], None] | None] = contextvars.ContextVar("sleep", default=None)
 """The function that replaces `time.sleep` in a handler's thread. Without one, sleeping fails the test."""
 
@@ -239,6 +242,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def close(self) -> None:
         while self.idle_threads:
             self.idle_threads.pop().end()
+        _abandoned.update(asyncio.all_tasks(self))
         super().close()
 
     def wait_from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T:

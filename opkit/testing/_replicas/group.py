@@ -18,7 +18,6 @@ import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
-from opkit._apiserver import topology
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks import exchange
@@ -149,7 +148,7 @@ class ReconcileTracker(Observer):
     def missing(self, store: ClusterStore, plan: Plan) -> Iterator[str]:
         """Yield a message for each object that was not reconciled after its last change."""
         for one in plan.resources:
-            for found in one.resource.select(topology.resources(store))[:1]:
+            for found in one.resource.select(store.resources())[:1]:
                 endpoint = endpoint_of(store, found)
                 for record in store.list(endpoint, Selection()).records:
                     body = endpoint.decode(record)

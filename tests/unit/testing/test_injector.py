@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import datetime
+import gc
 import itertools
 import random
 import subprocess
@@ -10,6 +11,7 @@ import sys
 import textwrap
 import time
 import unittest
+import weakref
 
 import pytest
 
@@ -19,6 +21,8 @@ from opkit.testing import FakeEventInjector
 from opkit.testing._failures import LeftRunning, NotSettled, RuntimeFailed
 from opkit.testing._references import UnknownResource
 from opkit.testing._virtual_time import Endless, RealSleep
+from tests.support import ROOT
+from tests.support.sizes import SEED, cases
 
 
 def operator(function, **options):
@@ -626,8 +630,8 @@ def test_exception_in_the_test_is_not_masked_by_close():
         raise KeyError("of the test")
 
 
-def test_handler_sees_the_final_state_after_ten_thousand_events():
-    chance = random.Random(1)
+def test_handler_sees_the_final_state_after_thousands_of_events():
+    chance = random.Random(SEED + 1)
     seen = {}
 
     async def remember(name, spec):
@@ -637,9 +641,53 @@ def test_handler_sees_the_final_state_after_ten_thousand_events():
         for number in range(100):
             op.add("webapps", f"w{number}", spec={"n": 0})
         op.drain()
-        for number in range(10_000):
+        for number in range(cases(10_000)):
             op.modify(("webapps", f"w{chance.randrange(100)}"), {"spec": {"n": number}})
             if number % 100 == 0:
                 op.drain()
         op.drain()
         assert seen == {f"w{number}": op.get("webapps", f"w{number}")["spec"]["n"] for number in range(100)}
+
+
+def test_a_task_that_outlives_a_crashed_operator_does_not_run_in_a_later_test(caplog):
+    ended = []
+
+    async def stubborn():
+        try:
+            while True:
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.sleep(100)
+        finally:
+            ended.append(True)
+
+    def earlier_test():
+        settings = opkit.Settings()
+        settings.leader_election.mode, settings.leader_election.lease_name = "single", "op"
+        with FakeEventInjector(operator(stubborn), settings) as op:
+            op.add("webapps", "shop")
+            op.advance(1)
+            op.fail("update", "leases").unreachable(100)
+            with pytest.raises(opkit.errors.LeadershipLost):
+                op.advance(60)
+
+    caplog.set_level("CRITICAL", "opkit")  # log records would keep the operator alive
+    earlier_test()
+    gc.collect()
+    assert not ended
+
+
+@pytest.mark.parametrize("sample", ["database", "from_kopf", "versioned", "with_kubernetes_client", "with_pykube"])
+def test_a_closed_injector_is_released(sample, caplog):
+    caplog.set_level("CRITICAL")  # log records would keep the operator alive
+    with FakeEventInjector(ROOT / "samples" / sample / "handlers.py") as op:
+        for file in sorted((ROOT / "samples" / sample / "manifests").glob("*.yaml")):
+            if "CustomResourceDefinition" not in file.read_text():  # the injector finds these itself
+                op.apply(file)
+        op.advance(10)
+        op.restart()
+        op.advance(10)
+        assert op.calls()
+    used = [weakref.ref(op), weakref.ref(op.store)]
+    del op
+    gc.collect()
+    assert [one() for one in used] == [None, None]
