@@ -1,12 +1,15 @@
-"""Provide certificates, and check that no test modifies a cached body or prints a secret."""
+"""Configure the session, provide certificates, and check that no test modifies a cached body or prints a secret."""
 
 import collections
 import datetime
+import gc
 import ipaddress
+import os
 import re
 import sys
 from pathlib import Path
 
+import hypothesis
 import pytest
 
 from opkit._core.api.body import clone
@@ -15,10 +18,56 @@ from opkit._runtime.cache import store
 # `benchmarks` is not installed with the package. Append the path, so that the installed opkit is still the one tested.
 sys.path.append(str(Path(__file__).parents[1]))
 
+# Without cached bytecode, each of the many subprocesses would compile opkit and its libraries again.
+os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+sys.dont_write_bytecode = False
+
 pytest.register_assert_rewrite("tests.support.webhook_cases")
 
 # The recorded projects in it have tests of their own, which run in a subprocess.
 collect_ignore = ["compat"]
+
+# The defaults waste time on young objects, and those of `opkit run` keep the clusters of too many finished tests.
+GC_THRESHOLDS = (20_000, 5, 5)
+
+
+def pytest_addoption(parser):
+    parser.addoption("--serialize-bodies", action="store_true", help="serialize each cached body immediately")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_configure(config):
+    from tests.support.sizes import SEED, cases
+
+    gc.set_threshold(*GC_THRESHOLDS)
+    if SEED and config.option.hypothesis_seed is None:
+        config.option.hypothesis_seed = str(SEED)
+    hypothesis.settings.register_profile(
+        "opkit",
+        max_examples=cases(100),
+        derandomize=config.option.hypothesis_seed is None,
+        database=None,
+        deadline=None,
+        suppress_health_check=[hypothesis.HealthCheck.too_slow],
+    )
+    hypothesis.settings.load_profile("opkit")
+
+
+def pytest_report_header():
+    from tests.support.sizes import IS_FULL, SEED
+
+    return f"randomized tests: OPKIT_TEST_SEED={SEED} OPKIT_TEST_FULL={IS_FULL:d}"
+
+
+def pytest_collection_finish():
+    gc.collect()
+    gc.freeze()  # modules and test items live until the end, so later collections need not scan them
+
+
+@pytest.fixture(scope="module", autouse=True)
+def gc_thresholds():
+    """Restore the thresholds, which an earlier module may have changed by calling `opkit run` in this process."""
+    gc.set_threshold(*GC_THRESHOLDS)
 
 
 @pytest.fixture
@@ -56,13 +105,28 @@ def outside_a_pod(monkeypatch):
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
 
 
+@pytest.fixture
+def serialized_bodies(monkeypatch):
+    """Serialize each cached body immediately, as production does only with more than 1,000 objects of a kind."""
+    monkeypatch.setattr(store, "OPEN", 0)
+
+
+@pytest.fixture(params=["decoded", "serialized"])
+def either_cache(request):
+    """Run a test with the production cache setting, and again with every body serialized."""
+    if request.param == "serialized":
+        request.getfixturevalue("serialized_bodies")
+
+
+@pytest.fixture(autouse=True)
+def serialize_bodies_option(request):
+    if request.config.getoption("--serialize-bodies"):
+        request.getfixturevalue("serialized_bodies")
+
+
 @pytest.fixture(autouse=True)
 def unchanged_bodies(monkeypatch):
-    """
-    Fail a test that modifies a cached body.
-
-    Each body is serialized immediately, so that no test depends on getting the original object back.
-    """
+    """Fail a test that modifies a cached body."""
     held = collections.deque(maxlen=10_000)
     hold = store.Bodies._hold
 
@@ -70,7 +134,6 @@ def unchanged_bodies(monkeypatch):
         held.append((raw, clone(raw)))
         hold(self, uid, raw, packed)
 
-    monkeypatch.setattr(store, "OPEN", 0)
     monkeypatch.setattr(store.Bodies, "_hold", note)
     yield
     for raw, before in held:

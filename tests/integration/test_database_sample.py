@@ -10,6 +10,7 @@ import opkit
 from opkit.testing import FakeEventInjector
 from opkit.testing._connection import ProcessConnection
 from tests.support import ROOT
+from tests.support.sizes import IS_FULL, SEED
 
 FAULTS = ["error", "lost response", "kill before", "kill after"]
 CHILDREN = ["secrets", "services", "statefulsets", "poddisruptionbudgets", "jobs"]
@@ -83,12 +84,14 @@ class Scenario:
         assert not [call for call in op.calls() if isinstance(call.error, opkit.AlreadyExists)]
 
 
-@pytest.mark.parametrize("seed", [1])
+@pytest.mark.parametrize("seed", [SEED + 1])
 @pytest.mark.parametrize("fault", FAULTS)
 def test_no_failed_request_loses_or_duplicates_anything(fault, seed, monkeypatch):
     send = ProcessConnection._request
     monkeypatch.setattr(ProcessConnection, "_request", lambda *args: scenario.send(args[0], lambda: send(*args)))
-    for failing in itertools.count(1):
+    # In a short run, the faults take turns, so that each request still fails in one way.
+    step = 1 if IS_FULL else len(FAULTS)
+    for failing in itertools.count(1 + (FAULTS.index(fault) + seed) % step, step):
         with FakeEventInjector(ROOT / "samples/database/handlers.py", seed=seed) as op:
             scenario = Scenario(op, fault, failing)
             try:

@@ -1,4 +1,4 @@
-"""Run the randomized tests with many seeds. The unit tier runs the first three."""
+"""Run the randomized tests with many seeds. The unit tier runs only the first few."""
 
 import pytest
 

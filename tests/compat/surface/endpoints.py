@@ -1,6 +1,7 @@
 """Describe the metrics, HTTP routes and log fields of an operator."""
 
 import contextlib
+import functools
 import json
 import os
 import re
@@ -43,6 +44,7 @@ def metrics():
     }
 
 
+@functools.cache
 def running():
     """Run an operator, and describe its routes and the log record of a handler."""
     health, trigger, page = (f"127.0.0.1:{free_port()}" for _ in range(3))

@@ -1,5 +1,6 @@
 """Describe the command line, the pytest plugin and the distribution."""
 
+import functools
 import importlib.metadata
 import importlib.util
 import inspect
@@ -55,14 +56,20 @@ def variables():
     return {command: sorted(names) for command, names in found.items() if names}
 
 
-def plugin(api):
-    """Describe the fixtures, options and markers as pytest shows them in an empty project."""
+@functools.cache
+def pytest_listings():
+    """Return what pytest prints for `--help`, `--markers` and `--fixtures` in an empty project."""
     pytest = ["pytest", "-c", os.devnull, "-p", "opkit", "-p", "no:cacheprovider", "--color=no"]
     with tempfile.TemporaryDirectory() as folder:
-        usage, markers, listed = (
+        return [
             run_module(*pytest, flag, cwd=folder, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
             for flag in ("--help", "--markers", "--fixtures")
-        )
+        ]
+
+
+def plugin(api):
+    """Describe the fixtures, options and markers of the pytest plugin."""
+    usage, markers, listed = pytest_listings()
     fixtures = {}
     for module, text in re.findall(r"defined from (opkit\S*) -+\n(.*?)(?=\n-+ fixtures|\Z)", listed, re.DOTALL):
         for name, scope in re.findall(r"^(\w+)(?: \[(\w+) scope])? -- ", text, re.MULTILINE):

@@ -135,6 +135,11 @@ def parameters(function):
     return found
 
 
+@functools.cache
+def runs_in_a_new_process(program):
+    return subprocess.run([sys.executable, "-P", "-c", program], capture_output=True).returncode == 0
+
+
 class Api:
     """Describe functions and classes. Each class appears once, under the first path that leads to it."""
 
@@ -148,8 +153,7 @@ class Api:
     def describe(self, thing, path, follow):
         if inspect.ismodule(thing):
             ways = [f"import {path}", f"import opkit; {path}"]
-            tries = {way: subprocess.run([sys.executable, "-P", "-c", way], capture_output=True) for way in ways}
-            works = {way: True for way, done in tries.items() if done.returncode == 0}
+            works = {way: True for way in ways if runs_in_a_new_process(way)}
             return works | {"__all__": sorted(getattr(thing, "__all__", ()))}
         if is_ours(thing):
             return {"returns": [self.add(thing, path)]}

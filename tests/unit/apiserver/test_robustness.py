@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from opkit._apiserver.schemas.checks import SchemaValidator
 from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit.errors import ApiError
+from tests.support.sizes import cases
 from tests.unit.apiserver.conftest import DEFINITION, Clock, make_store
 
 JUNK = st.recursive(
@@ -103,7 +104,7 @@ def prepared():
 
 
 @given(requests(), st.sampled_from(["merge", "json", "strategic"]), JUNK)
-@settings(max_examples=200, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=cases(200), suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_no_request_breaks_the_store(prepared, request_, patch_type, junk):
     (group, plural), body, spoiled = request_
     store = prepared

@@ -12,6 +12,7 @@ from opkit._apiserver.storage.storage import FIRST_VERSION
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
 from opkit.errors import ApiError, NotFound
+from tests.support.sizes import cases
 from tests.unit.apiserver.conftest import Clock, make_store, shop
 
 
@@ -214,7 +215,7 @@ def current(store, shops):
 
 
 @given(histories())
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=cases(60))
 def test_every_past_version_can_be_listed(history):
     store = make_store(Clock())
     shops = store.endpoint("example.com", "v1", "shops")
@@ -224,7 +225,7 @@ def test_every_past_version_can_be_listed(history):
 
 
 @given(histories(), st.integers(0, 25))
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=cases(60))
 def test_replaying_a_watch_leads_to_the_same_state(history, start):
     store = make_store(Clock())
     shops = store.endpoint("example.com", "v1", "shops")

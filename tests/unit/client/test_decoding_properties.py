@@ -13,6 +13,7 @@ from opkit._core.api.protocol import Mark, WatchScope
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.store import Store
 from opkit.errors import ApiError
+from tests.support.sizes import cases
 
 SCOPE = WatchScope(Resource("", "v1", "pods", kind="Pod"))
 KEYS = st.sampled_from(["metadata", "name", "uid", "labels", "resourceVersion", "continue", "items", "code", "details"])
@@ -84,7 +85,7 @@ def test_an_undamaged_response_is_cached():
     assert watch([page], [compact({"type": "ADDED", "object": {"metadata": {"name": "b"}}}) + b"\n"]) == {"a", "b"}
 
 
-@settings(derandomize=True, max_examples=300, deadline=None)
+@settings(max_examples=cases(300))
 @given(chunks(st.fixed_dictionaries({"items": st.lists(OBJECTS, max_size=4), "metadata": VALUES}).map(compact)))
 def test_any_list_is_objects_or_an_api_error(page):
     enough, listing._ENOUGH = listing._ENOUGH, 8
@@ -97,7 +98,7 @@ def test_any_list_is_objects_or_an_api_error(page):
 EVENTS = st.lists(st.fixed_dictionaries({"type": TYPES, "object": OBJECTS}).map(compact), max_size=4)
 
 
-@settings(derandomize=True, max_examples=300, deadline=None)
+@settings(max_examples=cases(300))
 @given(chunks(EVENTS.map(lambda lines: b"".join(line + b"\n" for line in lines))))
 def test_any_watch_is_events_or_an_api_error(events):
     assert len(watch([b'{"items":[]}'], events)) <= 4

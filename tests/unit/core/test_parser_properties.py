@@ -6,7 +6,7 @@ import json
 
 import pytest
 import yaml
-from hypothesis import example, given, settings
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from opkit._apiserver import jsonpath
@@ -17,8 +17,6 @@ from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit._core.files import limits
 from opkit._core.files.reader import FileError, read_documents
 from opkit.schema import Quantity
-
-seeded = settings(derandomize=True, database=None, deadline=None, max_examples=100)
 
 
 def made_of(*pieces):
@@ -36,7 +34,6 @@ def values(keys, strings):
 JSON = values(st.sampled_from("ab"), st.text(max_size=3))
 
 
-@seeded
 @given(made_of("a", "b.c/d", "1", "-1", "٣", " ", ",", "=", "==", "!=", "!", "<", ">", " in ", " notin ", "(", ")"))
 @example("a" + " " * 1_000_000)
 @example("a>" + "9" * 10_000)
@@ -59,7 +56,6 @@ EXPRESSIONS = st.fixed_dictionaries(
 )
 
 
-@seeded
 @given(st.fixed_dictionaries({}, optional={"matchLabels": JSON, "matchExpressions": st.lists(EXPRESSIONS) | JSON}))
 @example({1: "a"})
 @example({"matchExpressions": [{"key": "a", "operator": "Exists", "values": ["b"]}]})
@@ -71,7 +67,6 @@ def test_label_selector_mappings(mapping):
     assert LabelSelector.parse(str(selector)) == selector
 
 
-@seeded
 @given(made_of("a", "a.b", ".", " ", ",", "=", "==", "!=", "!", "\\", "\\,", "\\=", "\\\\", "\n"), JSON)
 @example(" " * 100_000 + "a" * 100_000 + " " * 100_000, None)
 def test_field_selectors(text, value):
@@ -83,7 +78,6 @@ def test_field_selectors(text, value):
     assert selector.matches({"a": value}) in (True, False)
 
 
-@seeded
 @given(
     st.from_regex(r"[-+]?[0-9]{0,30}\.?[0-9]{0,12}([numkMGTPE]|[KMGTPE]i|[eE][-+]?[0-9]{1,10})?", fullmatch=True)
     | made_of("0", "1", "999999999", ".", "-", "e", "E", "i", "K", "m")
@@ -102,7 +96,6 @@ def test_quantities(text):
     assert Quantity(text).value == decimal.Decimal(f"{nanos}e-9")
 
 
-@seeded
 @given(st.integers(-(10**12), 10**12))
 @example(100)
 @example(300)
@@ -112,7 +105,6 @@ def test_quantities_compare_with_floats(millis):
     assert (millis - 1) / 1000 < quantity < (millis + 1) / 1000
 
 
-@seeded
 @given(
     made_of(
         *(".a", ".b", ".", "..", ".*", "[", "]", "[0]", "[-1]", "[*]", "[1:]", "[::0]", "[0,1]", "['a']", "[?(", ")]"),
@@ -148,7 +140,6 @@ KINDS = [
 ]
 
 
-@seeded
 @given(st.sampled_from(KINDS), messages(st.recursive(LEAVES, messages, max_leaves=8)), st.none() | st.integers(0, 60))
 @example(("apps/v1", "ControllerRevision"), wire.field(2, wire.field(1, b"[" * 100_000)), None)
 @example(("apps/v1", "ControllerRevision"), wire.field(2, wire.field(1, b"NaN")), None)
@@ -173,7 +164,6 @@ YAML = made_of(
 )
 
 
-@seeded
 @given(st.builds(str.encode, YAML, st.sampled_from(["utf-8", "utf-16"])) | st.binary(max_size=20))
 @example(b"a: " + b"9" * 399)
 @example(b'{"a": ' + b"9" * 100_000 + b"}")
@@ -191,7 +181,6 @@ def test_files(path, content):
     assert json.loads(json.dumps(documents, allow_nan=False)) == documents
 
 
-@seeded
 @given(st.lists(st.dictionaries(st.text(max_size=3), JSON, max_size=3), min_size=1, max_size=3), st.booleans())
 def test_written_documents_are_read_back(path, documents, as_json):
     class Dumper(yaml.SafeDumper):

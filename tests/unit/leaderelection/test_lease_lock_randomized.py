@@ -10,6 +10,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from opkit._leaderelection.elector import ElectionState, ElectionTimings
 from opkit._leaderelection.lease_lock import LeaseLock
 from opkit.errors import ApiError
+from tests.support.sizes import cases
 from tests.unit.leaderelection.world import START, Leases
 
 TIMES = ElectionTimings()
@@ -171,4 +172,4 @@ class Fates(RuleBasedStateMachine):
 
 
 TestFates = Fates.TestCase
-TestFates.settings = settings(max_examples=60, stateful_step_count=50, deadline=None, derandomize=True, database=None)
+TestFates.settings = settings(max_examples=cases(60), stateful_step_count=50)

@@ -6,14 +6,15 @@ Run more seeds with `python -m tests.unit.leaderelection.randomized ring 0 2000`
 
 import pytest
 
+from tests.support.sizes import seeds
 from tests.unit.leaderelection.randomized import History
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_single(seed):
     assert History(seed, ring=False).run() < 60
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_ring(seed):
     assert History(seed, ring=True).run() < 60

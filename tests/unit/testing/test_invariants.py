@@ -14,6 +14,7 @@ import opkit
 from opkit import Settings
 from opkit._core.reconcile.retry import Retry
 from opkit.testing import FakeEventInjector
+from tests.support.sizes import seeds
 
 LIMIT = 2
 
@@ -112,7 +113,8 @@ def history(op, chance, steps=25):
     op.gain_leadership()
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.usefixtures("either_cache")
 def test_invariants_hold(seed):
     """The seed determines the steps, the interleaving and all jitter."""
     world, settings = World(), Settings(retry=Retry(maximum=20))

@@ -12,6 +12,7 @@ from opkit.errors import StartupError
 from opkit.testing import FakeEventInjector, NotSettled, Overlap, disturb
 from opkit.testing._usage import REQUESTS
 from opkit.testing._virtual_time import RealSleep
+from tests.support.sizes import cases, seeds
 
 LIFECYCLE = """
     @kopf.on.create(*THINGS)
@@ -105,7 +106,7 @@ def names(op):
     return [call.handler for call in op.calls()]
 
 
-@pytest.mark.opkit_interleavings(3)
+@pytest.mark.opkit_interleavings(cases(3))
 def test_an_object_goes_through_its_lifecycle(start):
     op, a = start(LIFECYCLE)
     op.drain()
@@ -286,7 +287,7 @@ def test_kopf_meets_watch_faults_and_recovers(start, fault, resource):
     assert (len(op.calls("created")), len(op.calls("updated"))) == (1, 1)
 
 
-@pytest.mark.opkit_interleavings(20)
+@pytest.mark.opkit_interleavings(cases(20))
 def test_kopf_restarts_if_all_its_watches_fail_at_once(start):
     op, a = start(LIFECYCLE)
     op.settle()
@@ -490,7 +491,7 @@ def test_a_missing_crd_is_guessed(start, resource):
     assert op.get(a)["status"]["created"] == 1
 
 
-@pytest.mark.parametrize("seed", [0, 1, 2])
+@pytest.mark.parametrize("seed", seeds(3))
 def test_a_seed_is_repeatable(event_injector, source, seed):
     def run():
         op = event_injector(source(LIFECYCLE, RECONCILE, TIMER, DAEMON), seed=seed)
@@ -506,7 +507,7 @@ def test_a_seed_is_repeatable(event_injector, source, seed):
     assert run() == run() == run()
 
 
-@pytest.mark.opkit_interleavings(3)
+@pytest.mark.opkit_interleavings(cases(3))
 @pytest.mark.parametrize("fault", ["kill", "stop", "cut", "pause"])
 def test_another_replica_takes_over(replicas, source, fault):
     group = replicas(source(LIFECYCLE, TIMER, DAEMON, PEERING), n=2)
@@ -522,7 +523,7 @@ def test_another_replica_takes_over(replicas, source, fault):
     assert len(group.calls("created")) == 1 and group.leader.calls("updated")
 
 
-@pytest.mark.opkit_interleavings(3)
+@pytest.mark.opkit_interleavings(cases(3))
 def test_replicas_survive_random_faults(replicas, source):
     group = replicas(source(LIFECYCLE, RECONCILE, TIMER, DAEMON), n=3)
     a = group.add("things", "a", spec={"n": 1})

@@ -6,9 +6,10 @@ import pytest
 
 import opkit
 from opkit.testing import disturb
+from tests.support.sizes import cases
 
 
-@pytest.mark.opkit_interleavings(3)
+@pytest.mark.opkit_interleavings(cases(3))
 def test_one_replica_survives_random_faults(replicas):
     """The replica is partitioned, paused, killed and restarted while its objects change."""
     registry = opkit.Registry()

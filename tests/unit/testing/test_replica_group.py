@@ -9,6 +9,7 @@ from opkit.testing import ReplicaGroup
 from opkit.testing._failures import NotSettled
 from opkit.testing._replicas.group import Overlap
 from opkit.testing._virtual_time import RealSleep
+from tests.support.sizes import cases
 
 WEBAPPS = ("example.com", "v1", "webapps")
 
@@ -300,7 +301,7 @@ def test_silent_watch_is_restarted(replica_group):
 # Faults that affect all replicas.
 
 
-@pytest.mark.opkit_interleavings(5)
+@pytest.mark.opkit_interleavings(cases(5))
 def test_settle_waits_for_a_watch_request_that_got_no_response(replica_group):
     """The request is lost during a pause, so the change is seen only after the watch times out."""
     replica_group[0].cut(requests=True, replies=False)
@@ -315,7 +316,7 @@ def test_settle_waits_for_a_watch_request_that_got_no_response(replica_group):
     assert copied(replica_group) == "2"
 
 
-@pytest.mark.opkit_interleavings(5)
+@pytest.mark.opkit_interleavings(cases(5))
 def test_replicas_recover_from_an_api_server_outage(replica_group):
     replica_group.api.down(40)
     replica_group.modify(SHOP, {"spec": {"n": 2}})

@@ -9,6 +9,7 @@ import pytest
 
 import opkit
 from opkit.testing import WebhookFailed, disturb
+from tests.support.sizes import cases
 
 V1, ALPHA = ("example.com", "v1", "webapps"), ("example.com", "v1alpha1", "webapps")
 DENIED = 'admission webhook "limit.example.com" denied the request: too many replicas'
@@ -417,7 +418,7 @@ def test_any_replica_responds(on, replicas):
         group.add("webapps", "shop")
 
 
-@pytest.mark.opkit_interleavings(3)
+@pytest.mark.opkit_interleavings(cases(3))
 def test_replicas_converge_through_random_faults(on, replicas):
     rename_size(on)
     limit_replicas(on)

@@ -16,6 +16,7 @@ from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import Added, InMemoryQueue
 from opkit._workqueue.requests import Request
 from opkit.testing._virtual_time import VirtualLoop
+from tests.support.sizes import cases
 
 MODIFIED = frozenset({Trigger.MODIFIED})
 REQUEUE = frozenset({Trigger.REQUEUE})
@@ -496,7 +497,7 @@ histories = st.lists(
 
 
 @pytest.mark.rule("5.9")
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=cases(60))
 @given(histories, st.integers(1, 4), st.integers(0, 3), st.sampled_from(["requeue", "none"]))
 def test_invariants_hold_for_any_request_sequence(history, limit, seed, outcome):
     """Runs never overlap or exceed the limit, and each object runs after its last event."""

@@ -101,7 +101,7 @@ def test_new_object_overtakes_the_initial_lists(app, start, limit, seconds):
     app.handle(owns=OWNED)
     app.seconds = lambda name: seconds
     op = start(limit)
-    names = [f"old{number:03}" for number in range(200)]
+    names = [f"old{number:03}" for number in range(20 * limit)]
     populate(op, names, OWNED)
     op.advance(7.5 * seconds)
     first = list(app.started)

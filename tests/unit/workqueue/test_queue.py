@@ -10,6 +10,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from opkit._core.reconcile.triggers import Trigger
 from opkit._workqueue.queue import Added, InMemoryQueue
 from opkit._workqueue.requests import Request
+from tests.support.sizes import cases
 
 KEYS = st.sampled_from("abcde")
 TRIGGERS = st.sampled_from([Trigger.ADDED, Trigger.MODIFIED, Trigger.REQUEUE, Trigger.RESYNC, Trigger.RETRY])
@@ -136,7 +137,7 @@ class QueueMachine(RuleBasedStateMachine):
 
 
 TestQueueAgainstModel = QueueMachine.TestCase
-TestQueueAgainstModel.settings = settings(max_examples=60, stateful_step_count=40, deadline=None)
+TestQueueAgainstModel.settings = settings(max_examples=cases(60), stateful_step_count=40)
 
 
 def test_cancelled_heap_entries_are_bounded():

@@ -18,6 +18,7 @@ from opkit import schema
 from opkit._apiserver.merging.patches import merge
 from opkit._core.crd.changes import changes
 from opkit._core.crd.models import may_alias_input, read
+from tests.support.sizes import cases
 
 
 class Port(BaseModel):
@@ -161,7 +162,7 @@ def with_strangers(type_, value):
 
 
 @pytest.mark.rule("18.5")
-@settings(max_examples=500, deadline=None)
+@settings(max_examples=cases(500))
 @given(st.data())
 def test_round_trip_patches_only_the_changed_field(data):
     type_, values = data.draw(models())

@@ -11,6 +11,7 @@ from opkit._apiserver.storage.shards import Sharding
 from opkit._endpoints.metrics.samples import read
 from opkit._endpoints.status.explain import UnknownObject, explain_object
 from opkit.testing._replicas.random_faults import disturb
+from tests.support.sizes import cases
 from tests.unit.leaderelection.operators.test_randomized import copy_of, operator
 from tests.unit.leaderelection.operators.test_ring import calls, is_whole, owners, parts, registry, scoped, touch, until
 from tests.unit.leaderelection.operators.test_single import WEBAPPS
@@ -302,7 +303,7 @@ def test_shard_selector_is_sent_only_when_sharding_by_uid(replicas, by):
 # Randomized faults.
 
 
-@pytest.mark.opkit_interleavings(3)
+@pytest.mark.opkit_interleavings(cases(3))
 def test_no_overlap_and_no_missed_change(replicas):
     """Check for no overlap and eventual convergence after two minutes of faults and changing sharding support."""
     handlers = operator()

@@ -7,6 +7,7 @@ import pytest
 
 import opkit
 from opkit.testing._replicas.random_faults import disturb
+from tests.support.sizes import cases
 
 WEBAPPS = ("example.com", "v1", "webapps")
 
@@ -55,13 +56,13 @@ def operator():
 
 
 @pytest.mark.rule("11.9")
-@pytest.mark.opkit_interleavings(3)
+@pytest.mark.opkit_interleavings(cases(3))
 def test_no_overlap_and_no_missed_change(replicas):
     """Check a single leader for no overlap and eventual convergence after two minutes of faults."""
     play(replicas, "single")
 
 
-@pytest.mark.opkit_interleavings(3)
+@pytest.mark.opkit_interleavings(cases(3))
 def test_no_overlap_with_sharding(replicas):
     """Check the same for sharded replicas."""
     play(replicas, "scoped")

@@ -29,6 +29,7 @@ def cache(monkeypatch, unchanged_bodies):
     return Bodies()
 
 
+@pytest.mark.usefixtures("serialized_bodies")
 @given(raw=st.dictionaries(st.text(), JSON, max_size=4))
 def test_body_round_trips_unchanged(raw):
     """Includes key order, large numbers and all of Unicode."""
@@ -64,7 +65,7 @@ def test_replaced_and_removed_bodies_are_released(cache):
     assert seen[-1]() is None
 
 
-def test_unserializable_body_is_stored_as_is():
+def test_unserializable_body_is_stored_as_is(serialized_bodies):
     odd = {"n": object()}
     kept = Bodies()
     kept.add("u", odd)

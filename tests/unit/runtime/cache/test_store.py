@@ -11,6 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 
 from opkit._core.api.protocol import Mark
 from opkit._runtime.cache.store import EVERYONE, ChangeType, Store, describe
+from tests.support.sizes import cases
 
 NAMES = st.sampled_from(["a", "b", "c"])
 
@@ -243,8 +244,8 @@ class StreamedStoreMachine(StoreMachine):
 
 TestStoreAgainstServer = StoreMachine.TestCase
 TestStreamedStore = StreamedStoreMachine.TestCase
-TestStoreAgainstServer.settings = settings(max_examples=60, stateful_step_count=25, deadline=None)
-TestStreamedStore.settings = settings(max_examples=60, stateful_step_count=25, deadline=None)
+TestStoreAgainstServer.settings = settings(max_examples=cases(60), stateful_step_count=25)
+TestStreamedStore.settings = settings(max_examples=cases(60), stateful_step_count=25)
 
 
 @pytest.fixture

@@ -8,9 +8,10 @@ from opkit.testing._connection import ProcessConnection
 from opkit.testing._gates import Gates
 from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
+from tests.support.sizes import cases
 
 WEBAPPS = ("example.com", "v1", "webapps")
-ROUNDS = 1000
+ROUNDS = cases(1000)
 
 
 def said(op, name="shop", kind="webapps"):

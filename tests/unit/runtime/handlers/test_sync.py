@@ -10,6 +10,7 @@ import weakref
 import pytest
 
 import opkit
+from tests.support.sizes import seeds
 from tests.unit.workqueue.backends.group import Group, settings
 
 APPS = ("example.com", "v1", "apps")
@@ -549,7 +550,8 @@ def test_workers_prune_each_others_children(lister, role):
         assert names(group) == ["y", "z"]
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(6))
+@pytest.mark.usefixtures("either_cache")
 def test_children_converge_through_faults_and_restarts(event_injector, lister, seed):
     op, rng = event_injector(lister), random.Random(seed)
     wanted = {}

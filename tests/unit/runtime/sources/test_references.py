@@ -6,6 +6,7 @@ import pydantic
 import pytest
 
 import opkit
+from tests.support.sizes import seeds
 from tests.unit.leaderelection.operators.test_ring import scoped
 from tests.unit.workqueue.backends.group import Group
 
@@ -281,7 +282,8 @@ def test_shards_keep_references_and_children_through_a_handover(replicas, regist
         assert sorted(one.name for one in group.list("configmaps")) == [f"{app}-{n}" for app in apps]
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5))
+@pytest.mark.usefixtures("either_cache")
 def test_every_referrer_ends_with_the_current_state(event_injector, reader, seed):
     op, rng = event_injector(reader), random.Random(seed)
     for step in range(60):

@@ -5,6 +5,7 @@ import contextlib
 import pytest
 
 import opkit
+from tests.support.sizes import seeds
 from tests.unit.workqueue.backends.group import Group
 
 APPS = ("example.com", "v1", "apps")
@@ -158,7 +159,7 @@ def test_an_own_child_that_was_deleted_meanwhile_is_replaced(event_injector, sca
 
 @pytest.mark.rule("13.8")
 @pytest.mark.parametrize("lags", [False, True])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_every_verb_is_reflected_at_once(event_injector, registry, lags, seed):
     seen = []
 

@@ -7,6 +7,7 @@ import pytest
 
 from opkit._core.api.patches import same
 from opkit._runtime.webhooks.mutation import json_patch
+from tests.support.sizes import seeds
 
 pytestmark = pytest.mark.rule("23.4")
 
@@ -32,7 +33,7 @@ def merged(node, patch):
     return {**{key: one for key, one in node.items() if key not in patch}, **changed}
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 def test_json_patch_has_the_effect_of_the_merge_patch(seed):
     rng = random.Random(seed)
     for _ in range(500):

@@ -7,6 +7,7 @@ import pytest
 
 import opkit
 from opkit import Registry, Settings
+from tests.support.sizes import seeds
 from tests.unit.workqueue.backends.group import Group
 
 NAMES = [f"s{number}" for number in range(8)]
@@ -93,6 +94,6 @@ class History:
 
 
 @pytest.mark.rule("19.1")
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_nothing_is_lost_or_run_twice_at_once(seed):
     History(seed).run(60)
