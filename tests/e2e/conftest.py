@@ -12,6 +12,16 @@ from tests.e2e.requirements import assets, kube_version
 
 
 @pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """With `--dist loadgroup`, send the tests that share a package's or a module's server to one worker."""
+    here = Path(__file__).parent
+    for item in items:
+        if here in item.path.parents:
+            shared = "behaviour" if here / "behaviour" in item.path.parents else item.path.stem
+            item.add_marker(pytest.mark.xdist_group(shared))
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
     for marker in item.iter_markers("kube_version"):
         if kube_version() not in SpecifierSet(marker.args[0]):

@@ -1,11 +1,6 @@
-"""
-Compare the embedded server with the newest kube-apiserver on random CRDs, objects and schema changes.
-
-The seeds are fixed; `RANDOM_DEFINITIONS=N` sets the first one.
-"""
+"""Compare the embedded server with the newest kube-apiserver on random CRDs, objects and schema changes."""
 
 import itertools
-import os
 import random
 import re
 
@@ -14,10 +9,10 @@ import pytest
 from tests.integration.behaviour.definitions import CRDS
 from tests.integration.behaviour.verdicts import causes_of, definition_of, same
 from tests.support.client import JSON_PATCH, eventually, unique
+from tests.support.sizes import seeds
 
 from .random_schemas import Maker, smaller
 
-FIRST = int(os.environ.get("RANDOM_DEFINITIONS", "0"))
 # Rounds per test, schemas per round, and the approximate limit on shrinking attempts.
 ROUNDS, FIELDS, ATTEMPTS = 20, 8, 300
 
@@ -145,7 +140,7 @@ def compare(judges, rounds):
 
 
 @pytest.mark.kube_version("==1.37")
-@pytest.mark.parametrize("seed", range(FIRST, FIRST + 5))
+@pytest.mark.parametrize("seed", seeds(5))
 def test_random_schemas_and_objects_match_the_real_server(stages, seed):
     maker = Maker(random.Random(seed))
     rounds = ([maker.field() for _ in range(FIELDS)] for _ in range(ROUNDS))
@@ -153,7 +148,7 @@ def test_random_schemas_and_objects_match_the_real_server(stages, seed):
 
 
 @pytest.mark.kube_version("==1.37")
-@pytest.mark.parametrize("seed", range(FIRST, FIRST + 2))
+@pytest.mark.parametrize("seed", seeds(2))
 def test_random_schema_changes_match_the_real_server(stages, seed):
     maker = Maker(random.Random(seed))
     rounds = ([maker.change() for _ in range(FIELDS)] for _ in range(ROUNDS))

@@ -11,6 +11,8 @@ import signal
 import subprocess
 
 import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
 from opkit.testing._ports import free_port
 from tests.e2e.requirements import unpacked
@@ -59,7 +61,8 @@ class RedisServer:
 
     def ask(self, *command):
         """Run a command and return its reply."""
-        with redis.Redis(port=self.port) as client:
+        # By default, the client retries a refused connection or password for seconds.
+        with redis.Redis(port=self.port, retry=Retry(NoBackoff(), 0)) as client:
             return client.execute_command(*command)
 
     def stop(self, how=signal.SIGTERM):

@@ -10,6 +10,8 @@ from opkit.testing._conformance.backlogs import entry, take, two_clients, uids_o
 from tests.e2e.backlog.postgres_server import PASSWORD, postgres_server
 from tests.e2e.backlog.test_postgres import retrying
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture(scope="module")
 def server():

@@ -14,6 +14,8 @@ from opkit.testing._conformance.backlogs import entry, take, uids_of
 from opkit.testing._ports import free_port
 from tests.e2e.backlog.postgres_server import PASSWORD, postgres_server
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture(scope="module")
 def server():

@@ -14,6 +14,8 @@ from tests.e2e.backlog.postgres_server import postgres_server
 from tests.e2e.backlog.redis_server import redis_server
 from tests.support.client import eventually
 
+pytestmark = pytest.mark.full
+
 HANDLERS = """
 import opkit
 

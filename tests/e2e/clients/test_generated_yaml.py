@@ -11,7 +11,7 @@ from tests.unit.cli.manifests.test_serialization import TEXTS, config_map
 
 
 # No shrinking: each example starts a process.
-@settings(max_examples=5, deadline=None, phases=[Phase.generate])
+@settings(max_examples=5, phases=[Phase.generate])
 @given(st.lists(TEXTS, min_size=50, max_size=100))
 def test_kubectl_reads_generated_strings_unchanged(texts):
     """kubectl's YAML parser has different rules for what counts as a number."""

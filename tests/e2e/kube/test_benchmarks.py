@@ -7,6 +7,8 @@ import pytest
 from benchmarks.options import Options
 from benchmarks.rows import ROWS
 
+pytestmark = pytest.mark.full
+
 
 @pytest.mark.usefixtures("kube_assets")
 @pytest.mark.parametrize("name", ["steady", "steady-scale"])

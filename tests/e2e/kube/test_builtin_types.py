@@ -4,7 +4,7 @@ import pytest
 
 from .builtin_types import make
 
-pytestmark = pytest.mark.kube_version("==1.37")
+pytestmark = [pytest.mark.full, pytest.mark.kube_version("==1.37")]
 
 
 def test_type_table_matches_the_generator_output(kube):

@@ -14,6 +14,8 @@ import pytest
 from tests.support import ROOT
 from tests.support.client import Api
 
+pytestmark = pytest.mark.full
+
 BLOCKS = re.findall(
     r"^```sh\n(.*?)^```$", (ROOT / "docs/operations/deploying.md").read_text(), re.DOTALL | re.MULTILINE
 )

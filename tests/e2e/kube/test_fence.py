@@ -15,6 +15,8 @@ from opkit._leaderelection.fence_policy import is_refused
 from opkit.errors import ApiError
 from tests.support.client import APPLY, Api, eventually, unique
 
+pytestmark = pytest.mark.full
+
 needs_policies = pytest.mark.kube_version(">=1.30")  # ValidatingAdmissionPolicy
 
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolic"

@@ -10,6 +10,8 @@ from tests.support.client import eventually
 from .audit import Audit, refused, verbs
 from .installation import Installed, Site, at_work
 
+pytestmark = pytest.mark.full
+
 HANDLERS = """
 import kopf
 

@@ -17,6 +17,8 @@ from tests.support.client import Api, eventually
 from .audit import Audit, refused
 from .installation import SAMPLES, Installed, Site, generate
 
+pytestmark = pytest.mark.full
+
 SAMPLE = SAMPLES / "versioned"
 CRD = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/memcacheds.example.com"
 OLD, NEW = (f"/apis/example.com/{version}/namespaces/default/memcacheds" for version in ("v1alpha1", "v1"))

@@ -12,6 +12,8 @@ import pytest
 
 from opkit.testing._kube import KubeServer, KubeServerError
 
+pytestmark = pytest.mark.full
+
 
 def kubectl(server, *args):
     command = ["kubectl", "--kubeconfig", server.kubeconfig, *args]

@@ -5,7 +5,6 @@ import collections
 import contextlib
 import copy
 import json
-import os
 import queue
 import random
 
@@ -13,15 +12,15 @@ import pytest
 
 import opkit
 from tests.support.client import APPLY, JSON_PATCH, eventually
+from tests.support.sizes import SEED, cases
 
 from .apply_variants import ABSENT, BUILT_IN, CUSTOM, METADATA, PART_SCHEMA
 from .conftest import CRDS, GROUP, definition
 
 THINGS = (GROUP, "v1", "things")
-SEED = os.environ.get("OPKIT_APPLY_SEED", "0")
 
-# With nine kinds, that makes 2,250 cases.
-RESTARTS, CASES = 10, 25
+# With nine kinds, a full run has 2,250 cases.
+RESTARTS, CASES = cases(10), 25
 
 
 @pytest.fixture(scope="session")

@@ -102,6 +102,7 @@ def test_changes_during_an_api_server_outage_are_handled_once(own_server, regist
     assert {name[1] for name in names if isinstance(name, tuple)} == {"goes"}
 
 
+@pytest.mark.full
 def test_compacted_resource_version_causes_a_relist(own_server, registry, names):
     api = Api(own_server.url, own_server.token, own_server.certificate)
     api.post(CRDS, definition("things", "Thing")).ok(201)

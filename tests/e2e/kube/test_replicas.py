@@ -68,6 +68,7 @@ def test_partitioned_leader_is_replaced_and_writes_nothing_afterwards(kube, site
         assert first.process.poll() is None
 
 
+@pytest.mark.full
 def test_api_server_outage_longer_than_the_lease_keeps_the_leader(own_server, tmp_path):
     api = Api(own_server.url, own_server.token, own_server.certificate)
     with opened(tmp_path, api, own_server.kubeconfig, "default") as site:

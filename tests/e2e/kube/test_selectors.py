@@ -10,6 +10,8 @@ from opkit._core.config.settings import WatchStrategy
 
 from .conftest import GROUP
 
+pytestmark = pytest.mark.full
+
 THINGS = (GROUP, "v1", "things")
 OBJECTS, FLIPS = 300, 2000
 SELECTORS = {"one": "a=1", "two": "a in (1,2),!c", "three": "b"}

@@ -10,6 +10,8 @@ from tests.support.client import Api, eventually, unique
 
 from .conftest import CRDS, GROUP, Running, Things, definition
 
+pytestmark = pytest.mark.full
+
 COUNT = 60
 GATE = "--feature-gates=ShardedListAndWatch={}"
 

@@ -16,6 +16,8 @@ from opkit.testing._ports import free_port
 from tests.support.client import Api, eventually, unique
 from tests.support.webhook_process import AUTO, WebhookProcess
 
+pytestmark = pytest.mark.full
+
 # The file `days` moves the clock, and the waits are short.
 HANDLERS = """
 import datetime, pathlib
