@@ -6,6 +6,7 @@ import gc
 import ipaddress
 import os
 import re
+import subprocess
 import sys
 from pathlib import Path
 
@@ -51,6 +52,17 @@ def pytest_configure(config):
         suppress_health_check=[hypothesis.HealthCheck.too_slow],
     )
     hypothesis.settings.load_profile("opkit")
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_setupnodes():
+    """Fill the caches of a new environment before the workers start. Each would repeat that, and grow by 260 MB."""
+    programs = [
+        "import kubernetes, hypothesis.strategies as st; kubernetes.client.CoreV1Api; st.text().validate()",
+        "import kopf, opkit.testing._injector",
+    ]
+    for process in [subprocess.Popen([sys.executable, "-c", program]) for program in programs]:
+        process.wait()
 
 
 def pytest_report_header():

@@ -1,5 +1,6 @@
 """Provide a working directory for CLI tests, and restore process-wide state."""
 
+import functools
 import logging
 import sys
 from pathlib import Path
@@ -8,6 +9,7 @@ import click.testing
 import pytest
 
 from opkit._cli import logs, main
+from opkit._cli.manifests import opkit_source
 from opkit._registry import loader
 
 
@@ -65,3 +67,12 @@ def logs_as_before():
 def opkit_command(folder):
     """Return a function that runs `opkit` in this process."""
     return lambda *args: click.testing.CliRunner().invoke(main, args, prog_name="opkit")
+
+
+cached_wheel = functools.cache(opkit_source.build_wheel)
+
+
+@pytest.fixture(autouse=True)
+def one_wheel(monkeypatch):
+    """Build opkit's wheel once per session. It takes longer than the rest of `opkit generate`, and never differs."""
+    monkeypatch.setattr(opkit_source, "build_wheel", cached_wheel)
