@@ -65,10 +65,12 @@ def pytest_xdist_setupnodes():
         process.wait()
 
 
-def pytest_report_header():
+def pytest_report_header(config):
     from tests.support.sizes import IS_FULL, SEED
 
-    return f"randomized tests: OPKIT_TEST_SEED={SEED} OPKIT_TEST_FULL={IS_FULL:d}"
+    own = config.option.hypothesis_seed
+    option = "" if own is None else f" --hypothesis-seed={own}"
+    return f"randomized tests: OPKIT_TEST_SEED={SEED} OPKIT_TEST_FULL={IS_FULL:d}{option}"
 
 
 def pytest_collection_finish():

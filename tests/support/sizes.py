@@ -1,19 +1,20 @@
 """Choose the number of cases and the seed of randomized tests, from OPKIT_TEST_FULL and OPKIT_TEST_SEED."""
 
 import os
+import re
 
 import pytest
 
 
-def number_in(variable):
+def number_in(variable, pattern, expected):
     value = os.environ.get(variable) or "0"
-    if not (value.isascii() and value.isdigit()):
-        raise pytest.UsageError(f"{variable} is {value!r}; set it to a whole number such as 1, or unset it")
+    if not re.fullmatch(pattern, value):
+        raise pytest.UsageError(f"{variable} is {value!r}; set it to {expected}, or unset it")
     return int(value)
 
 
-IS_FULL = bool(number_in("OPKIT_TEST_FULL"))
-SEED = number_in("OPKIT_TEST_SEED")
+IS_FULL = bool(number_in("OPKIT_TEST_FULL", "[01]", "0 or 1"))
+SEED = number_in("OPKIT_TEST_SEED", "[0-9]+", "a whole number such as 7")
 
 
 def cases(full):
@@ -22,5 +23,5 @@ def cases(full):
 
 
 def seeds(full):
-    """Return the seeds for this run."""
-    return range(SEED, SEED + cases(full))
+    """Return the seeds for this run. No two values of OPKIT_TEST_SEED share one."""
+    return range(SEED * full, SEED * full + cases(full))
