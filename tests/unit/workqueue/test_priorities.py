@@ -13,6 +13,7 @@ from opkit._endpoints.status.controllers import snapshots
 from opkit._endpoints.status.objects import row
 from opkit._workqueue.backends.memory import MemoryBacklog
 from opkit.queue import InMemoryQueue
+from tests.support.sizes import IS_FULL
 from tests.unit.leaderelection.operators.test_ring import scoped
 from tests.unit.workqueue.backends.group import Group, settings
 
@@ -101,7 +102,7 @@ def test_new_object_overtakes_the_initial_lists(app, start, limit, seconds):
     app.handle(owns=OWNED)
     app.seconds = lambda name: seconds
     op = start(limit)
-    names = [f"old{number:03}" for number in range(20 * limit)]
+    names = [f"old{number:03}" for number in range(200 if IS_FULL else 20 * limit)]
     populate(op, names, OWNED)
     op.advance(7.5 * seconds)
     first = list(app.started)
