@@ -3,6 +3,7 @@
 import contextlib
 import datetime
 
+from tests.compat import objects
 from tests.support.certificate_site import Site
 
 
@@ -27,11 +28,7 @@ def restore(site, stored):
     site.now = datetime.datetime.fromisoformat(stored["now"])
     for target, body in zip(site.targets, stored["targets"], strict=True):
         site.replace(target, body | {"metadata": {"name": target.name}})
-    secret = stored["secret"]
-    version = int(secret["metadata"]["resourceVersion"])
-    fields = {key: value for key, value in secret.items() if key not in ("apiVersion", "kind")}
-    site.cluster.store.restore(("", "secrets"), fields, version)
-    site.cluster.store.resume(max(site.cluster.store.version, version))
+    objects.restore(site.cluster, {"secrets": [stored["secret"]]})
 
 
 def record_certificates():
