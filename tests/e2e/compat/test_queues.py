@@ -6,7 +6,7 @@ import pytest
 
 from opkit.backlog import End
 from tests.compat import each_release, read_json
-from tests.compat.queues import CONTROLLER, RESOURCE, contents, entries, opened
+from tests.compat.queues import CONTROLLER, RESOURCE, contents, entries, fill, opened
 from tests.e2e.backlog.postgres_server import postgres_server
 from tests.e2e.backlog.redis_server import redis_server
 
@@ -49,7 +49,13 @@ def test_released_redis_queue_can_be_used(release, tmp_path):
         for command in stored["commands"]:
             server.ask(*command)
         asyncio.run(check(server.url, stored))
-        # Old workers reject a queue with another format version.
-        for _, key, *values in stored["commands"]:
-            if key.endswith(":format"):
-                assert [server.ask("GET", key).decode()] == values
+
+
+def test_new_redis_queue_has_the_format_key_that_old_workers_check(release, tmp_path):
+    stored = read_json(release / "redis.json")
+    # A release without the key has format 1.
+    recorded = {key: values[0] for _, key, *values in stored["commands"] if key.endswith(":format")}
+    with redis_server(tmp_path) as server:
+        asyncio.run(fill(server.url))
+        found = {key.decode(): server.ask("GET", key).decode() for key in server.ask("KEYS", "*:format")}
+    assert found == (recorded or {"{opkit}:format": "1"})
