@@ -676,11 +676,21 @@ def test_a_task_that_outlives_a_crashed_operator_does_not_run_in_a_later_test(ca
     assert not ended
 
 
-@pytest.mark.parametrize("sample", ["database", "from_kopf", "versioned", "with_kubernetes_client", "with_pykube"])
-def test_a_closed_injector_is_released(sample, caplog):
+@pytest.mark.parametrize(
+    "handlers",
+    [
+        "database/handlers.py",
+        "from_kopf/kopf_handlers.py",
+        "versioned/handlers.py",
+        "with_kubernetes_client/handlers.py",
+        "with_pykube/handlers.py",
+    ],
+)
+def test_a_closed_injector_is_released(handlers, caplog):
     caplog.set_level("CRITICAL")  # log records would keep the operator alive
-    with FakeEventInjector(ROOT / "samples" / sample / "handlers.py") as op:
-        for file in sorted((ROOT / "samples" / sample / "manifests").glob("*.yaml")):
+    path = ROOT / "samples" / handlers
+    with FakeEventInjector(path) as op:
+        for file in sorted(path.parent.glob("manifests/*.yaml")):
             if "CustomResourceDefinition" not in file.read_text():  # the injector finds these itself
                 op.apply(file)
         op.advance(10)
