@@ -15,6 +15,8 @@ from tests.support.client import eventually
 from .audit import Audit, refused, verbs
 from .installation import SAMPLES, Installed, Site, generate
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture(scope="module")
 def site(kube_assets, tmp_path_factory):
@@ -134,7 +136,6 @@ def test_leader_election_works_with_namespaced_rbac(site, mode, tmp_path):
 
 @pytest.mark.parametrize("options", [(), ("--leader-election", "scoped", "--metrics-tls", "/tls", "-n", "default")])
 @pytest.mark.smoke
-@pytest.mark.full
 def test_kubectl_diff_is_empty_after_apply(site, options, tmp_path):
     handlers = shutil.copy(SAMPLES / "minimal" / "handlers.py", tmp_path)
     text = generate("all", handlers, *options)
@@ -182,7 +183,6 @@ def zone_of(name):
 """
 
 
-@pytest.mark.full
 def test_two_installations_with_cluster_scoped_kinds(kube, tmp_path):
     """The first one still has all that it needs after the second one is applied."""
     site, project = Site(kube), tmp_path / "project"
