@@ -17,8 +17,9 @@ from opkit._core.reconcile.report import Call, Outcome
 from opkit._core.timing.clock import LoopClock
 from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._registry.registry import Registry
-from opkit._runtime.handlers.invoker import Invoker, Pool
+from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import current_run
+from opkit._runtime.handlers.threads import Pool
 from opkit._runtime.manager.leadership import GiveUp
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.operator import Operator

@@ -335,7 +335,7 @@ class ParallelSettings(Group):
     """Seconds before an object that changed during its reconcile is requeued, with `REQUEUE_AFTER_DELAY`."""
 
     threads: int | None = None
-    """The number of threads for synchronous handlers; `None` means as many as `limit`."""
+    """The number of threads for the synchronous handlers of each resource; `None` means as many as `limit`."""
 
 
 @dataclasses.dataclass(eq=False, repr=False)

@@ -11,24 +11,23 @@ A child process that a function forks exits when that function ends. Otherwise i
 from __future__ import annotations
 
 import asyncio
-import collections
-import concurrent.futures
-import contextvars
-import functools
 import inspect
 import itertools
+import logging
 import os
 import re
 import sys
 import traceback
 import types
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable
 from typing import Any, TypeVar, cast
 
+from opkit._core.api.body import reference
 from opkit._registry.declarations.binding import PreservedArguments, preserved_arguments
 from opkit._registry.declarations.signature import wraps_async
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.run import ObjectSource, Run, Source, current_run, typed_values
+from opkit._runtime.handlers.threads import ExecutorCalls, Pool, Threads, wait_for_threads
 
 
 def exit_if_forked(process: int) -> None:
@@ -62,80 +61,10 @@ def _status(error: BaseException | None) -> int:
 
 T = TypeVar("T")
 
-# Threads for startup handlers, polls and probes. They mostly wait for the network, so they may outnumber the cores.
-_ACTIVITIES = 16
+logger = logging.getLogger("opkit.objects")
 
-# Threads for each webhook handler.
-_WEBHOOKS = 32
-
-
-class Threads:
-    """Run functions in a fixed number of lazily started threads."""
-
-    def __init__(self, size: int | Callable[[], int], prefix: str) -> None:
-        """Create the pool. `size` may be a function, because the settings are not final until the first call."""
-        self._size = size
-        self._prefix = prefix
-        self._executor: concurrent.futures.ThreadPoolExecutor | None = None
-        self._working: dict[asyncio.Future[Any], str] = {}
-
-    def start(self, function: Callable[[], Any], what: str) -> asyncio.Future[Any]:
-        """
-        Call a function in a thread, with the caller's context. `what` is its display name while it runs.
-
-        Await the future through `asyncio.shield`: a cancelled future would count as done while its thread still runs.
-        """
-        if self._executor is None:
-            size = self._size if isinstance(self._size, int) else self._size()
-            self._executor = concurrent.futures.ThreadPoolExecutor(size, thread_name_prefix=self._prefix)
-        call = functools.partial(contextvars.copy_context().run, function)
-        future = asyncio.get_running_loop().run_in_executor(self._executor, call)
-        self._working[future] = what
-        future.add_done_callback(self._end)
-        return future
-
-    def _end(self, future: asyncio.Future[Any]) -> None:
-        self._working.pop(future, None)
-        if not future.cancelled():
-            future.exception()  # mark it as retrieved: the caller may no longer be waiting
-
-    def working(self) -> list[str]:
-        """Return the display names of the functions that are running in this pool's threads."""
-        return list(self._working.values())
-
-    async def wait(self, within: float) -> None:
-        """Wait up to `within` seconds for the running functions to finish."""
-        if self._working:
-            await asyncio.wait(set(self._working), timeout=within)
-
-    def close(self) -> None:
-        """Shut down the pool without waiting for running functions."""
-        if self._executor is not None:
-            self._executor.shutdown(wait=False, cancel_futures=True)
-
-
-class Pool:
-    """
-    Own the operator's thread pools, which are separate so that polls, probes and webhooks never wait for reconciles.
-    """
-
-    def __init__(self, handlers: int | Callable[[], int]) -> None:
-        self.handlers = Threads(handlers, "opkit-handler")
-        self.activities = Threads(_ACTIVITIES, "opkit-activity")
-        # One pool each, so that a handler that hangs, or waits for a conversion, can't block the others.
-        self.webhooks: dict[Handler, Threads] = collections.defaultdict(lambda: Threads(_WEBHOOKS, "opkit-webhook"))
-
-    def _all(self) -> list[Threads]:
-        return [self.handlers, self.activities, *self.webhooks.values()]
-
-    def working(self) -> list[str]:
-        """Return the display names of the functions that are running in any thread pool."""
-        return [name for threads in self._all() for name in threads.working()]
-
-    def close(self) -> None:
-        """Shut down all pools without waiting for running functions."""
-        for threads in self._all():
-            threads.close()
+# Seconds for a handler to end after its timeout, or for its threads to end after the handler, before that is logged.
+_OVERDUE = 0.25
 
 
 def call_in_thread(function: Callable[..., Any], arguments: dict[str, Any]) -> Any:
@@ -192,15 +121,20 @@ class Invoker:
         Call a handler, and return its result or raise its exception.
 
         Raises `TimeoutError` after `timeout` seconds. An async handler is cancelled at that point. A synchronous one is
-        signalled through `stopping` and awaited, because its thread still works on the object.
+        signalled through `stopping` and awaited, because its thread still works on the object. So is a function that
+        an async handler has passed to an executor.
         """
         function = handler.resolve()
+        overdue: asyncio.TimerHandle | None = None
         if isinstance(source, Run):
             source.handler = handler
             # Set in this task's context, so that log lines from the handler and its thread name the object.
             current_run.set(source)
             self._runs.add(source)
+            if timeout is not None:
+                overdue = _warn_later(timeout + _OVERDUE, source, f"has exceeded its timeout of {timeout:g} s")
         process = os.getpid()
+        executor_calls = ExecutorCalls(self.pool.webhooks.executor(handler) if source.is_webhook else None)
         try:
             arguments = self._bind(handler, source)
             if not handler.is_async:
@@ -220,7 +154,37 @@ class Invoker:
         finally:
             if os.getpid() != process:
                 exit_if_forked(process)
-            self._runs.discard(source)
+            try:
+                if running := executor_calls.close(include_unawaited=isinstance(source, Run)):
+                    await self._outlast(running, handler, source, is_timed=overdue is not None)
+            finally:
+                self._runs.discard(source)
+                if overdue is not None:
+                    overdue.cancel()
+
+    async def _outlast(
+        self, running: Collection[asyncio.Future[Any]], handler: Handler, source: Source, *, is_timed: bool
+    ) -> None:
+        """Count the threads that a handler has left behind as its own. A run also waits for them."""
+        for future in running:
+            self._threads_of(handler, source)[0].add(future, _name_of(handler, source))
+        if not isinstance(source, Run):
+            return
+        if sys.exception() is not None:
+            source.stop()
+        overdue = None if is_timed else _warn_later(_OVERDUE, source, "has ended, but left a function in a thread")
+        try:
+            await wait_for_threads(running, source.stop)
+        finally:
+            if overdue is not None:
+                overdue.cancel()
+
+    def _threads_of(self, handler: Handler, source: Source) -> tuple[Threads, Hashable]:
+        """Return the pool for a handler call, and the key of its threads in that pool."""
+        if isinstance(source, Run):
+            return self.pool.handlers, source.resource.kind_key
+        # A webhook that hangs, or waits for a conversion, must not block the others.
+        return (self.pool.webhooks, handler) if source.is_webhook else (self.pool.activities, None)
 
     async def call_hosted(self, name: str, call: Callable[[], Awaitable[T]]) -> T:
         """Make one call of the hosted kopf handler `name`. Tests override this to pause the call."""
@@ -313,13 +277,9 @@ class Invoker:
             # A webhook request may time out while it waits for a thread.
             return None if is_abandoned else call_in_thread(function, arguments)
 
-        if isinstance(source, Run):
-            where = f"{source.namespace}/{source.name}" if source.namespace else source.name
-            future = self.pool.handlers.start(call, f"{handler.name} on {where}")
-        else:
-            # After a cancellation the thread keeps running, and stays listed under this name.
-            threads = self.pool.webhooks[handler] if source.is_webhook else self.pool.activities
-            future = threads.start(call, source.what or handler.name)
+        # After a cancellation the thread keeps running, and stays listed under its name.
+        threads, key = self._threads_of(handler, source)
+        future = threads.start(call, _name_of(handler, source), key)
         try:
             if isinstance(source, Run):
                 return await _await_thread_with_timeout(future, source, timeout)
@@ -332,6 +292,29 @@ class Invoker:
             is_abandoned = source.is_webhook
             future.add_done_callback(_close_coroutine)
             raise
+
+
+def _name_of(handler: Handler, source: Source) -> str:
+    """Return the display name of a handler call."""
+    if isinstance(source, Run):
+        return f"{handler.name} on {reference(source.raw)}"
+    return source.what or handler.name
+
+
+def _warn_later(delay: float, run: Run, problem: str) -> asyncio.TimerHandle:
+    """Schedule a warning that a run is still active, and set its `stopping` argument then."""
+
+    def warn() -> None:
+        run.stop()
+        logger.warning(
+            "%s %s, and can't be interrupted. The object is not reconciled again until that work ends; give blocking "
+            "calls a timeout of their own.",
+            run.handler.name,
+            problem,
+            extra=run.log_fields(),
+        )
+
+    return asyncio.get_running_loop().call_later(delay, warn)
 
 
 def _is_outside_coroutines(error: BaseException) -> bool:
@@ -387,15 +370,6 @@ async def _await_if_needed(result: Any) -> Any:
 
 
 async def _await_thread(future: asyncio.Future[Any], run: Run) -> Any:
-    """
-    Await a handler's thread. If cancelled, set the handler's `stopping` flag and keep waiting until a second
-    cancellation.
-
-    Waiting keeps the object locked for as long as the thread works on it.
-    """
-    try:
-        return await asyncio.shield(future)
-    except asyncio.CancelledError:
-        run.stop()
-        await asyncio.wait({future})
-        raise
+    """Await a handler's thread, which keeps the object locked for as long as the thread works on it."""
+    await wait_for_threads([future], run.stop)
+    return future.result()

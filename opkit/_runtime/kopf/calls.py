@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from typing import Any, NamedTuple
 
 import kopf
@@ -14,6 +14,7 @@ from opkit._core.reconcile.report import Call, Outcome
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import KopfHandler
+from opkit._runtime.handlers.threads import ExecutorCalls
 from opkit._runtime.kopf.executor import has_progress
 from opkit._runtime.kopf.finalizers import FinalizerGuard
 from opkit._runtime.kopf.tasks import Tasks, adopting
@@ -120,11 +121,28 @@ class Calls:
     async def _call(self, running: Running, invoke: Wrapper, tasks: Tasks) -> Any:
         key = object()
         self._running[key] = running
+        executor_calls = ExecutorCalls()
         try:
             with adopting(tasks):
                 return await self._intercept(running.handler.name, invoke)
         finally:
-            del self._running[key]
+            try:
+                if threads := executor_calls.close(include_unawaited=False):
+                    await _outlast(threads)
+            finally:
+                del self._running[key]
+
+
+async def _outlast(threads: Collection[asyncio.Future[Any]]) -> None:
+    """Wait for a handler's functions in threads despite any cancellation, as kopf does for a synchronous handler."""
+    cancellation: asyncio.CancelledError | None = None
+    while not all(thread.done() for thread in threads):
+        try:
+            await asyncio.wait(threads)
+        except asyncio.CancelledError as error:
+            cancellation = error
+    if cancellation is not None:
+        raise cancellation
 
 
 async def _without_stray_cancellation(invoke: Wrapper) -> Any:

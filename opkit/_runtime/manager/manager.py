@@ -32,9 +32,10 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import Handler
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
-from opkit._runtime.handlers.invoker import Invoker, Pool
+from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Source
 from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.handlers.threads import Pool, intercept_executor_calls
 from opkit._runtime.handlers.values import Memo
 from opkit._runtime.manager.leadership import GiveUp, LeadershipManager
 from opkit._runtime.manager.watches import Watches
@@ -329,6 +330,7 @@ class Manager:
         Raises `StartupError`, `CredentialsError`, `LeadershipLost`, or `ApiError` with status 401 if the credentials
         are rejected.
         """
+        intercept_executor_calls()
         try:
             await self._run()
         except Stopped:

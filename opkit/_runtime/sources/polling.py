@@ -20,7 +20,7 @@ import logging
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from opkit._core.api.body import Raw, metadata, reference
+from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.backoff import TokenBucket, exponential
 from opkit._registry.plan.parts import Poll
@@ -393,5 +393,8 @@ class Poller:
             source = Source(self.name, **arguments)
         else:
             source = ObjectSource(raw, self._served.resource, f"{self.name} on {reference(raw)}", **arguments)
+        is_retry = raw is not None and self._schedules[identity(raw)].failures > 0
+        if is_retry and source.what in runtime.invoker.pool.activities.working():
+            raise TimeoutError("its previous call is still running in a thread; give blocking calls a timeout")
         source.calls = calls
         return await runtime.invoker.call(handler, source)

@@ -10,8 +10,9 @@ import pytest
 import opkit
 from opkit import Settings
 from opkit._registry.plan.parts import Handler
-from opkit._runtime.handlers.invoker import Invoker, Pool
+from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, Source
+from opkit._runtime.handlers.threads import Pool
 from opkit._runtime.handlers.values import Stopping
 
 

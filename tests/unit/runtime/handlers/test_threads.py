@@ -6,7 +6,8 @@ import threading
 
 import pytest
 
-from opkit._runtime.handlers.invoker import Threads, call_in_thread
+from opkit._runtime.handlers.invoker import call_in_thread
+from opkit._runtime.handlers.threads import Threads
 
 
 def test_unawaited_failure_is_not_reported_to_the_event_loop():
