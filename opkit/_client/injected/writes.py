@@ -40,6 +40,8 @@ class ClientWrite:
     namespace: str | None
     name: str | None
     subresource: str | None
+    payload: Any = dataclasses.field(default=None, repr=False)
+    """The request body, as the client library has it: decoded or as text."""
     began: float = dataclasses.field(default_factory=time.monotonic)
     is_confirmed: bool = False
     """Whether the API server confirmed the write. If not, the write may or may not have been applied."""
@@ -108,7 +110,7 @@ def parse_write(
     if options.get("dryRun"):
         return None
     resource = Resource(found["group"] or "", found["version"], found["plural"], namespaced=bool(found["namespace"]))
-    return ClientWrite(verb, resource, found["namespace"], found["name"], found["subresource"])
+    return ClientWrite(verb, resource, found["namespace"], found["name"], found["subresource"], body)
 
 
 def _decode_object(body: Any) -> Raw:

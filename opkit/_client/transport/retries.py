@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from opkit._core.api.body import metadata
@@ -20,6 +21,13 @@ def has_unknown_outcome(error: ApiError) -> bool:
         return False
     # A 5xx can come from a proxy or an etcd timeout, after the write. Losing leadership aborts requests in flight.
     return error.status == 0 or error.status >= 500 or is_not_leading(error)
+
+
+def is_transient(error: ApiError) -> bool:
+    """Return whether a request that failed with this error may succeed later, unchanged or with a newer version."""
+    if error.status == 500 and re.search("too large|larger than max", error.message):
+        return False  # etcd's size limit
+    return error.status in (0, 401, 408, 409, 429) or error.status >= 500 or is_not_leading(error)
 
 
 def is_version_on_create(error: ApiError) -> bool:

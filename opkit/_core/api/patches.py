@@ -64,6 +64,20 @@ def accounts_for_changes(write: Any, old: Any, new: Any) -> bool:
     return not _differ_outside(named, old, new)
 
 
+def with_written_fields(body: Any, write: Any, response: Any) -> Any:
+    """Return a copy of a body in which the fields that `write` sets have their values from the write's response."""
+    return _copied(_named_by_operations(write) if isinstance(write, list | tuple) else _named(write), body, response)
+
+
+def _copied(named: dict[str, Any], old: Any, new: Any) -> Any:
+    if named is _ALL or not isinstance(new, dict | None):
+        return new
+    before, after = (side if isinstance(side, dict) else _NOTHING for side in (old, new))
+    fields = before | {key: _copied(below, before.get(key), after.get(key)) for key, below in named.items()}
+    fields = {key: value for key, value in fields.items() if value is not None or key not in named}
+    return fields if fields or new is not None else None
+
+
 # The fields of a write form a tree of dicts, in which `_ALL` marks a whole subtree.
 _ALL: dict[str, Any] = {}
 _STAMPS = {"resourceVersion": _ALL, "generation": _ALL, "managedFields": _ALL}

@@ -297,10 +297,10 @@ class WatchSettings(Group):
     chunk_size: int = 500
     """The number of objects to request per page when listing a resource."""
 
-    cached_first_list: bool = True
+    cached_first_list: bool = False
     """
-    Serve the first list from the API server's watch cache; newer changes follow immediately. If false, the server reads
-    the list from etcd, which takes several times as long.
+    Accept a possibly outdated first list from the API server's watch cache, which is faster before Kubernetes 1.31.
+    Handlers may then be called with states that the previous process has already handled, and repeat their work.
     """
 
     reconnect_backoff: float = 1.0

@@ -12,6 +12,7 @@ The watch resumes from the last resource version if it can, and relists otherwis
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import dataclasses
 import logging
@@ -115,6 +116,8 @@ class Reflector:
         self._problem: str | None = None
         self._lists = 0
         self._watches = 0
+        self._interruption: asyncio.Timeout | None = None
+        self._must_relist = False
 
     @property
     def is_synced(self) -> bool:
@@ -128,15 +131,38 @@ class Reflector:
     async def run(self) -> None:
         """List and watch until cancelled."""
         while True:
-            started, has_events = self._clock.now(), False
-            try:
-                has_events = await self._connect()
-            except ApiError as error:
-                await self._fail(error, self._clock.now() - started)
-            except Exception as error:
-                logger.exception("The watch of %s failed with an unexpected error.", self.scope)
-                await self._fail(ApiError(str(error), status=500), self._clock.now() - started)
-            else:
+            if self._must_relist:
+                self._must_relist, self._version = False, None
+            with contextlib.suppress(TimeoutError):  # `relist` has interrupted the attempt
+                async with asyncio.timeout(None) as self._interruption:
+                    try:
+                        await self._attempt()
+                    finally:
+                        self._interruption = None
+
+    def relist(self) -> None:
+        """Abandon the current request or backoff, and list again. Nothing more from that request reaches the cache."""
+        self._must_relist, self._nothing_seen, self._is_list_incomplete = True, False, True
+        if self._interruption is not None:
+            self._clock.call_at(self._clock.now(), self._interrupt)
+
+    def _interrupt(self) -> None:
+        if self._must_relist and self._interruption is not None:
+            self._interruption.reschedule(0)
+            self._interruption = None
+
+    async def _attempt(self) -> None:
+        """Connect once, and wait for the backoff when the connection has ended."""
+        started = self._clock.now()
+        try:
+            has_events = await self._connect()
+        except ApiError as error:
+            await self._fail(error, self._clock.now() - started)
+        except Exception as error:
+            logger.exception("The watch of %s failed with an unexpected error.", self.scope)
+            await self._fail(ApiError(str(error), status=500), self._clock.now() - started)
+        else:
+            if not self._must_relist:
                 await self._end(self._clock.now() - started, has_events)
 
     async def _connect(self) -> bool:
@@ -151,7 +177,7 @@ class Reflector:
             self._stats.lists += 1
         else:
             self._watches += 1
-        # A stale list from the server's cache is safe only while our cache is empty. Try it only once, because the
+        # Even if the user accepts a stale list, our cache must not go back in time. Try it only once, because the
         # server's cache may be the cause of a failure.
         cached = self._settings.cached_first_list and self._nothing_seen and not self._backoff.failures
         async with contextlib.aclosing(
@@ -160,6 +186,8 @@ class Reflector:
             )
         ) as batches:
             async for batch in batches:
+                if self._must_relist:
+                    break
                 self._last_sign = self._clock.now()
                 if batch is not Mark.BEGIN_LIST:  # this mark precedes the request
                     self._problem = None

@@ -8,7 +8,6 @@ order. Changes in between arrive with the list.
 
 from __future__ import annotations
 
-import asyncio
 import dataclasses
 import logging
 from collections.abc import Callable, Sequence
@@ -57,8 +56,7 @@ class ShardedReflector(Reflector):
         """The shards whose objects the current list request asks for."""
         self._failed_shards = _NOTHING
         """The shards whose objects could not be listed. Reconciles no longer wait for their cache to sync."""
-        self._is_listing = False
-        self._interruption: asyncio.Timeout | None = None
+        self._is_connected = self._is_listing = False
         self._is_selector_rejected = False
         """
         Whether the API server has rejected the `shardSelector` parameter, so that all objects are requested instead.
@@ -84,28 +82,21 @@ class ShardedReflector(Reflector):
         self._failed_shards &= wanted
         if self._listed_shards is not None:
             self._listed_shards &= wanted
-        if not (self._is_listing or self._is_complete) and self._interruption is not None:
-            self._interruption.reschedule(asyncio.get_running_loop().time())
-            self._interruption = None
+        if self._is_connected and not (self._is_listing or self._is_complete):
+            self.relist()
 
     @property
     def _is_complete(self) -> bool:
         return self._listed_shards is not None and self.shard_filter.wanted <= self._listed_shards
 
     async def _connect(self) -> bool:
-        while True:
-            if not self._is_complete:
-                self._version = None
-            interruption = asyncio.timeout(None)
-            try:
-                async with interruption:
-                    self._interruption = interruption
-                    return await super()._connect()
-            except TimeoutError:
-                if not interruption.expired():
-                    raise
-            finally:
-                self._interruption, self._is_listing = None, False
+        if not self._is_complete:
+            self._version = None
+        self._is_connected = True
+        try:
+            return await super()._connect()
+        finally:
+            self._is_connected = self._is_listing = False
 
     def _next_scope(self) -> WatchScope:
         shard_filter, fields = self.shard_filter, self.scope.field_selector
@@ -122,8 +113,6 @@ class ShardedReflector(Reflector):
         elif self._just_listed and self._sent is not None and not isinstance(batch, Mark) and batch:
             self._note_shard_info("shardInfo" in batch[-1][1]["metadata"])
         has_events = super()._forward_batch(batch)
-        if not self._listed_shards:
-            self._nothing_seen = True  # the cache is empty, so a stale list is safe
         if batch is Mark.END_LIST:
             self.adjust()
         return has_events

@@ -25,6 +25,8 @@ from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.protocol import Batch, EventType, Mark, WatchEvent
 from opkit._core.api.watch import cached_metadata
 from opkit._runtime.cache.applied_fields import AppliedFields
+from opkit._runtime.cache.freshness import Freshness
+from opkit._runtime.cache.progress import version_number
 
 OPEN = 1_000
 """
@@ -144,6 +146,8 @@ class Change:
     """Whether the object still exists, and only stopped matching the controller's selector."""
     listed: bool = False
     """Whether an initial list found the object, so that nothing is known to have changed."""
+    precedes_takeover: bool = False
+    """Whether a deletion may have happened while another replica was responsible for the object."""
 
 
 EVERYONE: Origin = ("*", "")
@@ -159,10 +163,19 @@ class _OwnWrites:
     """
 
     expected: list[tuple[str, Origin | None, Raw]]
+    precede_list: bool = False
+    """Whether all responses arrived before the last list began, so that the list includes the writes."""
 
     @property
     def latest(self) -> Raw:
         return self.expected[-1][2]
+
+    def after_list(self, listed: Raw) -> list[tuple[str, Origin | None, Raw]]:
+        """Return the writes that are newer than a listed body, because they were sent while the list was under way."""
+        # A list that began later is newer even if its resource version is lower, as after a restore of etcd.
+        if self.precede_list or (number := version_number(listed)) is None:
+            return []
+        return [one for one in self.expected if (version_number(one[2]) or 0) > number]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -202,6 +215,7 @@ class Store:
         self.keeps_applied_fields = False
         """Whether to keep which fields of each owned object were applied, so that no-op applies can be skipped."""
         self._applied = AppliedFields()
+        self.freshness = Freshness()
 
     def get(self, uid: str) -> Raw | None:
         """
@@ -240,8 +254,16 @@ class Store:
         Without a name, exclude all objects in the namespace.
         """
         if self.keeps_applied_fields:
-            keys = [(namespace, name)] if name else [key for key in self._uids if namespace in (None, key[0])]
-            self._applied.stale.update(self._uids[key] for key in keys if key in self._uids)
+            self._applied.stale.update(self._named(name, namespace))
+
+    def require(self, name: str | None, namespace: str | None, version: float) -> None:
+        """Record that an object, or without a name all in the namespace, has reached a resource version."""
+        for uid in self._named(name, namespace):
+            self.freshness.require(uid, self.get(uid) or {}, version)
+
+    def _named(self, name: str | None, namespace: str | None) -> list[str]:
+        keys = [(namespace, name)] if name else [key for key in self._uids if namespace in (None, key[0])]
+        return [self._uids[key] for key in keys if key in self._uids]
 
     def outcome(self, uid: str, manager: str) -> bytes | None:
         """Return the digest that `remember_outcome` has stored for an object and a field manager."""
@@ -288,6 +310,8 @@ class Store:
         """Apply a batch of watch events, and return the resulting changes in order."""
         if batch is Mark.BEGIN_LIST:
             self._listing[scope] = set()
+            for own in self._own.values():
+                own.precede_list |= scope in (None, own.latest["metadata"].get("namespace"))
             return []
         if batch is Mark.END_LIST:
             return self._end_list(scope)
@@ -356,6 +380,7 @@ class Store:
             self.outdated.pop(uid, None)
         if type_ == "LISTED":
             self._listing.setdefault(scope, set()).add(uid)
+            self.freshness.taken_over.discard(uid)
         if name in self._writing:
             # Only the response shows whether this is the echo of the write in progress.
             self._writing[name].append((scope, type_, raw))
@@ -414,6 +439,14 @@ class Store:
         If the event has the resource version of such a write, the change is tagged with that write's origin.
         """
         own = self._own[uid]
+        if relisted and (later := own.after_list(raw)):
+            # The list is older than these writes. The watch that follows it delivers their events.
+            first_version, origin, _ = own.expected[0]
+            changes.append(
+                Change(ChangeType.UPDATED, uid, raw, seen, origin=origin if first_version == version else None)
+            )
+            own.expected = later
+            return
         for position, (expected, origin, _) in enumerate(own.expected):
             if expected == version:
                 if relisted:
@@ -455,8 +488,9 @@ class Store:
             self._applied.forget(uid)
 
     def _infer_deletion(self, uid: str) -> Change:
-        seen = self._seen.get(uid)
-        return Change(ChangeType.DELETED, uid, self._forget(uid), seen, final_state_unknown=True)
+        seen, is_old = self._seen.get(uid), uid in self.freshness.taken_over
+        last = self._forget(uid)
+        return Change(ChangeType.DELETED, uid, last, seen, final_state_unknown=True, precedes_takeover=is_old)
 
     def _forget(self, uid: str) -> Raw:
         """Remove an object and return its newest body."""
@@ -464,6 +498,7 @@ class Store:
         own = self._own.pop(uid, None)
         self.outdated.pop(uid, None)
         self._applied.forget(uid)
+        self.freshness.forget(uid)
         meta = raw["metadata"]
         name = (meta.get("namespace"), meta["name"])
         self._uids.pop(name, None)
@@ -533,11 +568,13 @@ class Store:
                 self._remember_creation(uid, version, origin)
             return
         self._applied.stale.discard(uid)
+        self.freshness.forget(uid)
         if version == seen["metadata"].get("resourceVersion"):
             return  # the write changed nothing, so no event will come
         own = self._own.setdefault(uid, _OwnWrites([]))
         if all(version != expected for expected, _, _ in own.expected):
             own.expected.append((version, origin, response))
+            own.precede_list = False
 
     def _remember_creation(self, uid: str, version: str, origin: Origin | None) -> None:
         self._created[uid] = (version, origin)

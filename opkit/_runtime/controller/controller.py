@@ -25,6 +25,7 @@ from opkit._registry.plan.parts import ControllerPlan
 from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import EVERYONE, Change, ChangeType, Store
 from opkit._runtime.cache.view import View
+from opkit._runtime.controller.current_state import LAST_PATCH, CurrentState
 from opkit._runtime.controller.delete_queue import DeleteQueue
 from opkit._runtime.controller.error_condition import ErrorCondition
 from opkit._runtime.controller.failure_events import FailureEvents
@@ -160,6 +161,9 @@ class UncachedReader:
 # A change within this many seconds after a reconcile is assumed to be caused by that reconcile.
 _SELF_TRIGGER_WINDOW = 1.0
 
+# Seconds for which a finished run keeps its object from other processes, in order to deliver its patch.
+_PATCH_BEFORE_HANDOVER = 60.0
+
 _ADDED = frozenset({Trigger.ADDED})
 _MODIFIED = frozenset({Trigger.MODIFIED})
 _FINALIZER = frozenset({Trigger.FINALIZER})
@@ -237,6 +241,7 @@ class Controller:
             self, plan.error_condition, shared.kind.error_conditions, shared.resource, store.get, runtime.clock.wall
         )
         self.results = self._make_results()
+        self.current = CurrentState(shared.resource, store, shared.kind, shared.finalizers, runtime)
         self._reconciler = self._make_reconciler()
         self._reports_refusals = runtime.observer.wants("on_refusal")
         self._shares = runtime.lead.shares
@@ -262,6 +267,7 @@ class Controller:
             random=runtime.random,
             failures=FailureEvents(runtime.events, self.store.get) if runtime.settings.events.failures else None,
             errors=self._errors,
+            unsent=self._shared.kind.unsent,
         )
 
     def _make_reconciler(self) -> Reconciler:
@@ -280,6 +286,7 @@ class Controller:
                 has_error_condition=plan.error_condition is not None,
             ),
             store=self.store,
+            current=self.current,
             view=self.view,
             predicates=self.predicates,
             finalizers=shared.finalizers,
@@ -338,7 +345,7 @@ class Controller:
                 self._report_refusal(_WIRE[change.type], result.by, change.uid, change.body)
         elif change.type is not ChangeType.DELETED:
             self._accept(change)
-        elif self._deletions is not None and not self._is_selected_only_by_others(change):
+        elif self._deletions is not None and not (change.precedes_takeover or self._is_selected_only_by_others(change)):
             self._deletions.add(change)
 
     def _is_late_error(self, change: Change) -> bool:
@@ -503,6 +510,20 @@ class Controller:
             self._deletions.drop_all()
 
     async def _serve(self, request: Request) -> Request | None:
+        """Reconcile an object. Before another process may take it over, try to deliver its unsent patches."""
+        uid = request.key
+        try:
+            again = await self._reconcile(request)
+        except asyncio.CancelledError:
+            await self.current.flush(uid, LAST_PATCH)
+            raise
+        if uid in self._shared.kind.unsent:
+            raw = self.store.get(uid)
+            if raw is None or self._runtime.queue_client is not None or not self.is_ours(raw):
+                await self.current.flush(uid, _PATCH_BEFORE_HANDOVER)
+        return again
+
+    async def _reconcile(self, request: Request) -> Request | None:
         if request.triggers == RESYNC_ONLY:
             request.attempt, request.conflicts = 1, 0  # a resync restarts the attempts
         if self._shares is not None and (raw := self.store.get(request.key)) is not None and not self.is_ours(raw):

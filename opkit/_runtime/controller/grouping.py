@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.writer.writer import WatchedResource
@@ -62,9 +63,9 @@ class WatchedVersions:
         for member in self._members:
             member.end_write(name, namespace, response, origin=origin, created=created)
 
-    def mark_stale(self, name: str | None, namespace: str | None) -> None:
+    def mark_stale(self, name: str | None, namespace: str | None, version: float = UNKNOWN) -> None:
         for member in self._members:
-            member.mark_stale(name, namespace)
+            member.mark_stale(name, namespace, version)
 
     def track(self, found: Sequence[Raw], since: float) -> None:
         for member in self._members:

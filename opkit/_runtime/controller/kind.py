@@ -13,6 +13,7 @@ from typing import Protocol
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions
+from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin, Store
 from opkit._runtime.controller.error_condition import ErrorConditions
 from opkit._runtime.controller.finalizers import FinalizerResults, kopf_finalizer_of
@@ -22,6 +23,7 @@ from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Memo
 from opkit._runtime.observers.decision_log import DecisionLog, OtherWrite
 from opkit._runtime.observers.observer import Observers, Write
+from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._workqueue.coordinator import Coordinator
 
 
@@ -75,6 +77,9 @@ class KindState:
         self.unknown_finalizers = UnknownFinalizers(kopf_finalizer_of(settings))
         self.kopf_leftovers = KopfLeftovers(runtime, self.unknown_finalizers.declared)
         self.error_conditions = ErrorConditions()
+        self.unsent = UnsentPatches(runtime.writer)
+        self.primary_stores: set[Store] = set()
+        """The caches from which the kind's controllers take their objects."""
         self._members: list[WatchedKindVersion] = []
 
     def join(self, member: WatchedKindVersion) -> None:
@@ -89,6 +94,16 @@ class KindState:
     def controllers(self) -> Iterable[KindController]:
         """Return the controllers of all API versions."""
         return (controller for member in self._members for controller in member.controllers)
+
+    def note_seen(self, raw: Raw) -> None:
+        """Record a state that a handler has got, so that no later run gets an older one with that name."""
+        if (version := version_number(raw)) is not None and (name := metadata(raw).get("name")):
+            self.require(name, metadata(raw).get("namespace"), version)
+
+    def require(self, name: str | None, namespace: str | None, version: float) -> None:
+        """Record that a primary object, or without a name all in the namespace, has reached a resource version."""
+        for store in self.primary_stores:
+            store.require(name, namespace, version)
 
     def note_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
         """Add a write to the history of the object of this kind whose reconcile sent it, if it is to another object."""
@@ -122,13 +137,15 @@ class KindState:
             return False
         return (write.name, write.namespace) == (metadata(raw).get("name"), metadata(raw).get("namespace"))
 
-    def forget(self, uid: str, name: str) -> None:
+    def forget(self, uid: str, name: str, *, is_deleted: bool = False) -> None:
         """
         Drop the `memo` and finalizer results of an object that is no longer cached, and archive its `opkit explain`
         history.
         """
         if any(uid in store for store in self._stores()):
             return
+        if is_deleted:  # an object that has moved to another process may return
+            self.unsent.forget(uid)
         self.cleanups.forget(uid)
         self.kopf_leftovers.forget(uid)
         self.decision_log.close(uid, name)

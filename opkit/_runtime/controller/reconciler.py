@@ -1,13 +1,14 @@
 """
 Reconcile one object once.
 
-The reconciler reads the newest cached body, attaches finalizers and calls the reconcile handler. For an object that is
-being deleted, it calls the finalizer handlers instead. It returns a report, and leaves retries to the caller.
+The reconciler gets the object's current state, attaches finalizers and calls the reconcile handler. For an object that
+is being deleted, it calls the finalizer handlers instead. It returns a report, and leaves retries to the caller.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 from collections.abc import Collection
 from contextlib import AbstractAsyncContextManager
@@ -24,8 +25,9 @@ from opkit._registry.plan.parts import Finalizer, Handler
 from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import Store
 from opkit._runtime.cache.view import View
+from opkit._runtime.controller.current_state import CurrentState
 from opkit._runtime.controller.finalizers import Finalizers
-from opkit._runtime.controller.results import UNSENDABLE, Results
+from opkit._runtime.controller.results import Results
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, typed_values
 from opkit._runtime.observers.observer import Observer
@@ -99,6 +101,7 @@ class Reconciler:
         *,
         steps: ReconcilerConfig,
         store: Store,
+        current: CurrentState,
         view: View,
         predicates: PredicateChain,
         finalizers: Finalizers,
@@ -112,6 +115,7 @@ class Reconciler:
         self._controller = controller
         self._steps = steps
         self._store = store
+        self._current = current
         self._view = view
         self._predicates = predicates
         self._finalizers = finalizers
@@ -131,6 +135,14 @@ class Reconciler:
         if (reason := self._store.outdated.get(request.key)) is not None:
             # The cached state may lack a new spec or the start of a deletion.
             return undecodable(reason)
+        try:
+            raw = await self._current.of(raw)
+        except ObjectGone:
+            return skipped("the object is gone")
+        except ApiError as error:
+            refused = _refused("getting the object's current state", error)
+            refused.finalizing = is_deleting(raw)
+            return refused
         if not self._view.matches_all and not self._view.matches(raw):
             return skipped("the selector does not match any more")
         if raw["metadata"].get("deletionTimestamp"):
@@ -215,7 +227,7 @@ class Reconciler:
                 return refused
             if left is None:
                 break
-            raw = left  # the next finalizer sees spec changes made during the deletion
+            raw = self._current.with_unsent(left)  # the next finalizer sees spec changes made during the deletion
             # This handler's patch triggers no other run, but may have made another finalizer's `when=` true.
             pending += [one for one in self._finalizers.inherited(raw) if one not in pending]
         return report
@@ -230,11 +242,7 @@ class Reconciler:
             report.result = success(run.requeue_after)
         if is_settled and self._steps.has_error_condition and report.outcome is Outcome.FAILURE:
             return report
-        try:
-            await self._results.deliver(report)
-        except (ApiError, *UNSENDABLE) as error:
-            # A failed status patch must not block the deletion.
-            self._results.warn(report, "The patch of %s failed: %s", finalizer.handler.name, error)
+        await self._results.send_now(report)
         return report
 
     async def _call_typed(self, handler: Handler, raw: Raw, request: Request) -> Report:
@@ -257,7 +265,7 @@ class Reconciler:
         self, handler: Handler, raw: Raw, request: Request, reason: DeleteReason | None = None, run: Run | None = None
     ) -> Report:
         run = run or self._controller.make_run(raw, request, reason)
-        timeout, started = self._steps.timeout, self._clock.now()
+        timeout, started, subject = self._steps.timeout, self._clock.now(), _subject(run)
         call: Call | None = None
         if self._on_call is not None:
             call = _call_of(handler, run, request.key, started)
@@ -279,6 +287,8 @@ class Reconciler:
                 calls[1] += self._clock.now() - started
                 if call is not None:
                     call.outcome, call.duration = Outcome.CANCELLED, self._clock.now() - started
+                with contextlib.suppress(Exception):  # an invalid model must not replace the cancellation
+                    run.patch._follow_models()
                 raise
             _withdraw_cancellation()
             report = _failed(error, "the handler was cancelled, but not by opkit")
@@ -291,9 +301,12 @@ class Reconciler:
         except BaseException as error:
             # No exception may stop the operator. Even SystemExit only fails this reconcile.
             report = _failed(error, describe(error))
+        finally:
+            if reason is None:  # a delete handler's object is gone, or no longer ours
+                self._results.keep(run, subject)
         report.handler, report.duration = handler.name, self._clock.now() - started
         made = run.__dict__  # holds only the arguments that the handler used
-        report.subject = _subject(run)
+        report.subject = subject
         calls = self._stats.calls[handler.name, report.outcome]
         calls[0] += 1
         calls[1] += report.duration

@@ -12,19 +12,18 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from opkit._core.api.body import identity
-from opkit._core.api.conditions import applied
+from opkit._core.api.conditions import applied, are_changed
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._runtime.controller.error_condition import ErrorCondition, ErrorEdit
 from opkit._runtime.controller.failure_events import FailureEvents
 from opkit._runtime.controller.retry_policy import RetryPolicy, is_free_retry, logger
-from opkit._runtime.writer.delivery import ConditionsEdit, Delivery
+from opkit._runtime.handlers.run import Run
+from opkit._runtime.writer.delivery import UNSENDABLE, ConditionsEdit, Delivery
+from opkit._runtime.writer.unsent import UnsentPatch, UnsentPatches
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, NotFound, describe, is_not_leading, is_permanent, is_temporary, shortened
-
-# The errors caused by a user's patch that is not JSON or has the wrong structure.
-UNSENDABLE = (TypeError, ValueError, RecursionError)
 
 
 class Results:
@@ -44,6 +43,7 @@ class Results:
         random: random.Random,
         failures: FailureEvents | None = None,
         errors: ErrorCondition | None = None,
+        unsent: UnsentPatches | None = None,
     ) -> None:
         """
         Create the result processor. Without `failures`, failed reconciles are logged but no Kubernetes Events are
@@ -58,6 +58,7 @@ class Results:
         self._random = random
         self._failures = failures
         self._errors = errors
+        self._unsent = unsent or UnsentPatches(writer)
         self.last_run: dict[str, float] = {}
         """The time when each object's last reconcile ended, by UID."""
         self.failing: dict[str, str] = {}
@@ -65,6 +66,15 @@ class Results:
         self.invalid: set[str] = set()
         """The UIDs of the failing objects that fail validation against the handler's models."""
         self._has_warned_of_drop = False
+
+    def keep(self, run: Run, subject: Subject) -> None:
+        """Keep the patch and the conditions of a handler call that has just ended, until they are delivered."""
+        made = run.__dict__  # holds only the arguments that the handler used
+        conditions = run.conditions if "conditions" in made and are_changed(run.conditions) else None
+        if made.get("patch") or conditions is not None:
+            origin = (self._controller, identity(run.raw))
+            patch = made.get("patch", {})
+            self._unsent.add(UnsentPatch(subject, run.own_writes, patch, conditions, origin, self._manager))
 
     async def settle(self, request: Request, report: Report) -> Request | None:
         """
@@ -76,6 +86,7 @@ class Results:
             await self._write_with_error(report, edit)
         elif (report.patch is not None or report.conditions is not None) and report.outcome is not Outcome.CANCELLED:
             await self._write(report, self.deliver(report))
+        self._unsent.release(report.subject)
         if report.outcome is Outcome.SUCCESS:
             if self.failing:
                 self._recovered(request.key)
@@ -153,6 +164,14 @@ class Results:
             return False
         return True
 
+    async def send_now(self, report: Report) -> None:
+        """Send a finalizer's patch. A failure is only logged, because it must not block the deletion."""
+        try:
+            await self.deliver(report)
+        except (ApiError, *UNSENDABLE) as error:
+            self.warn(report, "The patch of %s failed: %s", report.handler, error)
+        self._unsent.release(report.subject)
+
     async def deliver(self, report: Report) -> None:
         """
         Send a handler's patch: the status to the status subresource if there is one, and the rest to the object.
@@ -207,6 +226,7 @@ class Results:
             origin=(self._controller, identity(subject.body)),
             manager=self._manager,
             only=subject.body,
+            on_error=functools.partial(self._unsent.note_failure, subject),
         )
 
     async def send_last_patch(self, report: Report, *, lives: bool) -> None:

@@ -20,6 +20,7 @@ from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.config.settings import OnLeave, WatchStrategy
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan.parts import ControllerPlan, Finalizer, ResourcePlan
+from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Change, ChangeType, Origin, Store
 from opkit._runtime.cache.view import View
 from opkit._runtime.controller.controller import Controller, Polls, SharedResourceState
@@ -75,6 +76,8 @@ class ServedResource:
         self._leaving = self._make_leaving() if declared and planned and narrowed else None
         self.terminating: dict[str, str] = {}
         """The deletion timestamp of each object that waits for one of our finalizers, by UID."""
+        self.relist: Callable[[Collection[WatchOptions]], None] = lambda options: None
+        """A function that restarts the watches with these options, and delays reconciles until they have listed."""
         self._swept: set[str | None] = set()
         self._writing: dict[tuple[str | None, str], list[dict[WatchOptions, Store]]] = {}
         kind.join(self)
@@ -112,6 +115,7 @@ class ServedResource:
         controller = Controller(plan, self._shared, self.watch(selector).store, view)
         self.controllers.append(controller)
         self._readers.setdefault(selector, []).append(controller)
+        self.kind.primary_stores.add(controller.store)
 
     def _watch_selector(self, plan: ControllerPlan, alone: bool) -> WatchOptions:
         """Return the label and field selectors of the watch that feeds a controller."""
@@ -275,7 +279,7 @@ class ServedResource:
                 # Last, because the receivers above still need this state.
                 if has_primaries:
                     self._shared.kept.pop(change.uid, None)
-                self.kind.forget(change.uid, reference(change.body))
+                self.kind.forget(change.uid, reference(change.body), is_deleted=True)
             elif readers and change.body["metadata"].get("finalizers"):
                 is_terminating = is_deleting(change.body)
                 if is_terminating and readers[0].is_selected(change.body):
@@ -341,6 +345,8 @@ class ServedResource:
         self, name: str, namespace: str | None, response: Raw | None, *, origin: Origin | None, created: bool
     ) -> None:
         begun = self._writing[namespace, name]
+        if response is None:
+            self.kind.require(name, namespace, UNKNOWN)
         for selector, store in begun.pop().items():
             self._offer(selector, store.end_write(name, namespace, response, origin=origin, created=created))
             # The next reconcile sees the response, possibly before its watch event arrives.
@@ -349,18 +355,21 @@ class ServedResource:
         if not begun:
             self._writing.pop((namespace, name), None)
 
-    def mark_stale(self, name: str | None, namespace: str | None) -> None:
+    def mark_stale(self, name: str | None, namespace: str | None, version: float = UNKNOWN) -> None:
         for store in self.stores.values():
             store.mark_stale(name, namespace)
+        self.kind.require(name, namespace, version)
 
     def track(self, found: Sequence[Raw], since: float) -> None:
         """
-        Report objects that a handler has read or written to the controllers that watch them as secondary objects.
+        Report objects that a handler has read or written to the controllers that watch them.
 
         `since` is the time when the handler's API call started.
         """
         for listeners in self._listeners.values():
             listeners.track(found, since)
+        for raw in found if self.kind.primary_stores else ():
+            self.kind.note_seen(raw)
 
     def trigger(self, name: str, namespace: str | None, after: float, controller: str | None, trigger: Trigger) -> bool:
         """Queue a reconcile of the named object in one controller, or in all, and return whether any queued it."""
@@ -398,11 +407,14 @@ class ServedResource:
 
     def resume(self) -> None:
         """
-        After gaining leadership, reconcile all cached objects, and search for unselected ones that still have
+        After gaining leadership, list and reconcile all objects, and search for unselected ones that still have
         finalizers.
         """
         for controller in self.controllers:
             controller.secondaries.invalidate()
+            controller.store.freshness.taken_over.update(controller.store)
+        if (shares := self._runtime.lead.shares) is None or shares.count(self.resource.kind_name):
+            self.relist(self._readers)
         self.coordinator.wake()
         self.reconcile_all()
         self.kind.kopf_leftovers.check_later()
@@ -439,12 +451,14 @@ class ServedResource:
         Take over the objects whose shard moved to this replica (`is_new` selects them), and reconcile each as if it
         were new.
         """
+        self.relist(self._readers)
         for controller in self.controllers:
             controller.secondaries.invalidate()
             for uid in controller.store:
                 if (raw := controller.store.get(uid)) is not None and is_new(raw):
                     if not self.coordinator.is_running(uid):
                         self.kind.memos.pop(uid, None)
+                    controller.store.freshness.taken_over.add(uid)
                     controller.take(uid)
             controller.raise_new_objects()
         self.kind.kopf_leftovers.check_later()

@@ -27,6 +27,7 @@ from opkit._registry.declarations.arguments import ArgumentGroup, names
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Secondary, Stopping
+from opkit._runtime.writer.own_writes import OwnWrite
 from opkit.errors import ForgottenAwait, InvalidObject
 
 T = TypeVar("T")
@@ -272,6 +273,8 @@ class Run(ObjectSource):
         self.trigger = trigger
         self.reason = reason
         self.tools = tools
+        self.own_writes: list[OwnWrite] = []
+        """The handler's writes to this object through `cluster` and injected clients."""
 
     def names(self) -> Iterable[str]:
         if "errors" in self.__dict__:

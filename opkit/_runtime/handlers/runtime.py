@@ -10,7 +10,7 @@ import random
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from opkit._core.api.body import identity
+from opkit._core.api.body import Raw, identity
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.config.settings import Settings
 from opkit._core.counters import Counters
@@ -63,6 +63,9 @@ class Runtime:
         default_factory=collections.deque
     )
 
+    def __post_init__(self) -> None:
+        self.writer.listeners.append(lambda write, response, origin: _note_own_write(write.body, response))
+
     def record(self, write: ClientWrite) -> None:
         """
         Record an API write that a handler sent with the `kubernetes` or pykube library, so that `secondary()` reflects
@@ -70,6 +73,7 @@ class Runtime:
 
         This is thread-safe.
         """
+        _note_own_write(write.payload, write.response)
         run = current_run.get()
         origin = (run.controller, identity(run.raw)) if run is not None else None
         self._client_writes.append((write, origin))
@@ -103,3 +107,9 @@ class Runtime:
             return function(*args)
 
         return wait_for(call(), self.loop)
+
+
+def _note_own_write(payload: object, response: Raw | None) -> None:
+    """Record a write in the current handler call, if it has changed the handled object."""
+    if payload and response and (run := current_run.get()) is not None and identity(response) == identity(run.raw):
+        run.own_writes.append((payload, response))

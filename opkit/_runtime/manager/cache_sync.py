@@ -2,7 +2,7 @@
 Delay the first reconciles in each namespace until the caches of its secondary resources are synced.
 
 A failed or slow list delays a namespace only for a limited time, and never delays other namespaces. Once its reconciles
-have started, a namespace is not delayed again for as long as it is watched.
+have started, a namespace is delayed again only for the list of its primary objects that follows a takeover.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ class CacheSync:
         self._runtime = runtime
         self._sources: dict[ResourceKey, set[ResourceKey]] = {}
         self._expected: dict[tuple[ResourceKey, WatchScope], asyncio.TimerHandle] = {}
+        self._relisting: set[tuple[ResourceKey, WatchScope]] = set()
         self._settled: set[_CacheKey] = set()
         self._opened: set[_CacheKey] = set()
         self._served: Mapping[ResourceKey, ServedResource] = {}
@@ -52,6 +53,14 @@ class CacheSync:
         if (resource_key, scope.namespace) not in self._settled:
             due = self._runtime.clock.now() + _SYNC_TIMEOUT
             self._expected[resource_key, scope] = self._runtime.clock.call_at(due, self.settle, resource_key, scope)
+
+    def expect_again(self, resource_key: ResourceKey, scope: WatchScope) -> None:
+        """Make the reconciles of a primary resource wait, up to a timeout, until one of its watches has relisted."""
+        if (resource_key, scope) not in self._expected:
+            due = self._runtime.clock.now() + _SYNC_TIMEOUT
+            self._expected[resource_key, scope] = self._runtime.clock.call_at(due, self.settle, resource_key, scope)
+        self._relisting.add((resource_key, scope))
+        self._adjust()
 
     def settle(self, resource_key: ResourceKey, scope: WatchScope) -> None:
         """Stop waiting for a watch's initial list, because it has finished, failed or timed out."""
@@ -93,8 +102,10 @@ class CacheSync:
         together.
         """
         closed: dict[int, set[str | None]] = {}
+        self._relisting &= self._expected.keys()
         for primary, served in self._served.items():
             gates = closed.setdefault(id(served.coordinator), set())
+            gates.update(scope.namespace for resource_key, scope in self._relisting if resource_key == primary)
             if primary not in self._watched:
                 continue  # not served now; its first reconciles wait again when it returns
             for namespace in self._namespaces if served.resource.namespaced else (None,):

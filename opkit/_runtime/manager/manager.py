@@ -5,8 +5,8 @@ Startup calls the startup handlers, freezes the settings, logs in, and starts th
 startup handler that raises `TemporaryError` is retried, as in kopf.
 
 Shutdown stops the watches, closes the queues, and waits for the active reconciles. It then calls the shutdown handlers
-and finishes pending writes (finalizer removals and Events). Only then is the Lease released, so that the next leader
-can't overlap with this one. The connection is closed last. All user code that is running when shutdown begins,
+and finishes pending writes (finalizer removals, patches and Events). Only then is the Lease released, so that the next
+leader can't overlap with this one. The connection is closed last. All user code that is running when shutdown begins,
 including a startup or login handler, shares one grace period (see rule 10.6 in docs/reference/guarantees.md).
 """
 
@@ -32,6 +32,7 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import Handler
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
+from opkit._runtime.controller.current_state import LAST_PATCH
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Source
 from opkit._runtime.handlers.runtime import Runtime
@@ -453,12 +454,20 @@ class Manager:
             await self.kopf.end_tasks(self._stop.remaining)
 
     async def _finish_writes(self) -> None:
-        """Wait for the finalizer removals and Events that the last reconciles caused."""
+        """Wait for the finalizer removals, patches and Events that the last reconciles caused."""
         if self.runtime is None or self.watches is None:
             return
         removals = [removal for served in self.watches for removal in served.finalizers.removals()]
+        patches = [
+            controller.current.flush(uid, LAST_PATCH)
+            for served in self.watches
+            for controller in served.controllers[:1]
+            for uid in served.kind.unsent
+            if controller.is_ours(served.kind.unsent.body_of(uid) or {})
+        ]
         # Flush Events only now, because handlers may post some as they end.
-        await asyncio.gather(self._stop.end(removals, at_least=_LAST_REMOVALS), self.runtime.events.flush(_LAST_EVENTS))
+        events = self.runtime.events.flush(_LAST_EVENTS)
+        await asyncio.gather(self._stop.end(removals, at_least=_LAST_REMOVALS), events, *patches)
 
     async def probe(self) -> dict[str, Any]:
         """Call the user's `@opkit.probe` handlers, and return their results by name."""

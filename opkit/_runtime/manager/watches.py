@@ -226,7 +226,8 @@ class Watches:
         if served is None:
             plans = [plan for plan in self._plan.resources if refers_to(plan.resource, resource_key, resource)]
             kind = self._kinds.setdefault(resource.kind_key, KindState(self._runtime))
-            self._served[resource_key] = ServedResource(resource, plans, self._runtime, kind)
+            served = self._served[resource_key] = ServedResource(resource, plans, self._runtime, kind)
+            served.relist = functools.partial(self._relist, resource_key)
             logger.debug("Serving %s.", resource)
         elif served.resource.shape != resource.shape:
             if served.resource != resource:
@@ -294,6 +295,13 @@ class Watches:
         task = runtime.loop.create_task(stream.run(), name=f"watch of {scope}")
         self._running[watch_key] = _Running(stream, task)
         self._gates.expect(resource_key, scope)
+
+    def _relist(self, resource_key: ResourceKey, options: Collection[WatchOptions]) -> None:
+        """Restart a resource's watches that have these options with a list, and delay its reconciles until then."""
+        for (key, scope), running in self._running.items():
+            if key == resource_key and WatchOptions.of(scope) in options:
+                running.stream.relist()
+                self._gates.expect_again(key, scope)
 
     def _progress(self, watch_key: _WatchKey, served: ServedResource, stream: Reflector) -> None:
         """

@@ -27,6 +27,9 @@ from opkit.errors import ApiError, Conflict, NotFound
 
 logger = logging.getLogger("opkit.objects")
 
+UNSENDABLE = (TypeError, ValueError, RecursionError)
+"""The errors caused by a user's patch that is not JSON or has the wrong structure."""
+
 # Attempts to patch conditions when other clients write concurrently. Each uses a fresh body.
 _TRIES = 4
 
@@ -56,7 +59,10 @@ class Delivery:
         manager: str | None = None,
         only: Raw | None = None,
         seen: float = 0,
+        on_error: Callable[[ApiError], None] = lambda error: None,
     ) -> None:
+        """Create the sender. `on_error` gets the error of each part that `send` fails to deliver."""
+        self._on_error = on_error
         self._writer = writer
         self._resource = resource
         self._only = only
@@ -86,6 +92,7 @@ class Delivery:
             try:
                 lost += _missing(await self._patch_object(rest), rest)
             except ApiError as error:
+                self._on_error(error)
                 failed = error
         if status or conditions is not None:
             try:
@@ -94,6 +101,7 @@ class Delivery:
                 else:
                     lost += await self._patch_conditions(status.get("status") or {}, conditions, fresh)
             except ApiError as error:
+                self._on_error(error)
                 failed = failed or error
         if failed is not None:
             raise failed

@@ -24,13 +24,14 @@ from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_marked
 from opkit._core.api.watch import cached_metadata
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, Origin
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.writer.field_managers import is_last_writer
 from opkit._runtime.writer.no_op_applies import CachedApply
 from opkit._runtime.writer.ownership import ApplyOwnership, ChildWriter
-from opkit.errors import ApiError, NotFound, not_leading
+from opkit.errors import ApiError, Forbidden, NotFound, not_leading
 
 if TYPE_CHECKING:
     from opkit._client.injected.writes import ClientWrite
@@ -115,8 +116,12 @@ class WatchedResource(Protocol):
         self, name: str, namespace: str | None, response: Raw | None, *, origin: Origin | None, created: bool
     ) -> None: ...
 
-    def mark_stale(self, name: str | None, namespace: str | None) -> None:
-        """Record a write whose result the caches don't get. Without a name, it affects the whole namespace."""
+    def mark_stale(self, name: str | None, namespace: str | None, version: float = UNKNOWN) -> None:
+        """
+        Record a write whose result the caches don't get, and the resource version that it has made.
+
+        Without a name, it affects the whole namespace.
+        """
 
     def track(self, found: Sequence[Raw], since: float) -> None:
         """
@@ -317,6 +322,25 @@ class Writer:
                 raise
             raise ObjectGone.was(raw) from error
         if identity(found) != identity(raw):
+            raise ObjectGone.was(raw)
+        return found
+
+    async def refresh(self, resource: Resource, raw: Raw) -> Raw:
+        """Read an object as `fresh` does, and cache the result like the response to a write."""
+        name, namespace, found = metadata(raw)["name"], metadata(raw).get("namespace"), None
+        if (watched := self._watched(resource)) is None:
+            return await self.fresh(resource, raw)
+        watched.begin_write(name, namespace)
+        try:
+            try:
+                found = await self.fresh(resource, raw)
+            except Forbidden:
+                # A watched kind can be listed, even if the operator's role lacks `get`.
+                request = functools.partial(self._cluster.list, resource, namespace, None, f"metadata.name={name}")
+                found = next((one for one in await self.bounded(request) if identity(one) == identity(raw)), None)
+        finally:
+            watched.end_write(name, namespace, found, origin=None, created=False)
+        if found is None:
             raise ObjectGone.was(raw)
         return found
 
@@ -529,7 +553,8 @@ class Writer:
         if watched is None and sent.response is None:
             return
         if watched is not None and (sent.name or sent.verb == "delete"):
-            watched.mark_stale(sent.name, sent.namespace)
+            version = version_number(sent.response) if sent.verb != "delete" else None
+            watched.mark_stale(sent.name, sent.namespace, version or UNKNOWN)
         if sent.is_confirmed and sent.response is None:
             # Don't tie it to the reconcile, or a handler that scales an object and then calls `secondary()` would
             # always fail.

@@ -229,7 +229,9 @@ def test_list_after_a_version_change_is_a_consistent_read(widgets, monkeypatch, 
         return watch(self, scope, since=since, cached=cached, **options)
 
     monkeypatch.setattr(SimulatedCluster, "watch", noted)
-    op = widgets()
+    settings = opkit.Settings()
+    settings.watch.cached_first_list = True
+    op = widgets(settings=settings)
     op.add("widgets", "a", spec={"n": 1})
     op.settle()
     move(op, old_stays)

@@ -515,7 +515,7 @@ def test_patch_from_a_stale_watch_does_not_reach_the_recreated_object(recreated)
     before = len(op.calls())
     op.trigger(new)
     op.drain()
-    assert len(op.calls()) == before + 2  # both ran, one of them for the deleted object
+    assert len(op.calls()) == before + 1  # the other controller finds that its object is gone
     assert 1 not in op.get(new).status.values()
     late.release()
     op.drain()

@@ -379,7 +379,7 @@ def test_write_succeeds_eventually_after_a_request_fault(event_injector, how):
     web = op.add("webapps", "shop")
     op.settle()
     assert op.get(web).status == {"phase": "Ready"}
-    assert len(op.calls()) == {"once": 2, "times": 3, "unreachable": 2, "reply_lost": 2, "delay": 1}[how]
+    assert len(op.calls()) == {"once": 2, "times": 2, "unreachable": 2, "reply_lost": 2, "delay": 1}[how]
 
 
 def test_check_idempotent_reports_a_repeated_write(event_injector):

@@ -113,12 +113,12 @@ def test_watch_resumes_from_the_resource_version_of_the_list(play):
 )
 def test_only_the_first_list_may_be_served_from_the_watch_cache(play, parts, cached):
     """Objects missing from a later, stale list would count as deleted."""
-    assert play(*parts).cached == cached
+    assert play(*parts, settings=WatchSettings(cached_first_list=True)).cached == cached
 
 
 @pytest.mark.rule("1.2")
-def test_cached_first_list_can_be_disabled(play):
-    assert play([*listing("9", "a"), FOR_EVER], settings=WatchSettings(cached_first_list=False)).cached == [False]
+def test_first_list_is_a_consistent_read_by_default(play):
+    assert play([*listing("9", "a"), FOR_EVER]).cached == [False]
 
 
 @pytest.mark.rule("1.1")

@@ -77,7 +77,7 @@ def test_gaining_shards_relists_but_losing_shards_does_not(start, loop):
     want(loop, stream, 1, 2)
     loop.run_until(4)
     assert cluster.connections == [(0, None), (1, None), (3, None)] and stream.known == {1, 2}
-    assert cluster.cached == [True, True, False]
+    assert cluster.cached == [False, False, False]
 
 
 def test_shard_change_does_not_interrupt_a_list_in_progress(start, loop):

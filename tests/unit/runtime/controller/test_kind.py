@@ -25,7 +25,9 @@ class Member:
 
 @pytest.fixture
 def kind(loop):
-    runtime = types.SimpleNamespace(settings=Settings(), clock=LoopClock(loop), observer=Observer(), lead=LeaderState())
+    runtime = types.SimpleNamespace(
+        settings=Settings(), clock=LoopClock(loop), observer=Observer(), lead=LeaderState(), writer=None
+    )
 
     async def make():
         return KindState(runtime)

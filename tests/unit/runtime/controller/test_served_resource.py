@@ -98,7 +98,7 @@ class Kind:
     def __init__(self):
         self.cleanups, self.memos, self.members, self.forgotten = None, {}, [], []
         self.decision_log, self.coordinator, self.observer = self, self, Observer()
-        self.held, self.notes = True, []
+        self.held, self.notes, self.primary_stores = True, [], set()
         self.unknown_finalizers = UnknownFinalizers()
         self.kopf_leftovers = types.SimpleNamespace(note=lambda raw, served: None, check_later=lambda: None)
 
@@ -108,7 +108,13 @@ class Kind:
     def join(self, member):
         self.members.append(member)
 
-    def forget(self, uid, name):
+    def note_seen(self, raw):
+        """Do nothing."""
+
+    def require(self, name, namespace, version):
+        """Do nothing."""
+
+    def forget(self, uid, name, is_deleted):
         self.forgotten.append((uid, name))
 
     def suspend(self):
