@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._apiserver.webhooks import exchange
 from opkit._core.config.settings import Settings
+from opkit._core.crd.status import forget_warnings
 from opkit._core.reconcile.report import Call, Outcome
 from opkit._core.timing.clock import LoopClock
 from opkit._leaderelection.pod_identity import PodIdentity
@@ -106,6 +107,7 @@ class Process:
         self._gates = gates
         self._observers = observers
         self._has_peers = has_peers
+        forget_warnings()  # seeded UIDs repeat between tests
         self._clients = dict(clients or {})
         self._waits: dict[asyncio.Task[Any], None] = {}
         """The tasks that handlers' threads are waiting for in `wait`."""

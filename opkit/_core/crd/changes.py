@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Hashable
 from typing import Any
 
@@ -9,7 +10,8 @@ from opkit._core.api.body import clone
 from opkit._core.crd import models
 from opkit._core.crd.json_schemas import json_schema
 from opkit._core.crd.markers import CONDITIONS, LIST_KEYS
-from opkit._core.crd.structural import StructuralSchema
+from opkit._core.crd.salvage import salvage
+from opkit._core.crd.structural import field_schema, schema_of
 
 Schema = dict[str, Any]
 
@@ -20,7 +22,8 @@ def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any
 
     With `defaults`, fields that `stored` lacks are written with their default, because the server fills in no defaults
     under `status`. Otherwise only explicitly set fields are added. An empty list of conditions is ignored, because the
-    handler's `conditions` argument changes those. Raises `ValueError` for a value that no API server would accept.
+    handler's `conditions` argument changes those. Invalid values that were left out when a status was read are replaced
+    or removed. Raises `ValueError` for a value that no API server would accept.
     """
     type_: Any = type(wanted)
     after = models.written(type_, wanted)
@@ -30,21 +33,43 @@ def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any
     for name in left_alone:
         after.pop(name, None)
     stored = stored if isinstance(stored, dict) else {}
+    cleanup: dict[str, Any] = {}
     try:
         # Compare whole models, because pydantic does not record in-place changes as set fields.
         before = models.written(type_, models.read(type_, stored, ""))
     except models.ModelValidationError:
         before = stored  # possibly written by an older release; overwrite its known fields
+        if defaults:
+            # Compare a status with what the handler received. A user's serializer may fail on that partial model.
+            with contextlib.suppress(Exception):
+                found = salvage(type_, stored)
+                before = models.written(type_, found.model)
+                cleanup = {
+                    key: one for key, one in _removals(stored, found.cleaned).items() if key not in _conditions(type_)
+                }
+                stored = found.cleaned
     before = {key: value for key, value in before.items() if key in after or key not in left_alone}
     given = after if defaults else models.given(type_, wanted)
     # Conditions may belong to other controllers, so their optional fields are not filled in.
     given = {key: value for key, value in given.items() if key not in _conditions(type_) or key not in stored}
-    return _object_patch(before, after, stored, given, _schema(type_))
+    patch: dict[str, Any] = _combined(cleanup, _object_patch(before, after, stored, given, schema_of(type_)))
+    return patch
 
 
-@models.cached_by_type
-def _schema(type_: Hashable) -> Schema:
-    return StructuralSchema(json_schema(type_), "").schema
+def _removals(stored: Schema, cleaned: Schema) -> dict[str, Any]:
+    """Return the merge patch that removes from `stored` the values that `cleaned` lacks."""
+    return {
+        key: _removals(one, cleaned[key]) if isinstance(cleaned.get(key), dict) else clone(cleaned.get(key))
+        for key, one in stored.items()
+        if one != cleaned.get(key)
+    }
+
+
+def _combined(first: Any, second: Any) -> Any:
+    """Combine two merge patches, of which the second takes precedence."""
+    if not (first and isinstance(first, dict) and isinstance(second, dict)):
+        return second
+    return first | {key: _combined(first.get(key), one) for key, one in second.items()}
 
 
 @models.cached_by_type
@@ -59,9 +84,11 @@ def _object_patch(before: Schema, after: Schema, stored: Schema, given: Schema, 
     known = schema.get("properties", before)
     patch: dict[str, Any] = {key: None for key in before if key not in after and key in stored and key in known}
     for key, value in after.items():
-        old, field = before.get(key), _field(schema, key)
+        old, field = before.get(key), field_schema(schema, key)
         if value is None:
-            if stored.get(key) is not None:
+            # An invalid required field was read as `None`, and the server would reject its removal.
+            is_unread = old is None and key in schema.get("required", ())
+            if stored.get(key) is not None and not is_unread:
                 patch[key] = None
         elif isinstance(value, dict) and isinstance(old, dict) and isinstance(stored.get(key), dict):
             inner = given.get(key)
@@ -91,16 +118,17 @@ def _replacement_value(value: Any, stored: Any, schema: Schema) -> Any:
     """
     if isinstance(value, dict):
         known = {
-            key: _replacement_value(one, _get(stored, key), _field(schema, key))
+            key: _replacement_value(one, _get(stored, key), field_schema(schema, key))
             for key, one in value.items()
-            if one is not None or _field(schema, key).get("nullable")
+            if one is not None or field_schema(schema, key).get("nullable")
         }
         if not isinstance(stored, dict) or "properties" not in schema:
             return known
         return {**{key: clone(one) for key, one in stored.items() if key not in schema["properties"]}, **known}
     if isinstance(value, list):
-        keys, items = schema.get(LIST_KEYS), schema.get("items", {})
-        twins = {_identity(one, keys): one for one in stored or () if isinstance(one, dict)} if keys else {}
+        keys, items = schema.get(LIST_KEYS, []), schema.get("items", {})
+        has_twins = keys and isinstance(stored, list)
+        twins = {_identity(one, keys): one for one in stored if isinstance(one, dict)} if has_twins else {}
         return [_replacement_value(one, twins.get(_identity(one, keys)) if keys else None, items) for one in value]
     return value
 
@@ -111,8 +139,3 @@ def _identity(item: Any, keys: list[str]) -> tuple[Any, ...]:
 
 def _get(value: Any, key: str) -> Any:
     return value.get(key) if isinstance(value, dict) else None
-
-
-def _field(schema: Schema, key: str) -> Schema:
-    found: Schema = schema.get("properties", {}).get(key) or schema.get("additionalProperties") or {}
-    return found

@@ -21,7 +21,7 @@ from typing import Any
 import pydantic
 
 from opkit._core.crd import models
-from opkit._core.crd.objects import is_model
+from opkit._core.crd.model_types import is_model
 from opkit._core.crd.string_types import Quantity
 
 # Types whose instances depend only on the arguments of the constructor.

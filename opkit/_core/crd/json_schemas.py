@@ -66,7 +66,7 @@ class _Generator(GenerateJsonSchema):
         properties = {one.get("alias", one["property_name"]): self.generate_inner(one) for one in computed}
         for name, field in fields:
             written = field.get("serialization_alias", name)
-            if written != (read := _read_as(field.get("validation_alias", name))):
+            if written != (read := read_as(field.get("validation_alias", name))):
                 properties[str(read)] = {
                     PROBLEM: f"the field is read as {read} and written as {written}: give it one alias"
                 }
@@ -134,7 +134,7 @@ class _Generator(GenerateJsonSchema):
         return {PROBLEM: _NO_JSON}
 
 
-def _read_as(alias: Any) -> Any:
+def read_as(alias: Any) -> Any:
     """Return the first top-level name in a validation alias, which may be a path or a list of paths."""
     if isinstance(alias, str):
         return alias

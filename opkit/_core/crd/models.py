@@ -109,10 +109,7 @@ def read(type_: Any, value: Any, path: str) -> Any:
     Raises `ModelValidationError` with paths that start with `path`.
     """
     try:
-        if _is_strict(type_):
-            # From Python objects, strict mode would accept only instances for enums, times, tuples and the like.
-            return adapter(type_).validate_json(json.dumps(value))
-        return adapter(type_).validate_python(clone(value) if may_alias_input(type_) else value)
+        return validate(type_, value)
     except pydantic.ValidationError as error:
         # Omit the input, which may be secret: the message is widely visible.
         found = error.errors(include_url=False, include_context=False, include_input=False)
@@ -120,6 +117,14 @@ def read(type_: Any, value: Any, path: str) -> Any:
     except Exception as error:
         # A user's validator may raise anything, which must not count as an internal error.
         raise ModelValidationError(((path, describe(error)),)) from error
+
+
+def validate(type_: Any, value: Any) -> Any:
+    """Validate decoded JSON as `read` does, but raise pydantic's own error, which contains the input."""
+    if _is_strict(type_):
+        # From Python objects, strict mode would accept only instances for enums, times, tuples and the like.
+        return adapter(type_).validate_json(json.dumps(value))
+    return adapter(type_).validate_python(clone(value) if may_alias_input(type_) else value)
 
 
 def _path(path: str, steps: tuple[int | str, ...]) -> str:

@@ -14,6 +14,8 @@ from typing import Any, ClassVar, Protocol, TypeVar
 from opkit._core.api.body import Body, Meta, Raw, clone, without_nulls
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.crd.library_objects import LibraryObject, is_library_object, library_json, type_meta
+from opkit._core.crd.model_types import is_model as is_model
+from opkit._core.crd.status import read_status
 from opkit.errors import InvalidObject
 
 T = TypeVar("T", bound="Object")
@@ -31,6 +33,8 @@ class BodySource(Protocol):
     raw: Raw
     body: Body
     meta: Meta
+    proposes_status: bool
+    """Whether the status is from an admission request and not yet stored, so that all of it must be valid."""
 
 
 class Object:
@@ -38,6 +42,7 @@ class Object:
     Represent an object of your custom resource, with typed `spec` and `status`.
 
     Subclass it and apply `@opkit.resource(...)`. A handler parameter annotated with the subclass receives an instance.
+    If the stored status fails validation, `status` keeps its valid fields, and a warning is logged.
 
     ```python
     import pydantic
@@ -115,6 +120,8 @@ class Object:
 
 class ResponseSource:
     """Hold the body of an API response, for an `opkit.Object` to wrap."""
+
+    proposes_status = False
 
     def __init__(self, raw: Raw) -> None:
         self.raw = raw
@@ -201,7 +208,7 @@ class ObjectField:
             return self
         values = instance.__dict__
         if self.name not in values:
-            values[self.name] = self.read(instance._source.raw)
+            values[self.name] = self.read(instance._source)
         return values[self.name]
 
     def __set__(self, instance: Object, value: Any) -> None:
@@ -209,13 +216,11 @@ class ObjectField:
             f"assigning to {self.name} does not update the object: assign to the handler's patch.{self.name}"
         )
 
-    def read(self, raw: Raw) -> Any:
+    def read(self, source: BodySource) -> Any:
         """Validate and return this field of a body. Raises `InvalidObject`."""
-        if (value := raw.get(self.name)) is None:
-            if self.has_default:
-                return copy.deepcopy(self.default)
-            value = {}  # an absent spec gets the defaults of all its fields
-        return read(self.form, value, self.name)
+        if source.raw.get(self.name) is None and self.has_default:
+            return copy.deepcopy(self.default)
+        return read_part(self.form, source, self.name)
 
 
 def _substitute_type_vars(annotation: Any, arguments: Mapping[Any, Any]) -> Any:
@@ -226,20 +231,21 @@ def _substitute_type_vars(annotation: Any, arguments: Mapping[Any, Any]) -> Any:
     return annotation[tuple(arguments.get(one, one) for one in variables)] if variables else annotation
 
 
-def read(type_: Any, value: Any, path: str) -> Any:
-    """Validate part of a body as this type. Raises `InvalidObject`."""
+def read_part(type_: Any, source: BodySource, name: str) -> Any:
+    """
+    Validate a top-level field of a body as this type. Raises `InvalidObject`.
+
+    An absent field gets the defaults of all its fields. A stored status that is invalid keeps its valid fields.
+    """
+    if name == "status" and not source.proposes_status:
+        return read_status(type_, source.raw)
     from opkit._core.crd import models
 
+    value = source.raw.get(name)
     try:
-        return models.read(type_, value, path)
+        return models.read(type_, {} if value is None else value, name)
     except models.ModelValidationError as error:
         raise InvalidObject(error.errors) from error.__cause__
-
-
-def is_model(type_: Any) -> bool:
-    """Return whether a type is a pydantic model, a dataclass or a TypedDict."""
-    marks = ("__pydantic_complete__", "__dataclass_fields__", "__required_keys__")
-    return isinstance(type_, type) and any(hasattr(type_, mark) for mark in marks)
 
 
 def bind_resource(cls: type[Object], words: tuple[str, ...], scope: Scope) -> None:

@@ -7,10 +7,10 @@ is reported as a warning, and a type that can't be expressed as an error.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from typing import Any
 
-from opkit._core.crd.json_schemas import NOTE, PROBLEM, is_valid_re2
+from opkit._core.crd.json_schemas import NOTE, PROBLEM, is_valid_re2, json_schema
 from opkit._core.crd.markers import (
     ATOMIC,
     EMBEDDED,
@@ -23,6 +23,7 @@ from opkit._core.crd.markers import (
     PRESERVE,
     RULES,
 )
+from opkit._core.crd.models import cached_by_type
 
 Schema = dict[str, Any]
 
@@ -413,3 +414,15 @@ def _normalize_default(default: Any, made: Schema) -> Any:
         items: list[Any] = [_normalize_default(one, made.get("items", {})) for one in default]
         return sorted(items, key=str) if made.get(LIST_TYPE) == "set" else items
     return default
+
+
+@cached_by_type
+def schema_of(type_: Hashable) -> Schema:
+    """Return the structural schema of a type. Parts that a CRD can't express accept any value."""
+    return StructuralSchema(json_schema(type_), "").schema
+
+
+def field_schema(schema: Schema, key: str) -> Schema:
+    """Return the schema of an object's field or of a map's values; empty if it is unknown."""
+    found = schema.get("properties", {}).get(key) or schema.get("additionalProperties")
+    return found if isinstance(found, dict) else {}

@@ -123,15 +123,15 @@ class AnnotationError(ValueError):
 
 
 def typed_argument(
-    parameter: str, annotation: Any, cls: type[Object] | None, *, is_known: bool, is_lenient: bool
+    parameter: str, annotation: Any, cls: type[Object] | None, *, is_known: bool, role: HandlerRole
 ) -> TypedArgument | None:
     """
     Return how to fill a handler parameter that is annotated with a model, or `None` for other annotations.
 
     `cls` is the `opkit.Object` subclass that names the resource, if any. `is_known` means that the parameter is a
-    built-in argument or has a default. `is_lenient` means that the handler is also called for objects that fail
-    validation. Raises `AnnotationError` for an unsupported annotation.
+    built-in argument or has a default. Raises `AnnotationError` for an unsupported annotation.
     """
+    is_lenient = role.is_lenient
     wanted, has_none = _without_none(annotation)
     if cls is None and is_model(wanted) and issubclass(wanted, dict):
         # A TypedDict also describes the plain dict, which is passed wherever it cannot serve as a model.
@@ -146,7 +146,8 @@ def typed_argument(
         if cls is not None and not _matches_field(wanted, cls, part):
             _reject_other_model(wanted, cls, part)
             return None
-        found = TypedArgument(parameter, part, wanted, cls, is_lenient or part == "status", has_none)
+        is_none_if_invalid = is_lenient or (part == "status" and role.is_webhook)
+        found = TypedArgument(parameter, part, wanted, cls, is_none_if_invalid, has_none)
     elif is_model(wanted) and (parameter in _PLAIN or not is_known):
         raise AnnotationError(
             f"annotated with {wanted.__name__}; use a model for 'spec' or 'status', and an opkit.Object "
@@ -518,7 +519,7 @@ class _SignatureReader:
         is_known = parameter.name in self.role.known or parameter.default is not parameter.empty
         cls = self.words.cls if self.words is not None else None
         try:
-            found = typed_argument(parameter.name, annotation, cls, is_known=is_known, is_lenient=self.role.is_lenient)
+            found = typed_argument(parameter.name, annotation, cls, is_known=is_known, role=self.role)
         except AnnotationError as error:
             self._problem(f"has the parameter {parameter.name!r} {error}")
             return True

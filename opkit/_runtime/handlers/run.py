@@ -20,7 +20,7 @@ from opkit._core.api.body import Body, Meta, Raw, clone, metadata
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
 from opkit._core.config.settings import Settings
-from opkit._core.crd.objects import Object, read
+from opkit._core.crd.objects import Object, read_part
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._registry.declarations.arguments import ArgumentGroup, names
@@ -119,6 +119,8 @@ class ObjectSource(Source):
     Provide the arguments, such as `body`, `spec` and `name`, of a function that is called for a Kubernetes object.
     """
 
+    proposes_status = False
+
     # Declared for type checkers. `__getattr__` builds them on first use.
     body: Body
     spec: dict[str, Any]
@@ -184,8 +186,6 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
             if not one.is_none_if_invalid:
                 errors |= dict.fromkeys(error.errors)
                 cause = error.__cause__ or cause
-            elif one.part == "status":
-                logger.debug("Passing None as the status to %s, because it fails validation: %s", handler.name, error)
     if errors:
         raise InvalidObject(errors) from cause
     return values
@@ -193,19 +193,19 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
 
 def _value(one: TypedArgument, source: ObjectSource, made: dict[type[Object], Object]) -> Any:
     if not one.part:
-        return _validate_all_parts(made[one.type])
+        return _validate_all_parts(made[one.type], needs_status=not (one.is_none_if_invalid or source.is_webhook))
     if one.cls is not None and ((value := getattr(made[one.cls], one.part)) is not None or one.takes_none):
         return value
-    stored = source.raw.get(one.part)
-    if stored is None and one.takes_none and one.part == "status":
+    if source.raw.get(one.part) is None and one.takes_none and one.part == "status":
         return None
-    # A missing part gets the defaults of all its fields.
-    return read(one.type, stored or {}, one.part)
+    return read_part(one.type, source, one.part)
 
 
-def _validate_all_parts(found: Object) -> Object:
+def _validate_all_parts(found: Object, *, needs_status: bool) -> Object:
     """
     Validate the spec, status and other parts of a typed object now, so that accessing them can't raise in the handler.
+
+    Without `needs_status`, a status that can't be read is `None`, so that the handler still gets the other parts.
     """
     errors: list[tuple[str, str]] = []
     cause: BaseException | None = None
@@ -213,8 +213,7 @@ def _validate_all_parts(found: Object) -> Object:
         try:
             getattr(found, name)
         except InvalidObject as error:
-            if name == "status":
-                # A status from an older release must not block the reconcile. The next write replaces it.
+            if name == "status" and not needs_status:
                 found.__dict__[name] = None
             else:
                 errors += error.errors

@@ -75,6 +75,7 @@ class AdmissionSource(WebhookSource):
         resource = Resource(group, named["version"], plural, request["kind"]["kind"], namespaced=bool(self.namespace))
         super().__init__(webhook.handler, raw, resource, settings)
         self.role = HandlerRole.MUTATE if webhook.kind == "mutate" else HandlerRole.VALIDATE
+        self.proposes_status = self.operation == "create" or request.get("subResource") == "status"
         self.request = request
         self.api = api
         self.writer = writer

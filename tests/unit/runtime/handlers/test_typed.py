@@ -154,7 +154,7 @@ def test_invalid_status_does_not_block_the_reconcile(typed):
     op = typed(reconcile)
     op.add("webapps", "shop", spec=FITS, status={"ready": "all of them"})
     op.drain()
-    assert seen == [(None, None, 2)]
+    assert seen == [(WebAppStatus(), WebAppStatus(), 2)]
 
 
 @pytest.mark.rule("18.5")

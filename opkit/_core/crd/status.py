@@ -1,0 +1,81 @@
+"""Read a stored status so that an invalid one never looks like a new object's, and warn about it once."""
+
+from __future__ import annotations
+
+import collections
+import logging
+import threading
+from typing import Any
+
+from opkit._core.api.body import Raw, metadata
+from opkit._core.reconcile.report import object_reference
+from opkit.errors import InvalidObject
+
+logger = logging.getLogger("opkit.objects")
+
+_MAX_PATHS = 10
+_MAX_WARNED = 65536
+
+# Hashes of the reported problems, least recently seen first. Synchronous handlers read a status in their own threads.
+_warned: collections.OrderedDict[int, None] = collections.OrderedDict()
+_lock = threading.Lock()
+
+
+def read_status(type_: Any, raw: Raw) -> Any:
+    """
+    Return a stored object's status as this type. If it fails validation, keep its valid fields and log a warning.
+
+    Returns `None` if the type has required fields and none of its fields has been written yet. Raises `InvalidObject`
+    if the status can't be read at all, as when it is not a map.
+    """
+    # Imported lazily, like `salvage`, because it imports pydantic.
+    from opkit._core.crd import models
+
+    stored = raw.get("status") or {}
+    try:
+        return models.read(type_, stored, "status")
+    except models.ModelValidationError as error:
+        invalid = error
+
+    from opkit._core.crd import salvage
+
+    paths = tuple(dict.fromkeys(path for path, _ in invalid.errors))
+    # opkit itself writes conditions to a new object, for example when its first reconcile fails.
+    is_new = isinstance(stored, dict) and stored.keys() <= {"conditions"}
+    try:
+        found = salvage.salvage(type_, stored)
+    except salvage.Unreadable:
+        _warn(raw, paths, "It can't be read. Correct or remove the stored status")
+        raise InvalidObject(invalid.errors) from invalid.__cause__
+    if not (is_new and found.is_unwritten):
+        _warn(raw, paths, "Its valid fields are kept. Write valid values, or make the model accept the stored ones")
+    return None if found.is_unwritten else found.model
+
+
+def forget_warnings() -> None:
+    """Forget which problems have been reported, as a new process would."""
+    with _lock:
+        _warned.clear()
+
+
+def _warn(raw: Raw, paths: tuple[str, ...], advice: str) -> None:
+    """Log the invalid paths once. The errors' messages are omitted, because a validator may quote a secret value."""
+    meta = metadata(raw)
+    name = "/".join(filter(None, (meta.get("namespace"), meta.get("name"))))
+    key = hash((meta.get("uid"), name, paths))
+    with _lock:
+        if key in _warned:
+            _warned.move_to_end(key)
+            return
+        _warned[key] = None
+        if len(_warned) > _MAX_WARNED:
+            _warned.popitem(last=False)
+    more = f" and {len(paths) - _MAX_PATHS} more" if len(paths) > _MAX_PATHS else ""
+    logger.warning(
+        "The status of %s %s fails validation at %s. %s.",
+        raw.get("kind"),
+        name,
+        ", ".join(paths[:_MAX_PATHS]) + more,
+        advice,
+        extra={"k8s_ref": object_reference(raw)},
+    )
