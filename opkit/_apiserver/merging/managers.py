@@ -115,7 +115,8 @@ def updated(endpoint: Endpoint, old: Raw, new: Raw, manager: str, subresource: s
             theirs = frozenset().union(*fieldsets.changed(before, after, rules_of(other)))
             kept.append(dataclasses.replace(entry, fields=entry.fields - theirs))
         elif entry.owner == mine.owner:
-            mine = dataclasses.replace(mine, fields=(entry.fields - removed) | changed)
+            # Only removing fields leaves the entry's time unchanged.
+            mine = dataclasses.replace(mine if changed else entry, fields=(entry.fields - removed) | changed)
         else:
             kept.append(dataclasses.replace(entry, fields=entry.fields - lost))
     return [*kept, mine]

@@ -84,3 +84,10 @@ def test_update_response_equals_the_stored_object(api, widgets):
     widgets.create("a", {"x": 1})
     after = widgets.patch("a", {"spec": {"x": 2}})
     assert widgets.get("a") == after
+
+
+def test_only_removing_fields_keeps_the_managers_time(widgets):
+    (entry,) = widgets.create("a", {"x": 1, "y": 2})["metadata"]["managedFields"]
+    past = "2020-01-01T00:00:00Z"
+    widgets.patch("a", {"metadata": {"managedFields": [{**entry, "time": past}]}, "spec": {"y": None}})
+    assert [one["time"] for one in widgets.get("a")["metadata"]["managedFields"]] == [past]
