@@ -51,15 +51,17 @@ class KopfState:
     def is_only_change(self, new: Raw, old: Raw) -> bool:
         """Return whether two versions of an object differ in kopf's state, and in nothing else."""
         try:
-            return self._state(new) != self._state(old) and self._rest(new) == self._rest(old)
+            return self.state_of(new) != self.state_of(old) and self.without_state(new) == self.without_state(old)
         except RecursionError:
             return False  # too deep to compare: fail its reconcile, not the whole watch
 
-    def _state(self, raw: Raw) -> tuple[object, ...]:
+    def state_of(self, raw: Raw) -> tuple[object, ...]:
+        """Return kopf's state in an object, for comparison."""
         annotations = {key: text for key, text in _annotations(raw).items() if self._owns(key, text)}
         return annotations, self._finalizer in finalizers(raw), [_value_at(raw, field) for field in self._fields]
 
-    def _rest(self, raw: Raw) -> Raw:
+    def without_state(self, raw: Raw) -> Raw:
+        """Return an object without kopf's state."""
         meta = {key: value for key, value in metadata(raw).items() if key not in _DERIVED}
         meta["annotations"] = {key: text for key, text in _annotations(raw).items() if not self._owns(key, text)}
         meta["finalizers"] = [name for name in finalizers(raw) if name != self._finalizer]

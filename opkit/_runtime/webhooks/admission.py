@@ -7,12 +7,9 @@ import dataclasses
 import http
 from typing import Any
 
-from opkit._core.api import cleanups
-from opkit._core.api.body import Body, Raw, clone, finalizers, is_deleting, metadata, serialize
-from opkit._core.api.patches import same
+from opkit._core.api.body import Body, Raw, clone, serialize
 from opkit._core.crd.objects import as_json
 from opkit._registry.plan.parts import AdmissionWebhook, Handler
-from opkit._registry.predicates.kopf_state import KopfState
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import ObjectSource, typed_values
 from opkit._runtime.webhooks.arguments import AdmissionSource
@@ -25,24 +22,6 @@ _REASONS = {410: "Gone", 413: "RequestEntityTooLarge", 422: "Invalid", 500: "Int
 
 # The number of validation errors in a message.
 _MAX_ERRORS = 10
-
-
-def only_advances_deletion(request: Raw, kopf: KopfState | None) -> bool:
-    """Return whether a request only removes finalizers from a terminating object, or records kopf's progress on it."""
-    old, new = request.get("oldObject"), request.get("object")
-    if old is None or new is None or not is_deleting(old):
-        return False
-    if kopf is not None and kopf.is_only_change(new, old):
-        return True
-    kept, before = finalizers(new), finalizers(old)
-    is_removal = len(kept) < len(before) and all(name in before for name in kept)
-    return is_removal and same(_without_finalizers(old), _without_finalizers(new))
-
-
-def _without_finalizers(raw: Raw) -> Raw:
-    meta = {key: value for key, value in metadata(raw).items() if key not in ("finalizers", "managedFields")}
-    meta["annotations"] = {**(meta.get("annotations") or {}), cleanups.ANNOTATION: ""}
-    return {**raw, "metadata": meta}
 
 
 async def admit(webhook: AdmissionWebhook, source: AdmissionSource, invoker: Invoker) -> list[Raw]:

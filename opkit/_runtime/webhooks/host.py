@@ -24,7 +24,7 @@ from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._registry.plan.plan import Plan
 from opkit._registry.predicates.kopf_state import KopfState
 from opkit._runtime.handlers.invoker import Invoker
-from opkit._runtime.webhooks import admission, conversion, reviews, version_skew
+from opkit._runtime.webhooks import admission, conversion, deletion, reviews, version_skew
 from opkit._runtime.webhooks.arguments import AdmissionSource
 from opkit._runtime.webhooks.mistakes import find_mistake
 from opkit._runtime.webhooks.redaction import redacted_traceback
@@ -119,7 +119,8 @@ class WebhookHost:
 
     async def _admit(self, webhook: AdmissionWebhook, request: Raw, limit: float) -> Raw:
         # An object that was stored before a rule existed must remain deletable.
-        if admission.only_advances_deletion(request, self._components.kopf if self._components else None):
+        kopf, cluster = (self._components.kopf, self._components.cluster) if self._components else (None, None)
+        if await deletion.only_advances_deletion(request, kopf, cluster):
             return admission.allowed([])
         source = None
         try:
