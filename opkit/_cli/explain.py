@@ -71,10 +71,10 @@ def _text_lines(found: dict[str, Any]) -> Iterator[str]:
     yield from _decision_lines(found["decisions"])
     if not found["decisions"]:
         yield "No events have been recorded for this object."
+    undeclared = found.get("undeclared_finalizers", ())  # older operators don't send it
+    yield from (one["message"] for one in undeclared)
     if found["elsewhere"] is None:
-        yield from (
-            _controller_state(one, found["shared_queue"], bool(found["deleted"])) for one in found["controllers"]
-        )
+        yield from (_controller_state(one, found) for one in found["controllers"])
     elif found["elsewhere"]:
         yield (
             f"Now: the object is assigned to replica {one_line(found['elsewhere'])}; query that replica for details."
@@ -97,12 +97,13 @@ def _local_time(text: str) -> str:
     return format_time(datetime.datetime.fromisoformat(text))
 
 
-def _controller_state(one: dict[str, Any], is_shared: bool, is_deleting: bool) -> str:
+def _controller_state(one: dict[str, Any], found: dict[str, Any]) -> str:
     """
     Describe what one controller is doing with the object: reconciling it, waiting, or nothing.
 
     With a shared work queue, only the queue knows the time of the next reconcile.
     """
+    is_deleting = bool(found["deleted"])
     verb, doing, call = (
         ("finalize", "finalizing", "attempt") if is_deleting else ("reconcile", "reconciling", "reconcile")
     )
@@ -115,7 +116,10 @@ def _controller_state(one: dict[str, Any], is_shared: bool, is_deleting: bool) -
         case "scheduled":
             why = describe_triggers(one["triggers"])
             now = f"{one['controller']} will {verb} this object in {duration(one['due_in'])}, because {why}"
-        case _ if is_shared:
+        case _ if is_deleting and found.get("undeclared_finalizers"):
+            names = ", ".join(undeclared["finalizer"] for undeclared in found["undeclared_finalizers"])
+            now = f"{one['controller']} cannot finish the deletion, because it has no handler for {names}"
+        case _ if found["shared_queue"]:
             now = (
                 f"{one['controller']} uses a shared work queue; run `opkit backlog` to see this object's next reconcile"
             )

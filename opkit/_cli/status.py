@@ -52,6 +52,11 @@ def status_sections(found: dict[str, Any]) -> Iterator[str]:
         yield _listed("Failing:", [_FAILING, *map(_failure, found["failing"])])
     if troubles := [*_unwatched_resources(found), *_watch_problems(found["streams"]), *_poll_problems(found["polls"])]:
         yield "\n".join(troubles)
+    for one in found.get("undeclared_finalizers", ()):  # older operators don't send it
+        yield (
+            f"Undeclared finalizer on {one['objects']} of the {one['resource']}, {one['terminating']} being deleted:\n"
+            + one["message"]
+        )
 
 
 def _headline(operator: dict[str, Any]) -> Iterator[str]:

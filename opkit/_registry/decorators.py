@@ -212,13 +212,16 @@ def finalizer(
     To wait for something, return `opkit.success(requeue_after=...)`. The finalizer then stays and is called again.
 
     - `name`: the finalizer's name (default: `<group>/<function-name>`; required for the core group).
-    - `when`: a condition that selects the objects that need the finalizer.
+    - `when`: a condition that decides only whether the finalizer is added. An object that has the finalizer is cleaned
+      up even if the condition has become false, so check a "Retain" policy in the handler, as below.
     - `order`: finalizers are called in ascending order, and in declaration order if the numbers are equal.
     - `registry`: the registry to use.
 
     ```python
     @opkit.finalizer("example.com", "v1", "webapps", name="example.com/remove-route")
-    async def remove_route(name, cluster):
+    async def remove_route(name, spec, cluster):
+        if spec.get("deletionPolicy") == "Retain":
+            return
         # A finalizer can be called twice, so the ConfigMap may be gone.
         await cluster.delete("configmaps", f"route-{name}", namespace="gateway", missing_ok=True)
     ```

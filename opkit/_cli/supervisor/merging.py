@@ -72,9 +72,10 @@ def overview(found: Responses, silent: MissingResponses, pid: int) -> dict[str, 
     operators = {number: one["operator"] for number, one in found.items()}
     return {
         "operator": _operator(operators, silent, pid),
-        "controllers": _merge_rows(found, "controllers", "controller", _CONTROLLER),
-        "streams": _merge_rows(found, "streams", "stream", _STREAM),
+        "controllers": _merge_rows(found, "controllers", _CONTROLLER, "controller"),
+        "streams": _merge_rows(found, "streams", _STREAM, "stream"),
         "polls": _polls(found.values()),
+        "undeclared_finalizers": _merge_rows(found, "undeclared_finalizers", _FINALIZER, "resource", "finalizer"),
     }
 
 
@@ -132,14 +133,15 @@ _STREAM: Mapping[str, _Rule] = {
     "failures": max,
     "problem": _any_text,
 }
+_FINALIZER: Mapping[str, _Rule] = {"objects": max, "terminating": max}
 
 
-def _merge_rows(found: Responses, part: str, key: str, rules: Mapping[str, _Rule]) -> list[dict[str, Any]]:
-    """Merge the lists `part` of all responses: rows with the same `key` become one, with a merge rule per field."""
-    rows: dict[str, list[dict[str, Any]]] = {}
+def _merge_rows(found: Responses, part: str, rules: Mapping[str, _Rule], *keys: str) -> list[dict[str, Any]]:
+    """Merge the lists `part` of all responses: rows with the same `keys` become one, with a merge rule per field."""
+    rows: dict[tuple[str, ...], list[dict[str, Any]]] = {}
     for one in found.values():
-        for row in one[part]:
-            rows.setdefault(row[key], []).append(row)
+        for row in one.get(part, ()):
+            rows.setdefault(tuple(row[key] for key in keys), []).append(row)
     return [
         {**same[0], **{name: rule(row[name] for row in same) for name, rule in rules.items()}} for same in rows.values()
     ]

@@ -11,6 +11,7 @@ from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import Role
 from opkit._endpoints.status.controllers import snapshots_of
 from opkit._endpoints.status.objects import row
+from opkit._runtime.controller.undeclared_finalizers import describe
 
 if TYPE_CHECKING:
     from opkit._runtime.controller.served_resource import ServedResource
@@ -63,6 +64,10 @@ async def explain_object(operator: Operator, resource: str, namespace: str | Non
         "elsewhere": _other_owner(operator, served, raw),
         "shared_queue": operator._internals.queue_client is not None,
         **_public_metadata(raw or {}),
+        "undeclared_finalizers": [
+            {"finalizer": name, "message": describe(name, raw or {}, served.resource)}
+            for name in served.kind.undeclared_finalizers.of(raw or {}, served.resource)
+        ],
         "controllers": [
             row(one, identity(raw), raw, clock)
             for one in snapshots_of(served, clock.now())

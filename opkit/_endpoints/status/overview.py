@@ -7,6 +7,7 @@ import dataclasses
 import functools
 import importlib.metadata
 import os
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from opkit._core.config.settings import Role
@@ -14,6 +15,7 @@ from opkit._endpoints.health import readiness
 from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
 from opkit._endpoints.status.recent import RecentCounters
 from opkit._registry.plan.printing import short_path
+from opkit._runtime.controller.undeclared_finalizers import describe
 from opkit.errors import shortened
 
 if TYPE_CHECKING:
@@ -49,6 +51,7 @@ async def overview(operator: Operator, recent: RecentCounters, lag: float) -> di
         ],
         "streams": _streams(operator),
         "polls": operator.polls(),
+        "undeclared_finalizers": list(_undeclared_finalizers(operator)),
     }
 
 
@@ -130,3 +133,17 @@ def _streams(operator: Operator) -> list[dict[str, Any]]:
         }
         for stream in operator.streams()
     ]
+
+
+def _undeclared_finalizers(operator: Operator) -> Iterator[dict[str, Any]]:
+    versions = [served for served in operator._internals.resources() if served.controllers]
+    for kind, served in {served.kind: served for served in versions}.items():
+        for name, objects, terminating, uid in kind.undeclared_finalizers.counts():
+            if example := next(filter(None, (one.store.get(uid) for one in kind.controllers())), None):
+                yield {
+                    "resource": served.resource.kind_name,
+                    "finalizer": name,
+                    "objects": objects,
+                    "terminating": terminating,
+                    "message": describe(name, example, served.resource),
+                }

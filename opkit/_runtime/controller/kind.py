@@ -10,15 +10,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Protocol
 
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin, Store
 from opkit._runtime.controller.error_condition import ErrorConditions
 from opkit._runtime.controller.finalizers import FinalizerResults, kopf_finalizer_of
-from opkit._runtime.controller.foreign_finalizers import UnknownFinalizers
 from opkit._runtime.controller.kopf_leftovers import KopfLeftovers
+from opkit._runtime.controller.undeclared_finalizers import UndeclaredFinalizers
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Memo
 from opkit._runtime.observers.decision_log import DecisionLog, OtherWrite
@@ -28,9 +28,12 @@ from opkit._workqueue.coordinator import Coordinator
 
 
 class KindController(Protocol):
-    """Expose the field manager of a controller, and which objects it reconciles."""
+    """Expose the field manager and the cache of a controller, and which objects it reconciles."""
 
     manager: str
+    store: Store
+
+    def is_selected(self, raw: Raw) -> bool: ...
 
     def reconciles(self, raw: Raw) -> bool: ...
 
@@ -74,8 +77,8 @@ class KindState:
         )
         self.memos: dict[str, Memo] = {}
         self.cleanups = FinalizerResults()
-        self.unknown_finalizers = UnknownFinalizers(kopf_finalizer_of(settings))
-        self.kopf_leftovers = KopfLeftovers(runtime, self.unknown_finalizers.declared)
+        self.undeclared_finalizers = UndeclaredFinalizers(kopf_finalizer_of(settings))
+        self.kopf_leftovers = KopfLeftovers(runtime, self.undeclared_finalizers.declared)
         self.error_conditions = ErrorConditions()
         self.unsent = UnsentPatches(runtime.writer)
         self.primary_stores: set[Store] = set()
@@ -104,6 +107,18 @@ class KindState:
         """Record that a primary object, or without a name all in the namespace, has reached a resource version."""
         for store in self.primary_stores:
             store.require(name, namespace, version)
+
+    def check_finalizers(self, raw: Raw, resource: Resource) -> None:
+        """Update the record of undeclared finalizers after an object was added, changed or removed from a cache."""
+        undeclared, uid = self.undeclared_finalizers, identity(raw)
+        if not undeclared.is_tracked(uid) and not undeclared.of(raw, resource):
+            return
+        # An object that has left one controller's selector may still match another's, in any API version.
+        for controller in self.controllers():
+            if (cached := controller.store.get(uid)) is not None and controller.is_selected(cached):
+                undeclared.note(cached, resource)
+                return
+        undeclared.forget(uid)
 
     def note_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
         """Add a write to the history of the object of this kind whose reconcile sent it, if it is to another object."""
@@ -148,6 +163,7 @@ class KindState:
             self.unsent.forget(uid)
         self.cleanups.forget(uid)
         self.kopf_leftovers.forget(uid)
+        self.undeclared_finalizers.forget(uid)
         self.decision_log.close(uid, name)
         self.drop_memo(uid)
 

@@ -62,7 +62,7 @@ class ServedResource:
         )
         self.namespaces: Collection[str | None] = (None,)
         """The namespaces in which the resource is watched. `None` stands for the whole cluster."""
-        kind.unknown_finalizers.declared.update(finalizer.name for finalizer in declared)
+        kind.undeclared_finalizers.declared.update(finalizer.name for finalizer in declared)
         self._shared = SharedResourceState(self.served_as, runtime, kind, self.finalizers)
         self.stores: dict[WatchOptions, Store] = {}
         self.controllers: list[Controller] = []
@@ -282,10 +282,10 @@ class ServedResource:
                 self.kind.forget(change.uid, reference(change.body), is_deleted=True)
             elif readers and change.body["metadata"].get("finalizers"):
                 is_terminating = is_deleting(change.body)
-                if is_terminating and readers[0].is_selected(change.body):
-                    self.kind.unknown_finalizers.check(change.body, self.resource)
                 if is_terminating or change.type is ChangeType.ADDED:
                     self.kind.kopf_leftovers.note(change.body, self)
+            if readers:
+                self.kind.check_finalizers(change.body, self.resource)
 
     def _track_terminating(self, change: Change) -> None:
         """Track the objects whose deletion waits for our finalizers."""

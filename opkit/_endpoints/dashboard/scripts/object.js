@@ -18,7 +18,7 @@ const objectPage = {
     return [
       h("h1", null, found.namespace ? `${found.namespace}/${found.name}` : found.name),
       h("p", { class: "facts" }, facts(found).map((fact) => h("span", null, fact))),
-      panel("Now", null, standing(found)),
+      panel("Now", null, standing(found), found.undeclared_finalizers.map((one) => h("p", { class: "now warn" }, one.message))),
       panel("History", story.length > 0 && "Newest first.",
         story.length
           ? h("ol", { class: "story" }, story.map((line) => h("li", { class: line.tone },
@@ -47,15 +47,16 @@ function standing(found) {
   return found.controllers.map((row) => h("div", { class: "now", "data-key": row.controller },
     h("h3", null, row.controller, " ", row.failing && tag("bad", "failing"), row.terminating && tag("warn", "being deleted"),
       isStuck(row) && tag("warn", "much longer than usual")),
-    h("p", null, now(row, found.shared_queue)),
+    h("p", null, now(row, found)),
     row.failing && h("p", null, "The last run failed: ", h("span", { class: "message" }, row.message))));
 }
 
-function now(row, isShared) {
+function now(row, found) {
   const because = row.because && `, because ${row.because}`, attempt = row.attempt > 1 && ` (attempt ${row.attempt})`;
   if (row.state === "running") return ["Running for ", timed(row.since, duration(since(row.since))), attempt, because, "."];
   if (row.state === "due") return ["Queued, waiting for other runs to finish", attempt, because, "."];
   if (row.state === "scheduled") return ["Next run ", h("b", null, until(row)), attempt, because, "."];
-  if (isShared) return "This controller uses a shared queue; run opkit backlog to see its next run.";
+  if (found.deleted && found.undeclared_finalizers.length) return "The deletion waits for an undeclared finalizer.";
+  if (found.shared_queue) return "This controller uses a shared queue; run opkit backlog to see its next run.";
   return "Idle until the object changes.";
 }

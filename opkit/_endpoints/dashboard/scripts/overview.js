@@ -16,7 +16,7 @@ const overviewPage = {
     return [
       h("h1", { class: "unseen" }, "Overview"), controllersPanel(controllers),
       h("div", { class: "columns", "data-key": "columns" },
-        h("div", null, failingPanel(ways, controllers)),
+        h("div", null, failingPanel(ways, controllers), finalizersPanel(known.overview.undeclared_finalizers)),
         h("div", null, runningPanel(running, controllers), watchedPanel(streams, polls), replicasPanel(operator))),
     ];
   },
@@ -89,6 +89,13 @@ function way(one) {
       h("span", { class: "hint" }, "next run ", nextRun(row))))),
     more > 0 && h("div", null, objectsLink(`and ${more.toLocaleString("en")} more`,
       { controller: one.controller, state: "failing", way: one.id })));
+}
+
+function finalizersPanel(undeclared) {
+  return undeclared.length > 0 && panel("Undeclared finalizers", null, undeclared.map((one) =>
+    h("div", { class: "now", "data-key": `${one.resource} ${one.finalizer}` },
+      h("h3", null, one.finalizer, " ", one.terminating > 0 && tag("warn", `${one.terminating} being deleted`)),
+      h("p", null, `On ${count(one.objects, "object")} of ${one.resource}. ${one.message}`))));
 }
 
 const SHOWN_STREAMS = 20;

@@ -127,3 +127,11 @@ def test_explanation_comes_from_the_process_that_owns_the_object():
     ours, other = {"elsewhere": None}, {"elsewhere": "pod"}
     assert merging.explained([other, ours]) is ours
     assert merging.explained([other, {"elsewhere": ""}]) is other
+
+
+@pytest.mark.rule("8.14")
+def test_an_undeclared_finalizer_is_listed_once_for_each_resource():
+    apps = {"resource": "apps", "finalizer": "example.com/old", "objects": 2, "terminating": 1, "message": "m"}
+    shops = {**apps, "resource": "shops"}
+    parts = {1: {**part(1), "undeclared_finalizers": [apps]}, 2: {**part(2), "undeclared_finalizers": [apps, shops]}}
+    assert merging.overview(parts, {}, pid=7)["undeclared_finalizers"] == [apps, shops]

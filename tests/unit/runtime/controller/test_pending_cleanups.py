@@ -1,8 +1,11 @@
 """Test that a finalizer stays on its object until its cleanup has finished."""
 
+import re
+
 import pytest
 
 import opkit
+from tests.support import ROOT
 from tests.unit.workqueue.backends.group import Group
 
 APPS = ("example.com", "v1", "apps")
@@ -119,7 +122,8 @@ def test_an_undeclared_finalizer_in_our_domain_is_logged_once(event_injector, re
     app = op.add("apps", "a")
     op.modify(app, {"metadata": {"finalizers": ["example.com/old", "other.io/theirs"]}})
     op.settle()
-    assert not caplog.text
+    assert "will wait for the finalizer example.com/old" in caplog.text
+    op.add("apps", "b", finalizers=["example.com/old"])
     op.delete(app)
     op.settle()
     op.modify(app, {"spec": {"size": 2}})
@@ -127,3 +131,21 @@ def test_an_undeclared_finalizer_in_our_domain_is_logged_once(event_injector, re
     (message,) = caplog.messages
     assert 'name="example.com/old"' in message
     assert op.get(app).meta["finalizers"] == ["example.com/old", "other.io/theirs"]
+
+
+@pytest.mark.rule("8.15")
+@pytest.mark.parametrize(("first", "last"), [("Delete", "Retain"), ("Retain", "Delete")])
+def test_the_guides_retain_policy_follows_the_last_value(event_injector, registry, first, last):
+    examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides/handlers.md").read_text(), re.DOTALL)
+    (recipe,) = (code for code in examples if '"Retain"' in code)
+    with registry.as_default():
+        opkit.reconcile("example.com", "v1", "webapps")(lambda: None)
+        exec(recipe, {"opkit": opkit, "__name__": __name__})
+    op = event_injector(registry)
+    data = op.add("configmaps", "data-a")
+    app = op.add("webapps", "a", spec={"deletionPolicy": first})
+    op.settle()
+    op.modify(app, {"spec": {"deletionPolicy": last}})
+    op.delete(app)
+    op.settle()
+    assert (op.exists(app), op.exists(data)) == (False, last == "Retain")

@@ -13,9 +13,9 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import ControllerPlan, Finalizer, Handler, ResourcePlan
 from opkit._runtime.cache.store import ChangeType
 from opkit._runtime.controller import served_resource as served_resource_module
-from opkit._runtime.controller.foreign_finalizers import UnknownFinalizers
 from opkit._runtime.controller.grouping import WatchedVersions
 from opkit._runtime.controller.served_resource import ServedResource
+from opkit._runtime.controller.undeclared_finalizers import UndeclaredFinalizers
 from opkit._runtime.observers.observer import Observer
 
 WEBAPPS = Resource("example.com", "v1", "webapps")
@@ -99,8 +99,11 @@ class Kind:
         self.cleanups, self.memos, self.members, self.forgotten = None, {}, [], []
         self.decision_log, self.coordinator, self.observer = self, self, Observer()
         self.held, self.notes, self.primary_stores = True, [], set()
-        self.unknown_finalizers = UnknownFinalizers()
+        self.undeclared_finalizers = UndeclaredFinalizers()
         self.kopf_leftovers = types.SimpleNamespace(note=lambda raw, served: None, check_later=lambda: None)
+
+    def check_finalizers(self, raw, resource):
+        """Do nothing."""
 
     def drop_memo(self, uid):
         """Do nothing."""

@@ -1,0 +1,82 @@
+"""Track the finalizers that have this operator's domain but no handler, as after a function was renamed."""
+
+from __future__ import annotations
+
+import collections
+import itertools
+import logging
+from collections.abc import Iterator
+
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
+from opkit._core.api.resource import Resource
+from opkit._runtime.controller.foreign_finalizers import edit_command
+
+logger = logging.getLogger("opkit.finalizers")
+
+# Another controller may put an object's name into its finalizers, so the number of names has no bound.
+_MAX_LOGGED = 1_000
+_MAX_SHOWN = 20
+
+
+class UndeclaredFinalizers:
+    """Track the objects of one kind that have an undeclared finalizer, and log each name once (guarantee 8.14)."""
+
+    def __init__(self, *ignored: str) -> None:
+        """Create the tracker, which never reports the names in `ignored`."""
+        self.declared: set[str] = set()
+        self._ignored = ignored
+        self._logged: set[str] = set()
+        self._names: dict[str, list[str]] = {}
+        """The undeclared finalizers of each object, by UID."""
+        self._objects: dict[tuple[str, bool], dict[str, None]] = collections.defaultdict(dict)
+        """The UIDs of the objects, by finalizer name and by whether they are terminating."""
+
+    def of(self, raw: Raw, resource: Resource) -> list[str]:
+        """Return the undeclared finalizers of an object that have the domain of its kind or of a declared one."""
+        names = [name for name in finalizers(raw) if name not in self.declared and name not in self._ignored]
+        if not names:
+            return names
+        domains = {name.partition("/")[0] for name in self.declared}
+        if "." in resource.group and not resource.group.endswith(".k8s.io"):
+            domains.add(resource.group)
+        return [name for name in dict.fromkeys(names) if name.partition("/")[0] in domains]
+
+    def is_tracked(self, uid: str) -> bool:
+        """Return whether an object had an undeclared finalizer when it was last noted."""
+        return uid in self._names
+
+    def note(self, raw: Raw, resource: Resource) -> None:
+        """Record the undeclared finalizers that an object has now."""
+        uid = identity(raw)
+        self.forget(uid)
+        for name in self.of(raw, resource):
+            self._names.setdefault(uid, []).append(name)
+            self._objects[name, is_deleting(raw)][uid] = None
+            if name not in self._logged and len(self._logged) < _MAX_LOGGED:
+                self._logged.add(name)
+                logger.warning("%s", describe(name, raw, resource))
+
+    def forget(self, uid: str) -> None:
+        """Stop tracking an object."""
+        for key in itertools.product(self._names.pop(uid, ()), (False, True)):
+            self._objects[key].pop(uid, None)
+            if not self._objects[key]:
+                del self._objects[key]
+
+    def counts(self) -> Iterator[tuple[str, int, int, str]]:
+        """Yield each name with its numbers of objects and of terminating ones, and the UID of an example."""
+        # An API version that was discovered later may have declared a name meanwhile.
+        keys = sorted((key for key in self._objects if key[0] not in self.declared), key=lambda key: not key[1])
+        for name in itertools.islice(dict.fromkeys(name for name, _ in keys), _MAX_SHOWN):
+            live, terminating = (self._objects.get((name, state), {}) for state in (False, True))
+            yield name, len(live) + len(terminating), len(terminating), next(iter(terminating or live))
+
+
+def describe(name: str, raw: Raw, resource: Resource) -> str:
+    """Return the effect of an undeclared finalizer on an object, and the remedy."""
+    return (
+        f"The deletion of {resource.kind} {reference(raw)} {'waits' if is_deleting(raw) else 'will wait'} for the "
+        f"finalizer {name}, which this operator does not declare. If its function was renamed, declare it with "
+        f'@opkit.finalizer(..., name="{name}"). If it is obsolete, and not another controller\'s, remove it with: '
+        f"{edit_command(raw, resource)}"
+    )
