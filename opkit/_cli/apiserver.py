@@ -17,8 +17,11 @@ from opkit.errors import ApiError, OpkitError
 @click.option("--port", type=click.IntRange(0, 65535), default=0, help="The port to listen on; 0 picks a free one.")
 @click.option(
     "--kubeconfig",
+    "--write-kubeconfig",
+    "kubeconfig",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Where to write the kubeconfig. By default, a temporary file that is removed on exit.",
+    help="Write the kubeconfig to this file, which must be new, empty or from an earlier run. By default, a temporary "
+    "file that is removed on exit.",
 )
 @click.option(
     "--apply",
@@ -58,14 +61,16 @@ async def _serve(
 ) -> None:
     # Imported lazily, because it is slow to load.
     from opkit._apiserver.http.embedded import embedded_server
+    from opkit._cli.embedded import copy_kubeconfig
 
-    async with embedded_server(
-        manifests, data=data, port=port, kubeconfig=kubeconfig, collect_garbage=garbage_collection
-    ) as embedded:
+    async with embedded_server(manifests, data=data, port=port, collect_garbage=garbage_collection) as embedded:
+        if kubeconfig is not None:
+            # A script may pass a file from `mktemp`.
+            copy_kubeconfig(embedded.kubeconfig, kubeconfig, "--kubeconfig", may_be_empty=True)
         with _signals() as interrupted:
             click.echo(
                 f"The embedded API server listens on {embedded.server.url}. To use it:\n\n"
-                f"    export KUBECONFIG={embedded.kubeconfig}\n"
+                f"    export KUBECONFIG={kubeconfig or embedded.kubeconfig}\n"
             )
             await interrupted.wait()
 

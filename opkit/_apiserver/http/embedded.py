@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import os
 import random
 import secrets
 import socket
@@ -57,7 +58,6 @@ async def embedded_server(
     definitions: Sequence[Raw] = (),
     data: str | Path | None = None,
     port: int = 0,
-    kubeconfig: Path | None = None,
     reservation: Reservation | None = None,
     collect_garbage: bool = True,
     faults: FaultPlan | None = None,
@@ -67,15 +67,14 @@ async def embedded_server(
     Run a server for the duration of the block, after applying `definitions` (CRDs) and the manifests.
 
     `objects` are manifests that are already loaded. `data` is a file that persists the state. Port 0 selects a free
-    port, and without `kubeconfig` a temporary file is used. A `reservation` overrides `port` and `kubeconfig`. Raises
-    `ManifestError` or `ApiError` if a manifest can't be applied, `StateError` for the state file, and `OSError` if the
-    port is in use.
+    port, and a `reservation` overrides `port`. The kubeconfig is a temporary file. Raises `ManifestError` or `ApiError`
+    if a manifest can't be applied, `StateError` for the state file, and `OSError` if the port is in use.
 
     `defer_for` is a registration of webhooks. The manifests that need them are left for the caller to apply.
     """
     # Read the manifests first, so that an invalid file leaves nothing behind.
     bodies = [*load(manifests), *objects]
-    file = Path(data) if data is not None else None
+    file = _state_file(Path(data)) if data is not None else None
     async with contextlib.AsyncExitStack() as stack:
         if file is not None:
             stack.enter_context(locked(file))
@@ -91,14 +90,17 @@ async def embedded_server(
             await stack.enter_async_context(StateSaver(store, file))
         if reservation is None:
             server = ApiServer(store, port=port, faults=faults)
+            kubeconfig = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="opkit-"))) / "kubeconfig"
         else:
             server = ApiServer(store, sock=reservation.sock, token=reservation.token, faults=faults)
             kubeconfig = reservation.kubeconfig
         await stack.enter_async_context(server)
-        if kubeconfig is None:
-            folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="opkit-"))
-            kubeconfig = Path(folder) / "kubeconfig"
         yield EmbeddedServer(server, server.kubeconfig(kubeconfig), deferred)
+
+
+def _state_file(path: Path) -> Path:
+    """Return the target of a symbolic link, which a save would otherwise replace, or else the path itself."""
+    return Path(os.path.realpath(path)) if path.is_symlink() else path
 
 
 def _new_store(is_empty: bool, collect_garbage: bool) -> ClusterStore:

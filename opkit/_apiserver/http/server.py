@@ -46,10 +46,10 @@ _HEALTH = frozenset({"healthz", "livez", "readyz"})
 _SHUTDOWN_SECONDS = 5.0
 
 
-def write_kubeconfig(path: str | os.PathLike[str], url: str, token: str) -> Path:
-    """Write a kubeconfig that only its owner can read, because it contains the token."""
+def kubeconfig_for(url: str, token: str) -> Raw:
+    """Return the kubeconfig of an embedded API server."""
     context = {"cluster": "opkit", "user": "opkit", "namespace": "default"}
-    config = {
+    return {
         "apiVersion": "v1",
         "kind": "Config",
         "current-context": "opkit",
@@ -57,10 +57,14 @@ def write_kubeconfig(path: str | os.PathLike[str], url: str, token: str) -> Path
         "clusters": [{"name": "opkit", "cluster": {"server": f"{url}/{token}"}}],
         "users": [{"name": "opkit", "user": {"token": token}}],
     }
+
+
+def write_kubeconfig(path: str | os.PathLike[str], url: str, token: str) -> Path:
+    """Write a kubeconfig that only its owner can read. It replaces any file, so `path` must not be the user's."""
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
     with open(os.open(path, flags, stat.S_IRUSR | stat.S_IWUSR), "w") as file:
         os.fchmod(file.fileno(), stat.S_IRUSR | stat.S_IWUSR)  # the file may already exist
-        file.write(yaml.safe_dump(config, sort_keys=False))
+        file.write(yaml.safe_dump(kubeconfig_for(url, token), sort_keys=False))
     return Path(path)
 
 

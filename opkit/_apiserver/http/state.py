@@ -102,11 +102,13 @@ def _parse(path: Path, text: bytes) -> tuple[Raw, list[Raw]]:
 
 
 def _back_up(path: Path, text: bytes) -> Path:
-    """
-    Back up a state file. The backup's name includes a hash of the content, so that no other backup is overwritten.
-    """
+    """Back up a state file, under a name with a hash of its content. Raises `StateError`."""
     backup = path.with_name(f"{path.name}.{hashlib.sha256(text).hexdigest()[:8]}.bak")
     try:
+        if backup.exists() and backup.read_bytes() != text:
+            raise StateError(
+                f"the state file {path} needs a migration, but its backup would replace {backup}; move that file"
+            )
         _replace(backup, text)
     except OSError as error:
         raise StateError(

@@ -18,6 +18,11 @@ def locked(path: Path) -> Iterator[None]:
     # The state file itself is replaced by every save, so the lock is on a file beside it.
     lock = path.absolute().with_name(f".{path.name}.lock")
     try:
+        if lock.is_symlink() or _has_content(lock):
+            raise StateError(
+                f"the state file {path} can't be locked, because {lock} is not opkit's lock file; "
+                "move that file, or pass another path to --data"
+            )
         while (handle := _acquire(lock)) is None:
             pass
     except BlockingIOError:
@@ -32,6 +37,13 @@ def locked(path: Path) -> Iterator[None]:
         with contextlib.suppress(OSError):
             lock.unlink()
         os.close(handle)
+
+
+def _has_content(lock: Path) -> bool:
+    try:
+        return lock.stat().st_size > 0
+    except FileNotFoundError:
+        return False
 
 
 def _acquire(lock: Path) -> int | None:

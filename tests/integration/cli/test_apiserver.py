@@ -99,3 +99,34 @@ def test_a_state_file_serves_one_process_at_a_time(start, tmp_path):
     second.terminate()
     assert second.wait(10) == 0
     assert sorted(path.name for path in tmp_path.iterdir()) == ["kc", "state"]
+
+
+@pytest.mark.rule("21.3")
+@pytest.mark.parametrize("option", ["--kubeconfig", "--write-kubeconfig"])
+@pytest.mark.parametrize("name", ["config", "link"])
+def test_a_users_kubeconfig_is_kept(tmp_path, option, name):
+    (tmp_path / "config").write_text(content := "users: [{name: me, user: {token: mine}}]")
+    (tmp_path / "link").symlink_to("config")
+    result = CliRunner().invoke(apiserver, [option, str(tmp_path / name)])
+    assert result.exit_code == 1 and "pass a new file" in result.output
+    assert (tmp_path / name).read_text() == content
+
+
+@pytest.mark.rule("21.3")
+def test_an_empty_kubeconfig_is_replaced_and_made_private(start, tmp_path):
+    (tmp_path / "kc").touch(0o644)
+    start()
+    assert "127.0.0.1" in (tmp_path / "kc").read_text() and (tmp_path / "kc").stat().st_mode & 0o777 == 0o600
+
+
+def test_a_link_to_the_state_file_is_kept(start, tmp_path):
+    (tmp_path / "link").symlink_to("state")
+    start("--data", tmp_path / "link")
+    assert (tmp_path / "link").is_symlink() and "opkit-state" in (tmp_path / "state").read_text()
+    assert "in use by another process" in CliRunner().invoke(apiserver, ["--data", str(tmp_path / "state")]).output
+
+
+def test_a_users_file_with_the_name_of_the_lock_is_kept(tmp_path):
+    (tmp_path / ".state.lock").write_text("mine")
+    assert "is not opkit's lock file" in CliRunner().invoke(apiserver, ["--data", str(tmp_path / "state")]).output
+    assert (tmp_path / ".state.lock").read_text() == "mine"

@@ -1,14 +1,16 @@
 """Test the list of created objects, the closing hint and `--write-kubeconfig`."""
 
+import contextlib
 import shlex
 import socket
 import stat
 
 import pytest
+import yaml
 
 import opkit
 from opkit._apiserver.http.server import write_kubeconfig
-from opkit._cli.embedded import CreatedObjects, written_kubeconfig
+from opkit._cli.embedded import CreatedObjects, copy_kubeconfig, written_kubeconfig
 from opkit._cli.failure import Failure
 from opkit.testing import FakeEventInjector
 
@@ -99,3 +101,31 @@ def test_other_files_are_not_overwritten(tmp_path, content):
     with pytest.raises(Failure, match="already exists"), written_kubeconfig(source, target):
         pass
     assert target.read_text() == content
+
+
+@pytest.mark.parametrize(
+    ("edit", "is_replaced"),
+    [
+        (lambda config: config["contexts"][0]["context"].update(namespace="shop"), True),
+        (lambda config: config.update(preferences={}), True),
+        (lambda config: config["users"].append({"name": "me", "user": {"token": "mine"}}), False),
+        (lambda config: config["users"][0]["user"].update(token="mine"), False),
+        (lambda config: config.update(extensions=[{"name": "mine"}]), False),
+    ],
+)
+def test_an_edited_kubeconfig_is_replaced_only_if_nothing_was_added(tmp_path, edit, is_replaced):
+    source = write_kubeconfig(tmp_path / "source", "http://127.0.0.1:1", "new")
+    edit(config := yaml.safe_load(source.read_text().replace("new", "old")))
+    (target := tmp_path / "config").write_text(yaml.safe_dump(config))
+    with contextlib.suppress(Failure):
+        copy_kubeconfig(source, target, "--kubeconfig")
+    assert target.read_text() == (source.read_text() if is_replaced else yaml.safe_dump(config))
+
+
+def test_a_link_to_the_kubeconfig_is_kept(tmp_path):
+    source = write_kubeconfig(tmp_path / "source", "http://127.0.0.1:1", "new")
+    (link := tmp_path / "link").symlink_to(write_kubeconfig(tmp_path / "target", "http://127.0.0.1:1", "old"))
+    for _ in range(2):
+        with written_kubeconfig(source, link):
+            assert link.read_text() == source.read_text()
+        assert link.is_symlink() and not link.exists()

@@ -140,3 +140,12 @@ def test_nothing_is_migrated_without_a_backup(old, mocker):
     with pytest.raises(state.StateError, match=r"backup .* No space left"):
         load(old)
     assert old.read_bytes() == (FOLDER / old.name).read_bytes()
+
+
+def test_an_edited_backup_is_not_replaced(old):
+    load(old)
+    (backup,) = old.parent.glob("*.bak")
+    backup.write_text("mine")
+    with pytest.raises(state.StateError, match="move that file"):
+        load(old)
+    assert backup.read_text() == "mine"
