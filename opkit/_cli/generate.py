@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -64,7 +64,11 @@ def _with_part_argument(function: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--monitoring", "monitored", is_flag=True, help="Include the ServiceMonitor and the PrometheusRule.")
 @click.option("--no-create-namespace", is_flag=True, help="Omit the Namespace, because it already exists.")
 @opkit_source_option
-@click.option("--force", is_flag=True, help="Replace an existing Dockerfile, .dockerignore and opkit wheel.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Replace an existing Dockerfile, .dockerignore and opkit wheel, and manifests that opkit did not generate.",
+)
 @click.option("--allow-breaking", is_flag=True, help="Accept CRD changes that break existing objects or clients.")
 def generate(
     plan: Plan,
@@ -128,6 +132,11 @@ def generate(
     if Path(out or _FOLDER).is_file() or Path(out or _FOLDER).suffix in (".yaml", ".yml"):
         raise click.UsageError(f"--out must be a directory; for a single file, use `opkit generate ... > {out}`")
     target, files = Path(out or _FOLDER), manifests.files(part, monitored=monitored)
+    if not (check or force):
+        _refuse_to_replace(folder.foreign_files(target, files))
+    if part in (Part.CRD, Part.ALL):
+        # Without its class, a generated CRD is the only definition of a kind that the handlers still use.
+        files |= folder.released_crds(target, map(str, manifests.undefined))
     is_broken = (
         part in (Part.CRD, Part.ALL)
         and not allow_breaking
@@ -139,6 +148,8 @@ def generate(
     if is_broken:
         raise Failure("the CRDs have breaking changes, so no files were written; pass --allow-breaking to override")
     image = Image(source, plan, installation, opkit_source) if part is Part.ALL else None
+    if image is not None:
+        _check_wheel(source, image, source.folder, force=force)
     _print_lines(folder.removed_configurations(target, files, part))
     _print_lines(folder.write(target, files, part=part), err=False)
     if image is not None:
@@ -147,6 +158,20 @@ def generate(
         _write_image(source, image, source.folder, force=force)
         _print_lines(missing_extra_notes(source, installation))
     return 0
+
+
+def _refuse_to_replace(paths: Sequence[Path]) -> None:
+    if paths:
+        raise Failure(
+            f"no files were written, because opkit did not generate {', '.join(map(str, paths))}; move your files, "
+            "choose another --out, or pass --force to replace them (and the Dockerfile)"
+        )
+
+
+def _check_wheel(source: BuildContext, image: Image, target: Path | None, *, force: bool) -> None:
+    """Refuse to replace a user's file with opkit's wheel, which is written only with a new or printed Dockerfile."""
+    if image.opkit is not None and not force and not (target and (target / "Dockerfile").exists()):
+        _refuse_to_replace(image.opkit.foreign_files(source.folder))
 
 
 def _plural_warnings(manifests: Manifests) -> Iterator[str]:
@@ -179,6 +204,7 @@ def _print(manifests: Manifests, part: Part, form: str, *, monitored: bool) -> N
 
 def _make_image(source: BuildContext, image: Image, out: str | None, *, force: bool) -> None:
     target = Path(out) if out else source.folder
+    _check_wheel(source, image, None if out == "-" else target, force=force)
     if out == "-":
         click.echo(image.files()["Dockerfile"], nl=False)
         _vendor(source, image, force=force, err=True)

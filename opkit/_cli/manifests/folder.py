@@ -1,8 +1,8 @@
 """
 Write generated files to a directory, or compare them with its contents.
 
-Other files in the directory are never deleted or reported as stale, unless they start with the comment that `opkit
-generate` writes.
+A file is opkit's if it starts with the comment that `opkit generate` writes. No other file is deleted or reported as
+stale.
 """
 
 from __future__ import annotations
@@ -37,6 +37,19 @@ def write(folder: Path, files: Mapping[str, str], *, part: Part | None = None, r
     for path in _stale_files(folder, files, part):
         path.unlink()
         yield f"deleted {path}"
+
+
+def foreign_files(folder: Path, files: Iterable[str]) -> list[Path]:
+    """Return the paths among `files` that exist in `folder`, and have content that opkit did not generate."""
+    return [folder / name for name in files if not (_read(folder / name) or MARK).startswith(MARK)]
+
+
+def released_crds(folder: Path, names: Iterable[str]) -> dict[str, str]:
+    """Return the generated files of these CRDs without opkit's comment, which makes them the user's, by file name."""
+    paths = (folder / DEFINITIONS / f"{name}.yaml" for name in names)
+    return {
+        f"{DEFINITIONS}/{path.name}": (_read(path) or "").removeprefix(MARK) for path in paths if _is_generated(path)
+    }
 
 
 def differences(folder: Path, files: Mapping[str, str], *, part: Part) -> Iterator[str]:
@@ -106,4 +119,12 @@ def _stale_files(folder: Path, files: Mapping[str, str], part: Part | None) -> l
     if part in (Part.OPERATOR, Part.ALL):
         there.append(folder / WEBHOOKS)
     gone = (path for path in there if path.relative_to(folder).as_posix() not in files)
-    return [path for path in gone if (_read(path) or "").startswith(MARK)]
+    return [path for path in gone if _is_generated(path)]
+
+
+def _is_generated(path: Path) -> bool:
+    """Return whether opkit created a file at this path. A link, or a renamed copy of a CRD, is the user's."""
+    text = _read(path) or ""
+    if path.is_symlink() or not text.startswith(MARK):
+        return False
+    return path.name == WEBHOOKS or [name.strip('"') for _, name in _OBJECT.findall(text)] == [path.stem]

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
+import filecmp
 import re
 import urllib.parse
 import zipfile
@@ -55,6 +57,15 @@ class OpkitSource:
         """Return the `pip install` argument that installs opkit with these extras, from the project's directory."""
         listed = ",".join(sorted(extras))
         return f"{DISTRIBUTION}[{listed}] @ {self.url}" if self.url else f"./{self.wheel}[{listed}]"
+
+    def foreign_files(self, project: Path) -> list[Path]:
+        """Return the path that `vendor` overwrites without `replace`, if it is a link, or not a wheel of opkit."""
+        if self.file is None or not (target := project / str(self.wheel)).exists() or target.samefile(self.file):
+            return []
+        with contextlib.suppress(OSError, zipfile.BadZipFile), zipfile.ZipFile(target) as wheel:
+            if not target.is_symlink() and "opkit/__init__.py" in wheel.namelist():
+                return []
+        return [] if filecmp.cmp(target, self.file, shallow=False) else [target]
 
     def vendor(self, project: Path, *, replace: bool) -> Path | None:
         """

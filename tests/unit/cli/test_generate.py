@@ -6,6 +6,7 @@ import zipfile
 import pytest
 import yaml
 
+from opkit._cli.manifests.manifests import MARK
 from opkit._cli.manifests.wheel import wheel_name
 
 HANDLERS = """
@@ -223,6 +224,7 @@ class TestFiles:
 
     @pytest.mark.parametrize("text", ["<<<<<<< HEAD\na: [", "a: 1", "- 1"])
     def test_a_damaged_crd_is_replaced_only_on_request(self, generate, write, folder, text):
+        text = MARK + text
         write(handlers=TYPED)
         generate("crd", "--out", "config")
         (file := folder / "config/crds/shops.example.com.yaml").write_text(text)
