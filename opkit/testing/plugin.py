@@ -74,15 +74,15 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def _check_file(file: Path) -> None:
     """Stop `--opkit-rbac` from overwriting an unrelated file, such as a test path taken as the option's value."""
-    from opkit._cli.manifests.usage import UnusableUsage, Usage
+    from opkit._cli.manifests.usage import is_recorded
 
     if not file.parent.is_dir():
         raise pytest.UsageError(f"--opkit-rbac: there is no folder {file.parent}")
-    if file.exists():
-        try:
-            Usage.read(str(file))
-        except UnusableUsage as error:
-            raise pytest.UsageError(f"--opkit-rbac will not overwrite this file: {error}") from None
+    if file.exists() and not is_recorded(file):
+        raise pytest.UsageError(
+            f"--opkit-rbac will not overwrite this file: {file} was not written by `pytest --opkit-rbac`; "
+            "name a new file, as in --opkit-rbac used.json"
+        )
 
 
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 
 from opkit._cli.manifests.kinds import RbacKind
 from opkit._core.files import reader
@@ -60,3 +61,14 @@ def as_file(used: Iterable[tuple[str, str, str]]) -> str:
         for (group, resource), found in sorted(verbs.items())
     ]
     return json.dumps({"rules": rules}, indent=2) + "\n"
+
+
+def is_recorded(file: Path) -> bool:
+    """Return whether a file has only what `pytest --opkit-rbac` writes. `Usage.read` also accepts a Role."""
+    try:
+        document = json.loads(reader.read_text(file))
+        return document.keys() == {"rules"} and all(
+            rule.keys() == {"apiGroups", "resources", "verbs"} for rule in document["rules"]
+        )
+    except (OSError, reader.FileError, ValueError, TypeError, AttributeError):
+        return False

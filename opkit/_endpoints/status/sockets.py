@@ -77,7 +77,7 @@ def live_sockets() -> list[Path]:
 
 def _found_in(folder: Path) -> list[Path]:
     try:
-        return sorted(folder.glob("*.sock")) if _is_private(folder) else []
+        return sorted(filter(Path.is_socket, folder.glob("*.sock"))) if _is_private(folder) else []
     except OSError:
         return []
 

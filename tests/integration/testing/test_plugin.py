@@ -341,3 +341,10 @@ def test_requests_of_replicas_are_recorded_for_rbac(session, pytester):
     rules = json.loads((pytester.path / "used.json").read_text())["rules"]
     used = {rule["resources"][0]: rule["verbs"] for rule in rules}
     assert {"list", "watch"} <= set(used["webapps"]) and "leases" not in used
+
+
+@pytest.mark.parametrize("text", ['{"kind": "ClusterRole", "rules": []}', "rules: []  # mine"])
+def test_rbac_option_keeps_a_users_rules(session, pytester, text):
+    (pytester.path / "role").write_text(text)
+    assert session(TEST, "--opkit-rbac", "role", apart=True).ret == pytest.ExitCode.USAGE_ERROR
+    assert (pytester.path / "role").read_text() == text

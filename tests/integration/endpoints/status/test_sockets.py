@@ -69,3 +69,10 @@ def test_listen_raises_without_a_writable_directory(monkeypatch):
     monkeypatch.setenv("TMPDIR", "/proc/nowhere")
     with pytest.raises(OSError):
         sockets.listen()
+
+
+def test_a_file_that_is_not_a_socket_is_kept():
+    listener, path = sockets.listen()
+    with listener:
+        (other := path.with_name("notes.sock")).write_text("mine")
+        assert sockets.live_sockets() == [path] and other.exists()
