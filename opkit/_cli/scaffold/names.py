@@ -7,11 +7,15 @@ import keyword
 import re
 
 from opkit._core.api.names import DNS_LABEL, DOMAIN, bounded
+from opkit._core.config.operator_name import dns_label
 from opkit._registry.declarations.arguments import ARGUMENTS
 from opkit._registry.plan.resource_names import group_of, plural_of
 
 _KIND = re.compile(r"[A-Z][A-Za-z0-9]{0,62}")
 _GROUP = bounded(rf"{DNS_LABEL}\.{DOMAIN}", 253)
+
+# The longest `reportingComponent` of an Event.
+_MAX_NAME = 63
 
 # API groups reserved for Kubernetes.
 _RESERVED = (".k8s.io", ".kubernetes.io")
@@ -23,6 +27,8 @@ class ResourceNames:
 
     group: str
     kind: str
+    operator: str
+    """The operator's `settings.name`. It comes from the project, because another one may have the same kind."""
 
     @classmethod
     def of(cls, project: str, group: str, kind: str | None = None) -> ResourceNames:
@@ -34,7 +40,7 @@ class ResourceNames:
             raise ValueError(
                 f"{group!r} is not a valid API group: use a domain that you own, such as shops.example.com"
             )
-        names = cls(group, kind)
+        names = cls(group, kind, f"{dns_label(project)}.{group}"[:_MAX_NAME].rstrip(".-"))
         if group_of(names.plural) is not None:
             raise ValueError(f"{names.plural} is a built-in resource: choose another kind with --kind")
         if names.singular in ARGUMENTS or keyword.iskeyword(names.singular) or keyword.iskeyword(kind):
@@ -54,4 +60,5 @@ class ResourceNames:
     def substitute(self, text: str) -> str:
         """Replace the `Shop` names in a template with these names."""
         words = {"example.com": self.group, "shops": self.plural, "Shop": self.kind, "shop": self.singular}
+        words["<operator name>"] = self.operator
         return re.sub("|".join(map(re.escape, words)), lambda found: words[found[0]], text)

@@ -21,14 +21,14 @@ def lease_name(operator: str) -> str:
     if len(operator) <= 253 and re.fullmatch(DOMAIN, operator):
         return operator
     # The hash keeps operators with similar names from competing for one Lease.
-    return f"{_dns_label(operator)}-{hashlib.sha256(operator.encode()).hexdigest()[:8]}"
+    return f"{dns_label(operator)}-{hashlib.sha256(operator.encode()).hexdigest()[:8]}"
 
 
 def reporting_component(operator: str) -> str:
     """Return the `reportingComponent` of an operator's Events, which must be a qualified name."""
-    return operator if re.fullmatch(_QUALIFIED_NAME, operator) else _dns_label(operator)
+    return operator if re.fullmatch(_QUALIFIED_NAME, operator) else dns_label(operator)
 
 
-def _dns_label(name: str) -> str:
+def dns_label(name: str) -> str:
     """Convert a name to a DNS label that leaves space for a hash."""
     return "-".join(re.findall("[a-z0-9]+", name.lower()))[:54].rstrip("-") or "operator"

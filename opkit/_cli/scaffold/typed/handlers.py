@@ -7,6 +7,13 @@ import opkit
 from models import Shop, ShopSpec, ShopStatus
 
 
+@opkit.startup()
+def configure(settings: opkit.Settings) -> None:
+    # Tells this operator's children from those of other operators. Keep it once
+    # the operator is installed.
+    settings.name = "<operator name>"
+
+
 # Called with an object's current state when it is created, when its spec or its
 # Deployment changes, and after the operator restarts. The handler may be called
 # again at any time, so keep it idempotent.
