@@ -207,9 +207,10 @@ class SimulatedCluster:
         *,
         uid: str | None = None,
         propagation: Propagation = "background",
+        version: str | None = None,
     ) -> Raw:
         """Delete an object and return its last state, which has no `deletionTimestamp` if it was removed at once."""
-        options = DeleteOptions(uid=uid, propagation=propagation.capitalize())
+        options = DeleteOptions(uid=uid, version=version, propagation=propagation.capitalize())
 
         def request(endpoint: Endpoint) -> Raw:
             return endpoint.decode(self.store.delete(endpoint, name, namespace, options).record)

@@ -18,7 +18,7 @@ from opkit._client.transport import kopf_adapter
 from opkit._client.transport.http import Response
 from opkit._client.transport.responses import unreadable_response_error
 from opkit._client.undecodable import reason_of
-from opkit._core.api.body import Raw, reference
+from opkit._core.api.body import Raw, reference, without_nulls
 from opkit._core.api.protocol import Batch, EventType, LogOptions, Mark, PatchType, Propagation, Topology, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit.errors import ApiError, NotFound
@@ -211,10 +211,11 @@ class RemoteCluster(Connection):
         *,
         uid: str | None = None,
         propagation: Propagation = "background",
+        version: str | None = None,
     ) -> Raw:
         options: Raw = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": propagation.capitalize()}
-        if uid is not None:
-            options["preconditions"] = {"uid": uid}
+        if preconditions := without_nulls({"uid": uid, "resourceVersion": version}):
+            options["preconditions"] = preconditions
         return await self.json("DELETE", resource.path(namespace, name), payload=options)
 
     # Lists and watches.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
@@ -29,6 +30,10 @@ class Internals:
         """The manager that runs the operator's components, or `None` until `Operator.run` is called."""
         self.webhooks: WebhookHost | None = None
         """The host of the operator's admission and conversion webhooks, if it has any."""
+        self.installation = os.environ.get("OPKIT_INSTALLATION") or None
+        """The name from a generated Deployment, which tells operators with the default `settings.name` apart."""
+        self.is_only_operator = False
+        """Whether no other operator can use the cluster, as in a test."""
 
     @property
     def queue_client(self) -> QueueClient | None:

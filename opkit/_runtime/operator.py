@@ -349,6 +349,8 @@ class Operator:
             moment=moment if self._clock is None else self._clock.now,
             give_up=self._give_up,
             webhooks=self._internals.webhooks,
+            installation=self._internals.installation,
+            is_only_operator=self._internals.is_only_operator,
         )
         # Another thread or a signal may have called `stop` before the manager existed.
         if self._stop_called:

@@ -129,6 +129,7 @@ class Process:
             whereabouts=pod_identity or PodIdentity("pod"),
             give_up=give_up,
         )
+        self.operator._internals.installation, self.operator._internals.is_only_operator = None, True
         if self.operator.plan.kopf_handlers:
             loop.number_tasks()  # kopf keeps its tasks in sets
         self._before = asyncio.all_tasks(loop)

@@ -166,6 +166,8 @@ def _environment(installation: Installation) -> Iterator[dict[str, Any]]:
         fields["POD_UID"] = "metadata.uid"
     for name, path in fields.items():
         yield {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}
+    # Not `settings.name`, which would change the field managers of an existing installation.
+    yield {"name": "OPKIT_INSTALLATION", "value": f"{installation.name}.{installation.namespace}"}
     if installation.is_elected:
         # Together with the pod's UID, this lets a restarted container reacquire its Lease immediately.
         yield {"name": "CONTAINER_NAME", "value": "operator"}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import hashlib
 import re
 from typing import Any, overload
@@ -12,6 +13,12 @@ from opkit._core.api.selector import is_label_value
 
 GROUP_LABEL = "opkit/group"
 """The label that records which `cluster.sync` call manages a child."""
+
+INSTALLATION_LABEL = "opkit/installation"
+"""The label that records which installation manages a child, if its operator has the default name."""
+
+CREATOR_ANNOTATION = "opkit/created-by"
+"""The annotation that records which operator created a create-only child, and under which name."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -35,7 +42,7 @@ def create_only(body: object) -> CreateOnly | None:
 
     Use it for generated passwords and for immutable objects such as Jobs. `sync` returns the stored object, so read
     generated values from that. Like any child, it is created again after a deletion, and pruned when you omit it.
-    `None` is returned unchanged.
+    An existing object that someone else provided is neither changed nor adopted. `None` is returned unchanged.
 
     ```python
     import secrets
@@ -56,6 +63,18 @@ def group_label_value(group: str) -> str:
         return group
     prefix = re.sub(r"[^A-Za-z0-9]+", "-", group).strip("-")[:50].rstrip("-")
     return f"{prefix or 'group'}-{hashlib.sha256(group.encode(errors='replace')).hexdigest()[:10]}"
+
+
+@functools.lru_cache(maxsize=1024)
+def obsolete_label_value(label: str) -> str:
+    """Return the group label for a child that will be pruned unless another operator restores its label."""
+    return group_label_value(f"obsolete {label}")
+
+
+def installation_of(raw: Raw) -> str | None:
+    """Return the value of an object's installation label."""
+    labels = metadata(raw).get("labels")
+    return labels.get(INSTALLATION_LABEL) if isinstance(labels, dict) else None
 
 
 def group_of(raw: Raw) -> str | None:

@@ -235,9 +235,11 @@ class ClusterApi(Protocol):
         *,
         uid: str | None = None,
         propagation: Propagation = "background",
+        version: str | None = None,
     ) -> Raw:
         """
-        Delete an object. If `uid` is given and the object has another UID, the request fails with 409.
+        Delete an object. If it has another UID or resource version than a given `uid` or `version`, the request
+        fails with 409.
 
         The propagation policy is always sent, because the default differs by kind: Jobs would orphan their Pods.
         """

@@ -543,7 +543,10 @@ class Settings(Group):
     page: PageSettings = dataclasses.field(default_factory=PageSettings)
 
     name: str = "opkit"
-    """The operator's name, used as the field manager of its writes and the source of its Events."""
+    """
+    The operator's name, used as the field manager of its writes and the source of its Events. Give each new operator
+    its own, and keep it: it is how `cluster.sync` recognizes the operator's children.
+    """
 
     ignore_kopf_handlers: bool = False
     """Whether to skip the handlers that the operator's files register with kopf, instead of hosting them."""

@@ -52,9 +52,9 @@ class CurrentState:
             try:
                 raw = await unsent.deliver(self._resource.now, raw)
             except ApiError as error:
-                if not is_deleting(raw) or error.status == 409 or is_not_leading(error):
+                # A failing patch must not block a deletion. Finalizers get it through `with_unsent`.
+                if not is_deleting(raw) or is_not_leading(error):
                     raise
-                raw = self.with_unsent(raw)  # a failing patch must not block a deletion
         if len(self._kind.primary_stores) > 1:
             self._kind.note_seen(raw)  # another controller's watch may lag behind this run
         return raw

@@ -159,7 +159,7 @@ class KindState:
         """
         if any(uid in store for store in self._stores()):
             return
-        if is_deleted:  # an object that has moved to another process may return
+        if is_deleted:  # an object that has left a selector or moved to another process may return
             self.unsent.forget(uid)
         self.cleanups.forget(uid)
         self.kopf_leftovers.forget(uid)

@@ -213,7 +213,7 @@ class Reconciler:
         for finalizer in pending:
             if only is not None and finalizer.name not in only:
                 continue
-            report = await self._finalize_one(finalizer, raw, request, is_settled)
+            report = await self._finalize_one(finalizer, self._current.with_unsent(raw), request, is_settled)
             report.finalizing = True
             if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED) or report.requeue_after is not None:
                 return report
@@ -227,7 +227,7 @@ class Reconciler:
                 return refused
             if left is None:
                 break
-            raw = self._current.with_unsent(left)  # the next finalizer sees spec changes made during the deletion
+            raw = left  # the next finalizer sees spec changes made during the deletion
             # This handler's patch triggers no other run, but may have made another finalizer's `when=` true.
             pending += [one for one in self._finalizers.inherited(raw) if one not in pending]
         return report

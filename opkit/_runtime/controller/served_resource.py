@@ -279,7 +279,7 @@ class ServedResource:
                 # Last, because the receivers above still need this state.
                 if has_primaries:
                     self._shared.kept.pop(change.uid, None)
-                self.kind.forget(change.uid, reference(change.body), is_deleted=True)
+                self.kind.forget(change.uid, reference(change.body), is_deleted=selector == EVERYTHING)
             elif readers and change.body["metadata"].get("finalizers"):
                 is_terminating = is_deleting(change.body)
                 if is_terminating or change.type is ChangeType.ADDED:

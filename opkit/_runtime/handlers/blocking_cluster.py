@@ -183,16 +183,20 @@ class BlockingCluster:
         return self._wait(self._access.create(body, owner, subresource=subresource, resource=resource))
 
     @overload
-    def sync(self, children: Iterable[Manifest | CreateOnly], *, group: str | None = None) -> builtins.list[Body]: ...
+    def sync(
+        self, children: Iterable[Manifest | CreateOnly], *, group: str | None = None, adopt: bool | None = None
+    ) -> builtins.list[Body]: ...
 
     @overload
     def sync(
-        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None
+        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None, adopt: bool | None = None
     ) -> builtins.list[Any]: ...
 
-    def sync(self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None) -> builtins.list[Any]:
+    def sync(
+        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None, adopt: bool | None = None
+    ) -> builtins.list[Any]:
         # A generator must run in this thread, because it may call `cluster` too.
-        stored: builtins.list[Any] = self._wait(self._access.sync(as_list(children), group=group))
+        stored: builtins.list[Any] = self._wait(self._access.sync(as_list(children), group=group, adopt=adopt))
         return stored
 
     def apply(

@@ -1,30 +1,32 @@
 """
 Implement `cluster.sync`: write the children of the handled object, and prune those that are no longer listed.
 
-The cache only proposes children to prune. Each is read from the API server before it is deleted, and so is the handled
-object, because a deletion can't be undone. See rules 13.13 to 13.19 in docs/reference/guarantees.md.
+See rules 13.13 to 13.19 in docs/reference/guarantees.md.
 """
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
-import logging
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Protocol
 
-from opkit._core.api.body import Body, Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.children import GROUP_LABEL, CreateOnly, group_label_value, group_of
+from opkit._core.api.body import Body, Raw, metadata, reference
+from opkit._core.api.children import (
+    CREATOR_ANNOTATION,
+    GROUP_LABEL,
+    INSTALLATION_LABEL,
+    CreateOnly,
+    group_label_value,
+    group_of,
+    installation_of,
+)
 from opkit._core.api.resource import Resource
-from opkit._registry.plan.parts import Watched
-from opkit._runtime.cache.store import Origin
+from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.handlers.manifests import manifest_of
-from opkit._runtime.writer.field_managers import managers_of_label
-from opkit._runtime.writer.ownership import already_owned, controller_of, has_same_name
-from opkit._runtime.writer.writer import ObjectGone, Writer
-from opkit.errors import AlreadyExists, Conflict, NotFound
-
-logger = logging.getLogger("opkit.objects")
+from opkit._runtime.handlers.pruning import Parent, Pruner
+from opkit._runtime.writer.adoption import Decision, Owner, controller_of, has_reference, has_same_name
+from opkit._runtime.writer.writer import Writer
+from opkit.errors import AlreadyExists
 
 _Key = tuple[tuple[str, str], str | None, str]
 """The identity of a child in all API versions: its group and plural, its namespace and its name."""
@@ -33,32 +35,14 @@ Synced = dict[str, set[_Key]]
 """The children that one handler call has passed to `cluster.sync`, by group."""
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class Parent:
-    """Describe the handled object and its controller, as far as `cluster.sync` needs them."""
-
-    resource: Resource
-    raw: Raw
-    operator: str
-    controller: str
-    manager: str
-    origin: Origin
-    is_reconciling: bool
-    """Whether the reconcile handler is running, as opposed to a finalizer, a delete handler or `on_invalid`."""
-    owned: Sequence[Watched]
-    other_managers: Callable[[], Collection[str]]
-    """A function that returns the field managers of this operator's other controllers that reconcile the object."""
-    find: Callable[[str], Awaitable[Sequence[tuple[Resource, Raw]]]]
-    """A function that returns the known children that may match a label selector."""
-    requeue: Callable[[], object]
-
-
 class ManifestWriter(Protocol):
     """Define the steps of `cluster.apply` and `cluster.create` that `cluster.sync` reuses."""
 
     async def _complete(self, prepared: Raw, owner: Raw) -> Resource: ...
 
-    async def _send_apply(self, target: Resource, prepared: Raw, *, is_owned: bool, force: bool) -> Body: ...
+    def _owner(self, prepared: Raw, body: Raw, adopt: bool | None) -> Owner | None: ...
+
+    async def _send_apply(self, target: Resource, prepared: Raw, owner: Owner | None, *, force: bool) -> Body: ...
 
     async def _send_create(self, target: Resource, prepared: Raw) -> Body: ...
 
@@ -73,11 +57,7 @@ class _Child:
     manifest: Raw
     is_create_only: bool
     key: _Key
-
-    def other_owner(self, stored: Raw) -> Raw | None:
-        """Return the stored child's controller, unless that is the handled object or a deleted one of its name."""
-        other = controller_of(stored)
-        return None if other is None or has_same_name(other, controller_of(self.manifest) or {}) else other
+    owner: Owner
 
     def has_other_group(self, stored: Raw) -> bool:
         """Return whether the stored child is labeled with another group."""
@@ -103,10 +83,12 @@ class ChildSync:
         self._writer = writer
         self._synced = synced
 
-    async def sync(self, bodies: Sequence[Any], group: str | None) -> list[Body | None]:
+    async def sync(self, bodies: Sequence[Any], group: str | None, adopt: bool | None) -> list[Body | None]:
         """Validate all bodies, write them in order, and then prune the group's other children."""
         if group is not None and not (isinstance(group, str) and group):
             raise TypeError(f"cluster.sync(): group must be a non-empty string, not {group!r}")
+        if not isinstance(adopt, bool | None):
+            raise TypeError(f"cluster.sync(): adopt must be True, False or None, not {adopt!r}")
         name = group or self._parent.controller
         if group is None and self._parent.manager in self._parent.other_managers():
             raise ValueError(
@@ -114,21 +96,22 @@ class ChildSync:
                 "would delete each other's children; rename one with controller="
             )
         label = group_label_value(name)
-        entries = [None if body is None else await self._prepare(body, label) for body in bodies]
+        entries = [None if body is None else await self._prepare(body, label, adopt) for body in bodies]
         children = [child for child in entries if child is not None]
+        pruner = Pruner(self._parent, self._writer, label, lambda kind, raw: self._is_listed(_key_of(kind, raw)))
         # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
         may_prune = self._parent.is_reconciling or group is not None or not bodies
         if not may_prune:
-            await self._reject_pruning(label, children)
+            await self._reject_pruning(pruner, children)
         for child in children:
             await self._reject_foreign(child)
         self._reserve(name, children)
         stored = [None if child is None else await self._write(child) for child in entries]
         if may_prune:
-            await self._prune(label)
+            await pruner.prune()
         return stored
 
-    async def _prepare(self, body: Any, label: str) -> _Child:
+    async def _prepare(self, body: Any, label: str, adopt: bool | None) -> _Child:
         is_create_only = isinstance(body, CreateOnly)
         body = body.body if is_create_only else body
         if isinstance(body, (list, tuple, bool, str)):
@@ -142,7 +125,9 @@ class ChildSync:
             raise TypeError(f"cluster.sync(): metadata.labels must be a dict, not a {type(labels).__name__}")
         meta["labels"] = {**labels, GROUP_LABEL: label}
         resource = await self._cluster._complete(manifest, self._parent.raw)
-        child = _Child(resource, manifest, is_create_only, _key_of(resource, manifest))
+        owner = self._cluster._owner(manifest, self._parent.raw, adopt)
+        assert owner is not None
+        child = _Child(resource, manifest, is_create_only, _key_of(resource, manifest), owner)
         if child.key == _key_of(self._parent.resource, self._parent.raw):
             raise ValueError(f"cluster.sync(): {child} is the handled object, which can't own itself")
         self._check_watched(child)
@@ -164,9 +149,9 @@ class ChildSync:
                 f"({watches[0].label_selector}), so it would not be watched; change its labels or the selector"
             )
 
-    async def _reject_pruning(self, label: str, children: Collection[_Child]) -> None:
+    async def _reject_pruning(self, pruner: Pruner, children: Collection[_Child]) -> None:
         keys = {child.key for child in children}
-        for resource, raw in await self._candidates(label):
+        for resource, raw in await pruner.candidates():
             if _key_of(resource, raw) not in keys:
                 raise ValueError(
                     f"cluster.sync() outside the reconcile handler would delete {resource.kind} {reference(raw)}; pass "
@@ -176,27 +161,27 @@ class ChildSync:
 
     async def _reject_foreign(self, child: _Child) -> None:
         """Raise before any write if the cache suggests, and the server confirms, that a child is not ours to write."""
-        _, namespace, name = child.key
-        cached = self._writer.cached(child.resource, name, namespace)
-        is_suspect = any(child.other_owner(raw) or child.has_other_group(raw) for raw in cached)
+        cached, wanted = self._cached(child), child.owner.reference
+        is_suspect = any(
+            child.has_other_group(raw)
+            or (not has_reference(raw, wanted) and (child.owner.adopt is False or controller_of(raw) is not None))
+            for raw in cached
+        )
         if is_suspect and (live := await self._read(child)) is not None:
             self._check_not_taken(child, live)
 
+    def _cached(self, child: _Child) -> Sequence[Raw]:
+        _, namespace, name = child.key
+        return self._writer.cached(child.resource, name, namespace)
+
     def _check_not_taken(self, child: _Child, live: Raw) -> None:
-        if (other := child.other_owner(live)) is not None:
-            raise already_owned(live, other)
+        self._writer.adoption.is_foreign(live, child.owner)  # raises for an object that must not be written
         # Each controller would overwrite the label, and so trigger the other, forever.
-        if child.has_other_group(live) and (rivals := self._other_labelers(live)):
+        if child.has_other_group(live) and (rivals := self._parent.other_labelers(live)):
             raise ValueError(
                 f"cluster.sync(): {child} is also synced by the controller {min(rivals)}; list it in only one. To move "
                 f"it, remove its label {GROUP_LABEL} while the operator is stopped"
             )
-
-    def _other_labelers(self, live: Raw) -> set[str]:
-        """Return the field managers of the object's other controllers that have set a child's group label."""
-        if not self._parent.is_reconciling:
-            return set()  # any of the controllers may call a finalizer
-        return managers_of_label(live, GROUP_LABEL).intersection(self._parent.other_managers()) - {self._parent.manager}
 
     def _reserve(self, group: str, children: Iterable[_Child]) -> None:
         """Record a group and its children, or raise `ValueError` for a repetition, also by a concurrent call."""
@@ -216,14 +201,33 @@ class ChildSync:
         return any(key in keys for keys in self._synced.values())
 
     async def _write(self, child: _Child) -> Body:
-        if not child.is_create_only:
-            cached = self._writer.cached(child.resource, child.key[2], child.key[1])
-            if cached and controller_of(cached[0]) is None:
-                logger.info("Adopting %s, which exists without a controller; it will be deleted like any child.", child)
-            return await self._cluster._send_apply(child.resource, child.manifest, is_owned=True, force=True)
+        self._add_installation(child)
+        if child.is_create_only:
+            stored = await self._create_once(child)
+        else:
+            stored = await self._cluster._send_apply(child.resource, child.manifest, child.owner, force=True)
+        self._parent.pruning.note_synced(self._parent.raw, stored)
+        return stored
+
+    def _add_installation(self, child: _Child) -> None:
+        """Label a child with the installation. Replace another's label only once, or the two would alternate."""
+        state, installation = self._parent.pruning, self._writer.adoption.installation
+        if not state.has_shared_name:
+            return
+        for known in self._cached(child):
+            if installation is None or state.was_synced(known):
+                installation = installation_of(known) or installation
+        if installation is not None:
+            child.manifest["metadata"]["labels"][INSTALLATION_LABEL] = installation
+
+    async def _create_once(self, child: _Child) -> Body:
         # Read first: a create is a write for admission and quotas, even if the object exists.
         live = await self._read(child)
         if live is None:
+            meta = child.manifest["metadata"]
+            if isinstance(annotations := meta.get("annotations") or {}, dict):  # the server reports other types
+                mark = self._writer.adoption.creator_mark(child.manifest)
+                meta["annotations"] = {**annotations, CREATOR_ANNOTATION: mark}
             try:
                 return await self._cluster._send_create(child.resource, child.manifest)
             except AlreadyExists:
@@ -237,89 +241,30 @@ class ChildSync:
         return live
 
     async def _keep(self, child: _Child, live: Raw) -> Raw:
-        """Return an existing create-only child, after updating the marks that would otherwise get it deleted."""
+        """Return an existing create-only child, after updating its owner reference and opkit's labels."""
         self._check_not_taken(child, live)
-        if (controller := controller_of(live)) is None:
-            return live  # provided by someone else, so it must outlive the handled object
+        adoption, wanted = self._writer.adoption, child.owner.reference
+        decision = await adoption.decide(child.resource, live, child.owner, is_create_only=True)
+        if decision in (Decision.FOREIGN, Decision.OMIT):
+            return live
         meta, changes = metadata(live), dict[str, Any]()
-        if controller.get("uid") != identity(self._parent.raw):
-            # As in `apply`, a recreated owner inherits the child, but its predecessor must not take it back.
-            await self._writer.fresh(self._parent.resource, self._parent.raw)
-            others = [one for one in meta["ownerReferences"] if one is not controller]
-            changes["ownerReferences"] = [*others, controller_of(child.manifest)]
-        if child.has_other_group(live):
-            changes["labels"] = {GROUP_LABEL: group_of(child.manifest)}
+        # The garbage collector can't follow a reference in an API version that is no longer served.
+        if decision is Decision.ADOPT or (controller_of(live) or {}).get("apiVersion") != wanted["apiVersion"]:
+            others = [one for one in meta.get("ownerReferences") or () if not has_same_name(one, wanted)]
+            changes["ownerReferences"] = [*others, wanted]
+        labels = {GROUP_LABEL: group_of(child.manifest), INSTALLATION_LABEL: installation_of(child.manifest)}
+        is_labeled = (group_of(live), installation_of(live)) == tuple(labels.values())
+        # A child that `sync` did not write stays unlabeled, and so is never pruned.
+        if not is_labeled and (group_of(live) is not None or (decision is Decision.ADOPT and child.owner.adopt)):
+            changes["labels"] = labels
         if not changes:
             return live
         patch = {"metadata": {"resourceVersion": meta.get("resourceVersion"), **changes}}
-        origin, manager = self._parent.origin, self._parent.manager
-        return await self._writer.patch(
-            child.resource, meta["name"], meta.get("namespace"), patch, origin=origin, manager=manager
-        )
-
-    async def _candidates(self, label: str) -> list[tuple[Resource, Raw]]:
-        found = await self._parent.find(f"{GROUP_LABEL}={label}")
-        obsolete = [(resource, raw) for resource, raw in found if self._is_obsolete(resource, raw, label)]
-        return sorted(obsolete, key=lambda one: (one[0].kind_name, reference(one[1])))
-
-    def _is_obsolete(self, resource: Resource, raw: Raw, label: str) -> bool:
-        return (
-            group_of(raw) == label
-            and not self._is_listed(_key_of(resource, raw))
-            and (controller_of(raw) or {}).get("uid") == identity(self._parent.raw)
-            and not is_deleting(raw)
-        )
-
-    async def _prune(self, label: str) -> None:
-        candidates = await self._candidates(label)
-        if not candidates or not await self._is_parent_current():
-            return
-        for resource, raw in candidates:
-            try:
-                live = await self._writer.fresh(resource, raw)
-            except ObjectGone:
-                continue
-            if not self._is_obsolete(resource, live, label) or not self._is_ours(live):
-                continue
-            meta = metadata(live)
-            try:
-                await self._writer.delete(
-                    resource, meta["name"], meta.get("namespace"), uid=identity(live), origin=self._parent.origin
-                )
-            except (NotFound, Conflict):
-                # Fine if the child was deleted or recreated in the meantime.
-                with contextlib.suppress(ObjectGone):
-                    await self._writer.fresh(resource, live)
-                    raise
-            else:
-                logger.info("Pruned %s %s, which cluster.sync() no longer lists.", resource.kind, reference(live))
-
-    async def _is_parent_current(self) -> bool:
-        """Return whether the handler saw the current spec. An older one could lack a child that is wanted now."""
-        try:
-            live = await self._writer.fresh(self._parent.resource, self._parent.raw)
-        except ObjectGone:
-            return False
-        # Neither test is enough: a changed CRD can add defaults, and a status write can increase the generation.
-        generation = metadata(self._parent.raw).get("generation")
-        is_same_generation = generation is not None and generation == metadata(live).get("generation")
-        if is_same_generation or _content(live) == _content(self._parent.raw):
-            return True
-        self._parent.requeue()
-        return False
-
-    def _is_ours(self, raw: Raw) -> bool:
-        """Return whether a child's group label may be trusted, because no other client or controller has set it."""
-        if self._other_labelers(raw):
-            return False
-        managers = managers_of_label(raw, GROUP_LABEL)
-        return not managers or any(one.startswith(f"{self._parent.operator}/") for one in managers)
+        options: Raw = {"origin": self._parent.origin, "manager": self._parent.manager, "seen": UNKNOWN}
+        with adoption.reporting(decision, live, child.owner):
+            return await self._writer.patch(child.resource, meta["name"], meta.get("namespace"), patch, **options)
 
 
 def _key_of(resource: Resource, raw: Raw) -> _Key:
     meta = metadata(raw)
     return resource.kind_key, meta.get("namespace") if resource.namespaced else None, meta["name"]
-
-
-def _content(raw: Raw) -> Raw:
-    return {key: value for key, value in raw.items() if key not in ("apiVersion", "kind", "metadata", "status")}

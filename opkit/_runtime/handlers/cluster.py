@@ -20,7 +20,7 @@ from opkit._client.transport.retries import own_conflict
 from opkit._core.api.body import Body, Raw, finalizers, identity, is_deleting, metadata, reference
 from opkit._core.api.children import CreateOnly
 from opkit._core.api.protocol import ClusterApi as Server
-from opkit._core.api.protocol import LogOptions, PatchType, Propagation
+from opkit._core.api.protocol import LogOptions, PatchType, Propagation, is_optional_request
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
 from opkit._core.api.watch import Watch, name_parts
 from opkit._core.crd.library_objects import LibraryObject
@@ -28,15 +28,17 @@ from opkit._core.crd.objects import Object, ResponseSource, as_json, body_of, se
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.handlers import subresources
-from opkit._runtime.handlers.children import ChildSync, Parent, Synced, as_list
+from opkit._runtime.handlers.children import ChildSync, Synced, as_list
 from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_eviction, manifest_of
+from opkit._runtime.handlers.pruning import Parent
 from opkit._runtime.handlers.run import Calls
 from opkit._runtime.writer import finalizer_list
+from opkit._runtime.writer.adoption import Owner, reference_to
 from opkit._runtime.writer.delivery import Delivery
 from opkit._runtime.writer.no_op_applies import CachedApply, OwnedCache
-from opkit._runtime.writer.ownership import ApplyOwnership, controller_of
+from opkit._runtime.writer.ownership import ApplyOwnership
 from opkit._runtime.writer.writer import ObjectGone, Writer
-from opkit.errors import ApiError, Conflict, NotFound
+from opkit.errors import ApiError, Conflict, Forbidden, NotFound
 
 T = TypeVar("T")
 
@@ -403,16 +405,16 @@ class Cluster:
 
     @overload
     def sync(
-        self, children: Iterable[Manifest | CreateOnly], *, group: str | None = None
+        self, children: Iterable[Manifest | CreateOnly], *, group: str | None = None, adopt: bool | None = None
     ) -> Coroutine[Any, Any, builtins.list[Body]]: ...
 
     @overload
     def sync(
-        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None
+        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None, adopt: bool | None = None
     ) -> Coroutine[Any, Any, builtins.list[Any]]: ...
 
     def sync(
-        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None
+        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None, adopt: bool | None = None
     ) -> Coroutine[Any, Any, builtins.list[Any]]:
         """
         Make the handled object's children match a list of bodies, and return the stored bodies in the same order.
@@ -422,13 +424,17 @@ class Cluster:
         this object and `group` wrote, and that are no longer listed, are **deleted**. The label `opkit/group` records
         the group, which defaults to the controller's name.
 
+        An existing object without a controller is adopted, and so deleted like any child. The exceptions are a
+        create-only child, Namespace, PersistentVolumeClaim, PersistentVolume or CRD that this operator did not create.
+        `adopt=True` adopts those too, and `adopt=False` raises `AlreadyOwned` for any object that it did not create.
+
         Raises `ValueError` before any write if a kind is not in `owns=`, a child is listed twice or can't be owned, or
         the group was already synced in this run.
         """
         if self._parent is None:
             raise TypeError("cluster.sync() needs a handled object; call it in a reconcile handler or a finalizer")
         call = ChildSync(self._parent(), self, self._writer, self._synced)
-        return self._calls.note("sync", call.sync(as_list(children), group))
+        return self._calls.note("sync", call.sync(as_list(children), group, adopt))
 
     def apply(
         self,
@@ -443,7 +449,8 @@ class Cluster:
         `manager` is the field manager, by default `<operator>/<controller>`. Fields that the same manager applied
         earlier and that are missing now are removed. Raises `Conflict` if another manager owns a field that this would
         change; `force` takes over its ownership. With `owner`, raises `AlreadyOwned` if another object controls it,
-        even with `force`. A Secret's `stringData` is sent as `data`, so that dropped keys are removed.
+        even with `force`; an existing Namespace, PersistentVolumeClaim, PersistentVolume or CRD is not adopted. A
+        Secret's `stringData` is sent as `data`, so that dropped keys are removed.
 
         If the cached child of an `owns=` kind shows that nothing would change, no request is sent and that child is
         returned.
@@ -453,10 +460,13 @@ class Cluster:
     async def _apply(self, body: Manifest, owner: AnyBody | None, force: bool, manager: str | None) -> Body:
         prepared = manifest_of(body, "apply")
         target = await self._complete(prepared, owner)
-        return await self._send_apply(target, prepared, is_owned=owner is not None, force=force, manager=manager)
+        # A manifest may also name the handled object in an owner reference of its own.
+        named = dict(body_of(owner)) if owner is not None else self._handled.raw if self._handled is not None else None
+        known = self._owner(prepared, named) if named is not None else None
+        return await self._send_apply(target, prepared, known, force=force, manager=manager)
 
     async def _send_apply(
-        self, target: Resource, prepared: Raw, *, is_owned: bool, force: bool, manager: str | None = None
+        self, target: Resource, prepared: Raw, owner: Owner | None, *, force: bool, manager: str | None = None
     ) -> Body:
         meta = metadata(prepared)
         if (handled := self._handled_body_if_named(target, meta["name"], meta.get("namespace"))) is not None:
@@ -466,7 +476,7 @@ class Cluster:
         own = Body.of if self._writer.watches(target) else Body.taking
         if target.kind_key == ("", "secrets"):
             encode_string_data(prepared)
-        claim = self._claim(controller_of(prepared) if is_owned else None, manager)
+        claim = ApplyOwnership(owner, identity(self._handled.raw) if self._handled and not manager else None)
         manager = manager or self._manager
         with _convert_unknown_path_error(), _unmask_own_conflict(prepared):
             return own(
@@ -497,17 +507,28 @@ class Cluster:
             seen=self._seen.get((target.kind_name, meta.get("namespace"), meta["name"]), 0),
         )
 
-    def _claim(self, owner: Raw | None, manager: str | None) -> ApplyOwnership:
+    def _owner(self, prepared: Raw, body: Raw, adopt: bool | None = None) -> Owner | None:
+        """Describe an object as the owner of a manifest, or return `None` if the manifest has no reference to it."""
+        if (found := reference_to(prepared, identity(body))) is None:
+            return None
+        return Owner(body, found, functools.partial(self._is_terminating, body), adopt)
+
+    async def _is_terminating(self, owner: Raw) -> bool:
+        """Read an owner. Raises `ApiError` if it is gone, or its deletion began after the handler received it."""
         handled = self._handled
-        uid = identity(handled.raw) if handled is not None else None
-
-        async def check_owner() -> None:
-            if handled is not None and owner is not None and owner["uid"] == uid:
-                live = await self._writer.fresh(handled.resource, handled.raw)
-                if is_deleting(live) and not is_deleting(handled.raw):
-                    raise Conflict(f"{owner['kind']} {reference(live)} is being deleted, so it can't adopt a child")
-
-        return ApplyOwnership(owner, uid if not manager else None, check_owner)
+        if handled is not None and identity(owner) == identity(handled.raw):
+            live = await self._writer.refresh(handled.resource, handled.raw)
+            if is_deleting(live) and not is_deleting(handled.raw):
+                raise Conflict(f"{owner['kind']} {reference(live)} is being deleted, so it can't adopt a child")
+            return is_deleting(live)
+        token = is_optional_request.set(True)
+        try:
+            resource = await self._server.resolve(_selector_of_kind(owner["apiVersion"], owner["kind"]))
+            return is_deleting(await self._writer.fresh(resource, owner))
+        except Forbidden:
+            return is_deleting(owner)  # an apply must work with the patch permission alone
+        finally:
+            is_optional_request.reset(token)
 
     def patch(
         self,

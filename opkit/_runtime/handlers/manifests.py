@@ -8,12 +8,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata, reference
-from opkit._core.api.children import GROUP_LABEL, CreateOnly, group_of
+from opkit._core.api.children import GROUP_LABEL, INSTALLATION_LABEL, CreateOnly, group_of, installation_of
 from opkit._core.api.resource import path_segment
 from opkit._core.api.watch import MetadataBody
 from opkit._core.crd.library_objects import is_library_object
 from opkit._core.crd.objects import Object, as_json, body_of
-from opkit._runtime.writer.ownership import already_owned, controller_of, has_same_name
+from opkit._runtime.writer.adoption import already_owned, controller_of, has_same_name
 
 
 def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
@@ -57,6 +57,8 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
         path_segment(meta["name"], "name")
     if verb in ("create", "apply") and group_of(manifest) is not None:
         del meta["labels"][GROUP_LABEL]  # copied from a synced object; it would get this one pruned
+    if verb in ("create", "apply", "sync") and installation_of(manifest) is not None:
+        del meta["labels"][INSTALLATION_LABEL]
     return manifest
 
 

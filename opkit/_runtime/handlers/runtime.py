@@ -18,6 +18,7 @@ from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.low_runs import LowPriorityRuns
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
+from opkit._runtime.handlers.pruning import PruningState
 from opkit._runtime.handlers.run import current_run
 from opkit._runtime.handlers.values import Memo
 from opkit._runtime.observers.observer import Observer
@@ -52,6 +53,7 @@ class Runtime:
     loop: asyncio.AbstractEventLoop
     observer: Observer
     counters: Counters
+    pruning: PruningState
     run_numbers: Iterator[int]
     """The counter that gives each handler call a number, which identifies it in logs and in `opkit explain`."""
     queue_client: QueueClient | None = None

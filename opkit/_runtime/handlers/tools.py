@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import datetime
 import functools
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
 from opkit._core.api.body import Raw, identity
@@ -16,17 +16,15 @@ from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan.parts import ControllerPlan, Handler
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
-from opkit._runtime.handlers.children import Parent
 from opkit._runtime.handlers.cluster import Cluster, HandledObject
+from opkit._runtime.handlers.pruning import Parent
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
 from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary
 from opkit._runtime.recorder.recorder import event as make_event
 from opkit._runtime.recorder.recorder import event_action_of
-
-# Seconds for the watch to deliver a change that `cluster.sync` has found on the API server.
-_WATCH_LAG = 1.0
+from opkit._runtime.writer.own_writes import OwnWrite
 
 
 class ToolsOwner(Protocol):
@@ -102,19 +100,19 @@ class HandlerTools:
             ),
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.
-            parent=functools.partial(self._parent, run.handler, run.raw),
+            parent=functools.partial(self._parent, run.handler, run.raw, run.own_writes),
             owned_caches=self._controller.secondaries.caches_of,
             # A finalizer or a delete handler may be the last run, so no later event could correct a stale cache.
             may_skip=run.handler is self._controller.plan.reconcile and Trigger.RESYNC not in run.trigger,
         )
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
-    def _parent(self, handler: Handler, raw: Raw) -> Parent:
+    def _parent(self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite]) -> Parent:
         controller, uid = self._controller, identity(raw)
         return Parent(
             resource=self._resource.now,
             raw=raw,
-            operator=self._runtime.settings.name,
+            own_writes=own_writes,
             controller=controller.name,
             manager=controller.manager,
             origin=(controller.full_name, uid),
@@ -122,7 +120,8 @@ class HandlerTools:
             owned=controller.secondaries.owned(handler),
             other_managers=functools.partial(controller.other_managers, raw),
             find=functools.partial(controller.secondaries.children, handler, raw),
-            requeue=functools.partial(controller.schedule, uid, _WATCH_LAG, Trigger.REQUEUE),
+            requeue=lambda after: controller.schedule(uid, after, Trigger.REQUEUE),
+            pruning=self._runtime.pruning,
         )
 
     def secondary(self, run: Run) -> Secondary:

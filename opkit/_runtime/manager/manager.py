@@ -23,6 +23,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coro
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._client.transport.kopf_settings import ignored_settings
+from opkit._core.api.children import group_label_value
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.config.settings import LeaderElectionMode, Role, Settings
 from opkit._core.counters import Counters
@@ -34,6 +35,7 @@ from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
 from opkit._runtime.controller.current_state import LAST_PATCH
 from opkit._runtime.handlers.invoker import Invoker
+from opkit._runtime.handlers.pruning import PruningState
 from opkit._runtime.handlers.run import Source
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.threads import Pool, intercept_executor_calls
@@ -287,6 +289,8 @@ class Manager:
         moment: Callable[[], float] | None = None,
         give_up: GiveUp | None = None,
         webhooks: WebhookHost | None = None,
+        installation: str | None = None,
+        is_only_operator: bool = False,
     ) -> None:
         """
         Create the manager. `moment` returns the time on the clock that leader election uses.
@@ -314,6 +318,8 @@ class Manager:
         self.leading = LeadershipManager(self._lead, give_up)
         self._elect = elect
         self._webhooks = webhooks
+        self._installation = installation
+        self._is_only_operator = is_only_operator
         self._election: Election | None = None
         self._queue_task: asyncio.Task[None] | None = None
         """The task that runs the shared queue client."""
@@ -537,9 +543,10 @@ class Manager:
         settings, lead = self.settings, self._lead
         names = [controller.name for plan in self.plan.resources for controller in plan.controllers]
         names += [poll.handler.name for plan in self.plan.resources for poll in plan.polls]
-        writer = Writer(
-            cluster, self._observer, lead, self._counters.writes, ChildWriter(cluster, settings.name, names)
-        )
+        has_shared_name = settings.name == Settings.name and not self._is_only_operator
+        installation = group_label_value(self._installation) if self._installation and has_shared_name else None
+        children = ChildWriter(cluster, settings.name, names, installation)
+        writer = Writer(cluster, self._observer, lead, self._counters.writes, children)
         self.runtime = runtime = Runtime(
             clock=self.clock,
             random=self._random,
@@ -555,6 +562,7 @@ class Manager:
             loop=asyncio.get_running_loop(),
             observer=self._observer,
             counters=self._counters,
+            pruning=PruningState(self.clock.now, has_shared_name),
             run_numbers=itertools.count(_first_number(self._random)),
             queue_client=self._make_queue_client() if settings.queue.is_shared else None,
             kopf=self.kopf,
@@ -568,6 +576,9 @@ class Manager:
             cached_shards=self.leading.sharing.cached_shards if self.leading.sharing is not None else None,
         )
         writer.set_lookup(watches.get)
+        writer.adoption.post_event = lambda owner, message: runtime.events.post(
+            owner, "Adopted", message, action="Adopt", is_ours=True
+        )
         self.leading.serve(runtime, watches)
         if runtime.queue_client is not None:
             self._queue_task = asyncio.create_task(runtime.queue_client.run(), name="shared queue")

@@ -10,19 +10,30 @@ from __future__ import annotations
 
 import asyncio
 import collections
-import contextlib
 import dataclasses
 import functools
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import cast
+from collections.abc import Callable, Iterable, Sequence
 
 from opkit._client.transport.retries import is_version_on_create, own_conflict
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import Resource
+from opkit._runtime.cache.progress import version_number
+from opkit._runtime.writer.adoption import (
+    PROTECTED_KINDS,
+    Adoption,
+    AlreadyTaken,
+    Decision,
+    Owner,
+    already_owned,
+    controller_of,
+    has_reference,
+    has_same_name,
+    without_owner,
+)
 from opkit._runtime.writer.field_managers import field_manager, former_managers, transferred
-from opkit.errors import AlreadyExists, AlreadyOwned, ApiError, Conflict, Forbidden, NotFound
+from opkit.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound
 
 logger = logging.getLogger("opkit.objects")
 
@@ -38,52 +49,33 @@ _MAX_REMEMBERED = 50_000
 _TAKEOVER_INTERVAL = 300.0
 
 
-class _AlreadyOwnedOnCreate(AlreadyOwned, AlreadyExists):
-    """
-    Report that a child to create exists and has another owner. Handlers can catch `AlreadyOwned` or `AlreadyExists`.
-    """
-
-
-_AlreadyOwnedOnCreate.__name__ = AlreadyOwned.__name__
-
-
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class ApplyOwnership:
     """Describe the owner and the reconciled object on whose behalf a child is applied."""
 
-    owner: Raw | None
-    """The controller owner reference that `cluster.apply(..., owner=...)` has added to the child, if any."""
+    owner: Owner | None
+    """The owner that the child's manifest names, if opkit knows it."""
     handled: str | None
     """
     The UID of the object being reconciled; `None` if there is none, or if the handler chose its own field manager.
     """
-    check_owner: Callable[[], Awaitable[object]]
-    """A function that raises `ApiError` if the child's owner was deleted after the handler received it."""
+
+    def may_stay_foreign(self, resource: Resource, cached: Sequence[Raw]) -> bool:
+        """Return whether a cached child lacks its owner reference, and is of a kind that is not simply adopted."""
+        if resource.kind_key not in PROTECTED_KINDS or self.owner is None or not cached:
+            return False
+        return not has_reference(cached[0], self.owner.reference)
 
 
-def controller_of(raw: Raw) -> Raw | None:
-    """Return the owner reference of an object's controller."""
-    for one in metadata(raw).get("ownerReferences") or ():
-        if one.get("controller"):
-            return cast(Raw, one)
-    return None
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class ApplyPlan:
+    """Describe one attempt to apply a child, given what is known about the stored one."""
 
-
-def already_owned(child: Raw, controller: Raw, cls: type[AlreadyOwned] = AlreadyOwned) -> AlreadyOwned:
-    """Return the error for a child that another object controls."""
-    return cls(
-        f"{child.get('kind')} {reference(child)} is controlled by {controller.get('kind')} {controller.get('name')}; "
-        "give the child another name, or remove that owner reference",
-        details={"name": metadata(child).get("name"), "owner": dict(controller)},
-    )
-
-
-def has_same_name(one: Raw, other: Raw) -> bool:
-    """Return whether two owner references have the same API group, kind and name."""
-    if one == other:
-        return True
-    keys = {(str(ref.get("apiVersion")).rpartition("/")[0], ref.get("kind"), ref.get("name")) for ref in (one, other)}
-    return len(keys) == 1
+    body: Raw
+    precondition: Raw
+    decision: Decision = Decision.KEEP
+    live: Raw | None = None
+    """The stored child, if it was read."""
 
 
 def _is_controlled(raw: Raw, uid: str | None) -> bool:
@@ -97,14 +89,17 @@ def _is_field_conflict(error: ApiError) -> bool:
 class ChildWriter:
     """Create and apply child objects, without taking them away from another owner."""
 
-    def __init__(self, cluster: ClusterApi, operator: str = "", controllers: Iterable[str] = ()) -> None:
+    def __init__(
+        self, cluster: ClusterApi, operator: str = "", controllers: Iterable[str] = (), installation: str | None = None
+    ) -> None:
+        self.adoption = Adoption(operator, installation)
         self._cluster = cluster
         self._operator = operator
         self._current = {field_manager(operator, name) for name in controllers}
         self._reported: set[str] = set()
         self._creating = asyncio.Lock()
-        self._applied: collections.OrderedDict[str, tuple[str, str]] = collections.OrderedDict()
-        """By URL path: the UID of each applied child object that is not cached, and the UID of its owner."""
+        self._applied: collections.OrderedDict[str, tuple[Raw, str]] = collections.OrderedDict()
+        """By URL path: the precondition for each applied child object that is not cached, and its owner's UID."""
         self._forced: collections.OrderedDict[tuple[str, str], None] = collections.OrderedDict()
         """
         The children (by URL path) and field managers for which an apply with `force` has succeeded.
@@ -126,7 +121,7 @@ class ChildWriter:
             except ApiError:
                 raise error from None
             if (other := controller_of(live)) is not None and not has_same_name(other, controller_of(body) or {}):
-                raise already_owned(body, other, _AlreadyOwnedOnCreate) from None
+                raise already_owned(body, other, AlreadyTaken) from None
             raise
 
     async def apply(
@@ -139,6 +134,7 @@ class ChildWriter:
         manager: str,
         force: bool,
         fence: Callable[[], None],
+        plan: ApplyPlan | None = None,
     ) -> Raw:
         """
         Server-side apply a child object. Raises `AlreadyOwned` if another object controls it.
@@ -147,15 +143,14 @@ class ChildWriter:
         """
         meta = metadata(body)
         path = resource.path(meta.get("namespace"), meta["name"])
-        precondition = self._cached_precondition(path, claim, cached)
-        if precondition is None or ("resourceVersion" in meta and precondition is _IF_ABSENT):
-            precondition = await self._live_precondition(await self._read(resource, body, fence), claim)
+        plan = plan or self._plan_from_cache(path, body, claim, cached) or await self.plan(resource, body, claim, fence)
         # Force takes the conflicting fields from a former manager, and with them the evidence that it is ours.
         defers_force = force and claim.handled is not None and (path, manager) not in self._forced
-        for _ in range(_ATTEMPTS):
+        for tries_left in reversed(range(_ATTEMPTS)):
             fence()
             try:
-                response = await self._send(resource, body, precondition, manager, force and not defers_force, fence)
+                with self.adoption.reporting(plan.decision, body, claim.owner):
+                    response = await self._send(resource, plan, manager, force and not defers_force, fence)
             except ApiError as error:
                 # Fields of a former manager can cause either: a conflict, or an invalid mix of old and new values.
                 if error.status not in (409, 422) or own_conflict(error, body):
@@ -164,13 +159,14 @@ class ChildWriter:
                 try:
                     live = await self._read(resource, body, fence)
                 except ApiError as failure:
-                    is_expected = needs_force or (precondition is _IF_ABSENT and error.status == 409)
+                    is_expected = needs_force or (plan.precondition is _IF_ABSENT and error.status == 409)
                     raise failure if is_expected else error from None
-                tried, precondition = precondition, await self._live_precondition(live, claim)
+                tried, plan = plan, await self._plan_for(resource, body, live, claim)
                 is_taken = live is not None and await self._take_over(resource, live, body, claim, manager, fence)
+                is_rejected = not tries_left and (error.status == 422 or _is_field_conflict(error))
                 if needs_force and not is_taken:
                     defers_force = False
-                elif precondition == tried and not is_taken:
+                elif is_rejected or (plan.precondition == tried.precondition and not is_taken):
                     raise
                 continue
             if not await self._take_over(resource, response, body, claim, manager, fence):
@@ -178,8 +174,12 @@ class ChildWriter:
                 if force and claim.handled is not None:
                     self._remember_forced(path, manager)
                 return response
-            precondition = await self._live_precondition(response, claim)  # the next apply removes the dropped fields
+            plan = await self._plan_for(resource, body, response, claim)  # the next apply removes the dropped fields
         raise Conflict(f"{body.get('kind')} {reference(body)} keeps changing while it is applied")
+
+    async def plan(self, resource: Resource, body: Raw, claim: ApplyOwnership, fence: Callable[[], None]) -> ApplyPlan:
+        """Read a child, and plan its apply. Raises `AlreadyOwned`, or another `ApiError`."""
+        return await self._plan_for(resource, body, await self._read(resource, body, fence), claim)
 
     def has_former_manager(self, body: Raw, claim: ApplyOwnership, entries: list[Raw]) -> bool:
         """Return whether an apply would take over fields from a former field manager in these `managedFields`."""
@@ -193,11 +193,10 @@ class ChildWriter:
         self._current.add(manager)
 
     async def _send(
-        self, resource: Resource, body: Raw, precondition: Raw, manager: str, force: bool, fence: Callable[[], None]
+        self, resource: Resource, plan: ApplyPlan, manager: str, force: bool, fence: Callable[[], None]
     ) -> Raw:
-        """
-        Send one server-side apply of a child, with the UID or resource version in `precondition` added to its metadata.
-        """
+        """Send one server-side apply of a child, with the plan's precondition added to its metadata."""
+        body, precondition = plan.body, plan.precondition
         meta = metadata(body)
         apply = functools.partial(
             self._cluster.apply, resource, meta["name"], meta.get("namespace"), manager=manager, force=force
@@ -214,26 +213,27 @@ class ChildWriter:
             fence()
             return await apply(body)
 
-    def _cached_precondition(self, path: str, claim: ApplyOwnership, cached: Sequence[Raw]) -> Raw | None:
-        """
-        Return the UID or resource version precondition for applying a child, based on its cached or remembered owner.
-
-        Return `None` if the child must be read from the API server first.
-        """
+    def _plan_from_cache(self, path: str, body: Raw, claim: ApplyOwnership, cached: Sequence[Raw]) -> ApplyPlan | None:
+        """Plan an apply from the cached or remembered child. Return `None` if the child must be read first."""
         if claim.owner is None:
-            return {}
+            return ApplyPlan(body, {})
+        wanted = claim.owner.reference
         if cached:
-            is_ours = all(_is_controlled(raw, claim.owner["uid"]) for raw in cached)
-            return _pinned(cached[0], "uid") if is_ours else None
+            is_ours = all(has_reference(raw, wanted) for raw in cached)
+            return ApplyPlan(body, _pinned(max(cached, key=lambda raw: version_number(raw) or 0))) if is_ours else None
+        if "resourceVersion" in metadata(body):
+            return None  # it would replace our precondition
         if path not in self._applied:
-            return _IF_ABSENT
-        child, owner = self._applied[path]
-        return {"uid": child} if owner == claim.owner["uid"] else None
+            return ApplyPlan(body, _IF_ABSENT)
+        precondition, owner = self._applied[path]
+        return ApplyPlan(body, precondition) if owner == wanted["uid"] else None
 
-    def _remember(self, path: str, child: Raw, owner: Raw | None) -> None:
+    def _remember(self, path: str, child: Raw, owner: Owner | None) -> None:
         self._applied.pop(path, None)
-        if owner is not None and (uid := metadata(child).get("uid")):
-            self._applied[path] = (uid, owner["uid"])
+        if owner is not None and metadata(child).get("uid"):
+            # Without an owner, the next apply begins with a read.
+            uid = owner.reference["uid"] if has_reference(child, owner.reference) else ""
+            self._applied[path] = (_pinned(child), uid)
             if len(self._applied) > _MAX_REMEMBERED:
                 self._applied.popitem(last=False)
 
@@ -242,28 +242,16 @@ class ChildWriter:
         if len(self._forced) > _MAX_REMEMBERED:
             self._forced.popitem(last=False)
 
-    async def _live_precondition(self, live: Raw | None, claim: ApplyOwnership) -> Raw:
-        """
-        Return the UID or resource version precondition for applying a child that was just read.
-
-        Raises `AlreadyOwned` if the child has another owner.
-        """
+    async def _plan_for(self, resource: Resource, body: Raw, live: Raw | None, claim: ApplyOwnership) -> ApplyPlan:
+        """Plan the apply of a child that was just read. Raises `AlreadyOwned`, or another `ApiError`."""
         if claim.owner is None:
-            return {}
+            return ApplyPlan(body, {})
         if live is None:
-            return _IF_ABSENT
-        if _is_controlled(live, claim.owner["uid"]):
-            return _pinned(live, "uid")  # not its version, which changes with every status update
-        if (other := controller_of(live)) is None:
-            # The child may just have been orphaned by the deletion of this owner. Adoption works without `get`, too.
-            with contextlib.suppress(Forbidden):
-                await claim.check_owner()
-        elif has_same_name(other, claim.owner):
-            # A recreated owner inherits the child, but a late reconcile of its predecessor must not take it back.
-            await claim.check_owner()
-        else:
-            raise already_owned(live, other)
-        return _pinned(live, "resourceVersion")
+            return ApplyPlan(body, _IF_ABSENT)
+        decision = await self.adoption.decide(resource, live, claim.owner)
+        if decision in (Decision.OMIT, Decision.FOREIGN):
+            body = without_owner(body, claim.owner, decision)
+        return ApplyPlan(body, _pinned(live), decision, live)
 
     async def _take_over(
         self, resource: Resource, live: Raw, body: Raw, claim: ApplyOwnership, manager: str, fence: Callable[[], None]
@@ -301,7 +289,8 @@ class ChildWriter:
                 *what,
             )
             return False
-        patch = {"metadata": {**_pinned(live, "resourceVersion"), "managedFields": transferred(live, former, manager)}}
+        entries = transferred(live, former, manager)
+        patch = {"metadata": {"resourceVersion": meta.get("resourceVersion"), "managedFields": entries}}
         fence()
         try:
             await self._cluster.patch(resource, meta["name"], meta.get("namespace"), patch, manager=manager)
@@ -331,5 +320,10 @@ class ChildWriter:
             is_optional_request.reset(token)
 
 
-def _pinned(raw: Raw, field: str) -> Raw:
-    return {field: value} if (value := metadata(raw).get(field)) else {}
+def _pinned(raw: Raw) -> Raw:
+    """
+    Return the precondition that an object is exactly as known.
+
+    The UID alone would let an apply restore an owner reference that was just removed, as in an orphan deletion.
+    """
+    return {field: value for field in ("uid", "resourceVersion") if (value := metadata(raw).get(field))}

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import collections
 import copy
+import dataclasses
 import functools
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -28,6 +29,7 @@ from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, Origin
 from opkit._runtime.observers.observer import Observer, Write
+from opkit._runtime.writer.adoption import Decision
 from opkit._runtime.writer.field_managers import is_last_writer
 from opkit._runtime.writer.no_op_applies import CachedApply
 from opkit._runtime.writer.ownership import ApplyOwnership, ChildWriter
@@ -37,8 +39,9 @@ if TYPE_CHECKING:
     from opkit._client.injected.writes import ClientWrite
 
 
-def version_of(raw: Raw) -> object:
-    return metadata(raw).get("resourceVersion")
+def version_of(raw: Raw) -> str | None:
+    version: str | None = metadata(raw).get("resourceVersion")
+    return version
 
 
 def fenced(patch: Raw | Sequence[Raw], known: Raw, subresource: str | None) -> Raw | Sequence[Raw]:
@@ -181,6 +184,7 @@ class Writer:
         retried.
         """
         self._ownership = ownership or ChildWriter(cluster)
+        self.adoption = self._ownership.adoption
         self.listeners: list[Callable[[Write, Raw | None, Origin | None], None]] = []
         """
         The callbacks to call after each API write. They get the response, or `None` if the write's outcome is unknown.
@@ -397,12 +401,8 @@ class Writer:
         if comparison is not None and claim is not None:
             has_former_manager = functools.partial(self._ownership.has_former_manager, body, claim)
             if (child := await comparison.unchanged_child(has_former_manager)) is not None:
-                self._lead.check(self._epoch)
-                self._skipped(self._watched(resource), write, child)
                 self._skips.setdefault((resource, namespace, name), {})[manager] = comparison
-                for listener in self.skip_listeners:
-                    listener(write, origin)
-                return child
+                return self._skip_apply(write, child, origin)
             self._skips.get((resource, namespace, name), {}).pop(manager, None)
         watched = self._watched(resource)
         cached = self.cached(resource, name, namespace)
@@ -410,16 +410,15 @@ class Writer:
         created = watched is not None and not cached
         request = functools.partial(self._cluster.apply, resource, name, namespace, body, manager=manager, force=force)
         if claim is not None:
-            request = functools.partial(
-                self._ownership.apply,
-                resource,
-                body,
-                claim,
-                cached,
-                manager=manager,
-                force=force,
-                fence=functools.partial(self._lead.check, self._epoch),
-            )
+            fence, plan = functools.partial(self._lead.check, self._epoch), None
+            if comparison is not None and comparison.may_skip and claim.may_stay_foreign(resource, cached):
+                # No run follows a change of a foreign object, so only the server can show that it needs no write.
+                plan = await self.bounded(functools.partial(self._ownership.plan, resource, body, claim, fence))
+                live = plan.live if plan.decision is Decision.FOREIGN else None
+                if live is not None and dataclasses.replace(comparison, manifest=plan.body).holds_for(live):
+                    return self._skip_apply(write, live, origin)
+            options: Raw = {"manager": manager, "force": force, "fence": fence, "plan": plan}
+            request = functools.partial(self._ownership.apply, resource, body, claim, cached, **options)
         if comparison is None:
             return await self._send(write, request, watched, origin, manager, created=created)
         managed_fields: object = None
@@ -433,6 +432,13 @@ class Writer:
         response = await self._send(write, send, watched, origin, manager, created=created)
         comparison.remember(response, managed_fields, is_new=created)
         return response
+
+    def _skip_apply(self, write: Write, child: Raw, origin: Origin | None) -> Raw:
+        self._lead.check(self._epoch)
+        self._skipped(self._watched(write.resource), write, child)
+        for listener in self.skip_listeners:
+            listener(write, origin)
+        return child
 
     async def replace(
         self,
@@ -456,13 +462,16 @@ class Writer:
         namespace: str | None,
         *,
         uid: str | None = None,
+        version: str | None = None,
         propagation: Propagation = "background",
         origin: Origin | None = None,
     ) -> Raw:
-        """Delete an object; with `uid`, only if it has that UID."""
+        """Delete an object; with `uid` or `version`, only if it has that UID or resource version."""
         # Expect no echo: every controller must see a deletion, including the one that requested it.
         write = Write("delete", resource, name, namespace, None, None)
         request = functools.partial(self._cluster.delete, resource, name, namespace, uid=uid, propagation=propagation)
+        if version is not None:
+            request = functools.partial(request, version=version)
         response = await self._send_uncached(write, request, origin)
         self._settled(self._watched(resource), write, response)
         return response

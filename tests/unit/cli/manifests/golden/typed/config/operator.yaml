@@ -55,6 +55,8 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.namespace
+        - name: OPKIT_INSTALLATION
+          value: shop-operator.shop-operator-system
         ports:
         - name: health
           containerPort: 8081

@@ -55,6 +55,8 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.namespace
+        - name: OPKIT_INSTALLATION
+          value: webapp-operator.webapp-operator-system
         ports:
         - name: health
           containerPort: 8081

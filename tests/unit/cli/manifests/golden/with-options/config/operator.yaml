@@ -71,6 +71,8 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
+        - name: OPKIT_INSTALLATION
+          value: shop.operators
         - name: CONTAINER_NAME
           value: operator
         ports:

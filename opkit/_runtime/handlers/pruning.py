@@ -1,0 +1,253 @@
+"""
+Delete the children that `cluster.sync` no longer lists (guarantees 13.14, 13.15 and 13.21).
+
+The cache only proposes children. A deletion can't be undone, so the child and then its owner are read from the API
+server first, and the request names the child's resource version.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import logging
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from typing import NamedTuple, TypeVar
+
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
+from opkit._core.api.children import GROUP_LABEL, group_of, installation_of, obsolete_label_value
+from opkit._core.api.patches import same
+from opkit._core.api.resource import Resource
+from opkit._core.api.watch import cached_metadata
+from opkit._registry.plan.parts import Watched
+from opkit._runtime.cache.freshness import UNKNOWN
+from opkit._runtime.cache.store import Origin
+from opkit._runtime.writer.adoption import controller_of
+from opkit._runtime.writer.field_managers import managers_of_label
+from opkit._runtime.writer.own_writes import OwnWrite, as_known
+from opkit._runtime.writer.writer import ObjectGone, Writer, version_of
+from opkit.errors import Conflict, NotFound
+
+logger = logging.getLogger("opkit.objects")
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+# Attempts to delete a child that keeps changing.
+_TRIES = 4
+
+# Seconds for another operator with the same name to claim a child that was marked as obsolete.
+_CLAIM_PERIOD = 5.0
+
+# Seconds until the next run if the owner has changed. The delay doubles for as long as that repeats.
+_FIRST_DELAY, _LONGEST_DELAY = 1.0, 300.0
+
+# The consecutive postponements after which a changing status is ignored, because it may never stand still.
+_RESTLESS = 5
+
+# Forgetting an entry only delays a deletion.
+_MAX_REMEMBERED = 100_000
+
+
+class _Mark(NamedTuple):
+    """Describe a child that is marked as obsolete."""
+
+    resource: Resource
+    child: Raw
+    """Its metadata, because the mark may take it out of a watch's selector."""
+    due: float
+    owner_generation: int | None
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class PruningState:
+    """Store what a process must remember between runs in order to prune."""
+
+    now: Callable[[], float]
+    has_shared_name: bool
+    """Whether another operator may have the same field managers, because `settings.name` has its default value."""
+    has_met_namesake: bool = False
+    """Whether such an operator has claimed a child."""
+    synced: dict[int, None] = dataclasses.field(default_factory=dict)
+    """The hashed UIDs of the children that this process has listed, if the name is shared."""
+    marked: dict[str, dict[str, _Mark]] = dataclasses.field(default_factory=dict)
+    """By the UIDs of owner and child: the children that are deleted unless another operator claims them."""
+    postponed: dict[tuple[str, str], int] = dataclasses.field(default_factory=dict)
+    """By owner UID and group: the number of consecutive runs during which the owner has changed."""
+
+    def note_synced(self, owner: Raw, child: Raw) -> None:
+        """Record that a handler in this process has listed a child."""
+        if self.has_shared_name:
+            _remember(self.synced, hash(identity(child)), None)
+            self.unmark(owner, child)
+
+    def unmark(self, owner: Raw, child: Raw) -> _Mark | None:
+        """Forget and return the record that a child is marked as obsolete."""
+        if (marks := self.marked.get(identity(owner))) is None:
+            return None
+        mark = marks.pop(identity(child), None)
+        if not marks:
+            del self.marked[identity(owner)]
+        return mark
+
+    def was_synced(self, child: Raw) -> bool:
+        """Return whether a handler in this process has listed a child."""
+        return hash(identity(child)) in self.synced
+
+
+def _remember(entries: dict[K, V], key: K, value: V) -> None:
+    if len(entries) >= _MAX_REMEMBERED and key not in entries:
+        for oldest in list(entries)[: _MAX_REMEMBERED // 10]:
+            del entries[oldest]
+    entries[key] = value
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Parent:
+    """Describe the handled object and its controller, as far as `cluster.sync` needs them."""
+
+    resource: Resource
+    raw: Raw
+    own_writes: Sequence[OwnWrite]
+    controller: str
+    manager: str
+    origin: Origin
+    is_reconciling: bool
+    """Whether the reconcile handler is running, as opposed to a finalizer, a delete handler or `on_invalid`."""
+    owned: Sequence[Watched]
+    other_managers: Callable[[], Collection[str]]
+    """A function that returns the field managers of this operator's other controllers that reconcile the object."""
+    find: Callable[[str], Awaitable[Sequence[tuple[Resource, Raw]]]]
+    """A function that returns the known children that may match a label selector."""
+    requeue: Callable[[float], object]
+    pruning: PruningState
+
+    def other_labelers(self, live: Raw) -> set[str]:
+        """Return the field managers of the object's other controllers that have set a child's group label."""
+        if not self.is_reconciling:
+            return set()  # any of the controllers may call a finalizer
+        return managers_of_label(live, GROUP_LABEL).intersection(self.other_managers()) - {self.manager}
+
+
+class Pruner:
+    """Prune one group of an object's children."""
+
+    def __init__(self, parent: Parent, writer: Writer, label: str, is_listed: Callable[[Resource, Raw], bool]) -> None:
+        self._parent = parent
+        self._state = parent.pruning
+        self._writer = writer
+        self._label = label
+        self._is_listed = is_listed
+
+    async def candidates(self) -> list[tuple[Resource, Raw]]:
+        """Return the known children of the group that the run has not listed."""
+        found = await self._parent.find(f"{GROUP_LABEL} in ({self._label},{obsolete_label_value(self._label)})")
+        marked = [mark[:2] for mark in self._state.marked.get(identity(self._parent.raw), {}).values()]
+        obsolete = {identity(raw): (kind, raw) for kind, raw in (*marked, *found) if self._is_obsolete(kind, raw)}
+        return sorted(obsolete.values(), key=lambda one: (one[0].kind_name, reference(one[1])))
+
+    def _is_obsolete(self, resource: Resource, raw: Raw) -> bool:
+        return (
+            not self._is_listed(resource, raw)
+            and group_of(raw) in (self._label, obsolete_label_value(self._label))
+            and installation_of(raw) in (None, self._writer.adoption.installation)
+            and (controller_of(raw) or {}).get("uid") == identity(self._parent.raw)
+            and not is_deleting(raw)
+        )
+
+    async def prune(self) -> None:
+        """Delete the group's unlisted children, as far as that is certainly safe. Raises `ApiError`."""
+        for resource, raw in await self.candidates():
+            for tries_left in reversed(range(_TRIES)):
+                try:
+                    if not await self._prune(resource, raw):
+                        return
+                    break
+                except ObjectGone:
+                    self._state.unmark(self._parent.raw, raw)
+                    break
+                except (NotFound, Conflict):
+                    if not tries_left:  # otherwise read the child again
+                        raise
+        self._state.postponed.pop((identity(self._parent.raw), self._label), None)
+
+    async def _prune(self, resource: Resource, cached: Raw) -> bool:
+        """Delete a child if it is obsolete and this operator's. Return `False` if the owner has changed."""
+        writer, parent = self._writer, self._parent
+        live = await writer.fresh(resource, cached)
+        if not self._is_obsolete(resource, live) or not writer.adoption.has_synced(live) or parent.other_labelers(live):
+            self._state.unmark(parent.raw, live)
+            return True
+        if not await self._is_parent_unchanged():
+            return False
+        if await self._is_unclaimed(resource, live):
+            name, namespace, version = metadata(live)["name"], metadata(live).get("namespace"), version_of(live)
+            await writer.delete(resource, name, namespace, uid=identity(live), version=version, origin=parent.origin)
+            self._state.unmark(parent.raw, live)
+            self._state.synced.pop(hash(identity(live)), None)
+            logger.info("Pruned %s %s, which cluster.sync() no longer lists.", resource.kind, reference(live))
+        return True
+
+    async def _is_parent_unchanged(self) -> bool:
+        """Return whether the handler saw the current object. An older one could lack a child that is wanted now."""
+        parent = self._parent
+        try:
+            live = await self._writer.refresh(parent.resource, parent.raw)
+        except ObjectGone:
+            return False
+        if is_deleting(live) and "orphan" in finalizers(live):
+            return False  # the user keeps the children, and the garbage collector has yet to release them
+        key = (identity(live), self._label)
+        count = self._state.postponed.get(key, 0)
+        known, current = (_inputs(raw, count < _RESTLESS) for raw in (as_known(parent.raw, parent.own_writes), live))
+        # With the same version, only the defaults of a changed CRD can differ.
+        if version_of(live) == version_of(parent.raw) or same(known, current):
+            return True
+        _remember(self._state.postponed, key, count + 1)
+        logger.info("Not pruning the children of %s yet, because it has changed during the run.", reference(live))
+        parent.requeue(min(_FIRST_DELAY * 2 ** min(count, 20), _LONGEST_DELAY))
+        return False
+
+    async def _is_unclaimed(self, resource: Resource, live: Raw) -> bool:
+        """
+        Return whether no other operator with the same name wants a child.
+
+        Its children look like those of an earlier release of this one. So a child of unknown origin first gets another
+        group label, which any operator that lists it restores.
+        """
+        state, parent, uid = self._state, self._parent, identity(live)
+        if not state.has_shared_name or state.was_synced(live) or installation_of(live) is not None:
+            return True
+        generation, is_marked = metadata(parent.raw).get("generation"), group_of(live) != self._label
+        if not is_marked and (mark := state.unmark(parent.raw, live)) and mark.owner_generation == generation:
+            self._note_namesake(live)
+        if state.has_met_namesake or is_deleting(parent.raw):
+            return not state.has_met_namesake  # no operator reconciles a terminating object, or could claim its child
+        if not is_marked:
+            meta = metadata(live)
+            change = {"resourceVersion": version_of(live), "labels": {GROUP_LABEL: obsolete_label_value(self._label)}}
+            options: Raw = {"origin": parent.origin, "manager": parent.manager, "seen": UNKNOWN}
+            await self._writer.patch(resource, meta["name"], meta.get("namespace"), {"metadata": change}, **options)
+        marks = state.marked.get(identity(parent.raw), {})
+        _remember(state.marked, identity(parent.raw), marks)
+        mark = marks.setdefault(uid, _Mark(resource, cached_metadata(live), state.now() + _CLAIM_PERIOD, generation))
+        if (remaining := mark.due - state.now()) > 0:
+            parent.requeue(remaining)
+        return remaining <= 0
+
+    def _note_namesake(self, live: Raw) -> None:
+        if not self._state.has_met_namesake:
+            self._state.has_met_namesake = True
+            logger.warning(
+                "Another operator with the default name also syncs children of %s, such as %s %s. From now on, this "
+                "process prunes only the children that it has synced itself. Give each operator its own settings.name.",
+                reference(self._parent.raw),
+                live.get("kind"),
+                reference(live),
+            )
+
+
+def _inputs(raw: Raw, with_status: bool) -> Raw:
+    """Return the parts of an object that can decide which children a handler lists."""
+    ignored = ("apiVersion", "kind", "metadata") if with_status else ("apiVersion", "kind", "metadata", "status")
+    meta = {key: metadata(raw).get(key) or None for key in ("labels", "annotations", "deletionTimestamp")}
+    content = {key: value for key, value in raw.items() if key not in ignored and value not in (None, {})}
+    return {**content, "metadata": meta}

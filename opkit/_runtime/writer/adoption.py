@@ -1,0 +1,200 @@
+"""
+Decide whether an existing object may get an owner reference, which lets Kubernetes delete it (guarantees 7.29 to 7.31).
+
+Every write that would add one to an existing object asks `Adoption.decide` first.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import enum
+import logging
+from collections.abc import Awaitable, Callable, Iterator
+
+from opkit._client.transport.retries import has_unknown_outcome
+from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.children import CREATOR_ANNOTATION, GROUP_LABEL, INSTALLATION_LABEL, group_of, installation_of
+from opkit._core.api.resource import Resource
+from opkit._runtime.writer.field_managers import managers_of_label
+from opkit.errors import AlreadyExists, AlreadyOwned, ApiError
+
+logger = logging.getLogger("opkit.objects")
+
+PROTECTED_KINDS = frozenset(
+    {
+        ("", "namespaces"),
+        ("", "persistentvolumeclaims"),
+        ("", "persistentvolumes"),
+        ("apiextensions.k8s.io", "customresourcedefinitions"),
+    }
+)
+"""The kinds that are adopted only on request, because deleting such an object destroys the data in it."""
+
+_MAX_WARNED = 10_000
+
+
+class AlreadyTaken(AlreadyOwned, AlreadyExists):
+    """Report that a child exists and is someone else's. Handlers can catch `AlreadyOwned` or `AlreadyExists`."""
+
+
+AlreadyTaken.__name__ = AlreadyOwned.__name__
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Owner:
+    """Describe the object that a manifest names as its owner."""
+
+    body: Raw
+    reference: Raw
+    """The owner reference in the manifest."""
+    is_terminating: Callable[[], Awaitable[bool]]
+    """A function that reads the owner. It raises `ApiError` if that was deleted after the handler received it."""
+    adopt: bool | None = None
+    """The `adopt` argument of `cluster.sync`."""
+
+
+class Decision(enum.Enum):
+    """Name what a write does with its owner reference."""
+
+    KEEP = enum.auto()
+    """The object has the reference already, or does not exist yet."""
+    ADOPT = enum.auto()
+    OMIT = enum.auto()
+    """The object is this operator's, but its owner is being deleted."""
+    FOREIGN = enum.auto()
+    """The object is someone else's, so it gets neither the reference nor the labels that would let opkit prune it."""
+
+
+def controller_of(raw: Raw) -> Raw | None:
+    """Return the owner reference of an object's controller."""
+    found: Raw | None = next((one for one in metadata(raw).get("ownerReferences") or () if one.get("controller")), None)
+    return found
+
+
+def reference_to(raw: Raw, uid: str) -> Raw | None:
+    """Return an object's owner reference with this UID."""
+    return next((one for one in metadata(raw).get("ownerReferences") or () if one.get("uid") == uid), None)
+
+
+def has_reference(raw: Raw, wanted: Raw) -> bool:
+    """Return whether an object has an owner, and has it as its controller if the reference `wanted` says so."""
+    found = reference_to(raw, wanted["uid"])
+    return found is not None and bool(found.get("controller") or not wanted.get("controller"))
+
+
+def has_same_name(one: Raw, other: Raw) -> bool:
+    """Return whether two owner references have the same API group, kind and name."""
+    if one == other:
+        return True
+    keys = {(str(ref.get("apiVersion")).rpartition("/")[0], ref.get("kind"), ref.get("name")) for ref in (one, other)}
+    return len(keys) == 1
+
+
+def already_owned(child: Raw, controller: Raw, cls: type[AlreadyOwned] = AlreadyOwned) -> AlreadyOwned:
+    """Return the error for a child that another object controls."""
+    return cls(
+        f"{child.get('kind')} {reference(child)} is controlled by {controller.get('kind')} {controller.get('name')}; "
+        "give the child another name, or remove that owner reference",
+        details={"name": metadata(child).get("name"), "owner": dict(controller)},
+    )
+
+
+def without_owner(manifest: Raw, owner: Owner, decision: Decision) -> Raw:
+    """Return a copy of a manifest without its reference to the owner and, for a foreign object, opkit's labels."""
+    meta = dict(manifest["metadata"])
+    meta["ownerReferences"] = [one for one in meta["ownerReferences"] if one["uid"] != owner.reference["uid"]]
+    if decision is Decision.FOREIGN and (labels := meta.get("labels")):
+        meta["labels"] = {key: value for key, value in labels.items() if key not in (GROUP_LABEL, INSTALLATION_LABEL)}
+    return {**manifest, "metadata": {key: value for key, value in meta.items() if value not in ([], {})}}
+
+
+class Adoption:
+    """Recognize the objects that this operator has written, and decide on and report the adoption of objects."""
+
+    def __init__(self, operator: str = "", installation: str | None = None) -> None:
+        """Create the component. `installation` is the label value that tells operators with the default name apart."""
+        self.operator = operator
+        self.installation = installation
+        self.post_event: Callable[[Raw, str], None] = lambda owner, message: None
+        """A function that posts the Event for an adoption."""
+        self._warned: set[str] = set()
+
+    def creator_mark(self, raw: Raw) -> str:
+        """Return the annotation value that survives a restore of a create-only child, but does not fit a copy."""
+        return f"{self.operator}:{reference(raw)}"
+
+    def has_synced(self, live: Raw) -> bool:
+        """Return whether `cluster.sync` of an operator with this name and installation has written an object."""
+        if group_of(live) is None or installation_of(live) not in (None, self.installation):
+            return False
+        if (metadata(live).get("annotations") or {}).get(CREATOR_ANNOTATION) == self.creator_mark(live):
+            return True
+        managers = managers_of_label(live, GROUP_LABEL)  # anyone can copy a label
+        return not managers or any(one.startswith(f"{self.operator}/") for one in managers)
+
+    def is_foreign(self, live: Raw, owner: Owner) -> bool:
+        """Return whether an object is someone else's. Raises `AlreadyOwned` if it must not even be written."""
+        other = controller_of(live)
+        if other is not None and has_same_name(other, owner.reference):
+            return False  # a recreated owner inherits the child
+        if other is not None and owner.reference.get("controller"):
+            raise already_owned(live, other)
+        if self.has_synced(live):
+            return False
+        if owner.adopt is False:
+            raise AlreadyTaken(
+                f"{live.get('kind')} {reference(live)} already exists, and this operator did not create it; give the "
+                "child another name, delete that object, or remove adopt=False from cluster.sync()",
+                details={"name": metadata(live).get("name")},
+            )
+        return True
+
+    async def decide(self, resource: Resource, live: Raw, owner: Owner, *, is_create_only: bool = False) -> Decision:
+        """Decide on the owner reference of an object that was just read. Raises `AlreadyOwned` or `ApiError`."""
+        if has_reference(live, owner.reference):
+            return Decision.KEEP
+        is_foreign = self.is_foreign(live, owner)
+        if is_foreign and not owner.adopt and is_create_only:
+            return Decision.FOREIGN
+        if is_foreign and not owner.adopt and resource.kind_key in PROTECTED_KINDS:
+            self._warn(live, owner)
+            return Decision.FOREIGN
+        # Once the garbage collector has orphaned a child, nothing in the owner shows which deletion the user chose.
+        if await owner.is_terminating() and (is_foreign or controller_of(live) is None):
+            return Decision.FOREIGN if is_foreign else Decision.OMIT
+        return Decision.ADOPT
+
+    @contextlib.contextmanager
+    def reporting(self, decision: Decision, child: Raw, owner: Owner | None) -> Iterator[None]:
+        """Log an adoption and post it as an Event about the owner, unless the write in the block is rejected."""
+        is_rejected = False
+        try:
+            yield
+        except ApiError as error:
+            is_rejected = not has_unknown_outcome(error)
+            raise
+        finally:
+            if decision is Decision.ADOPT and owner is not None and not is_rejected:
+                what = f"{child.get('kind')} {reference(child)}"
+                message = f"Adopting {what}, which already exists; it will be deleted with {_name_of(owner)}."
+                logger.info("%s", message)
+                self.post_event(owner.body, message)
+
+    def _warn(self, live: Raw, owner: Owner) -> None:
+        if identity(live) in self._warned or metadata(owner.body).get("deletionTimestamp"):
+            return
+        if len(self._warned) >= _MAX_WARNED:
+            self._warned.clear()
+        self._warned.add(identity(live))
+        logger.warning(
+            "%s %s already exists, and this operator has no record of creating it. It gets the handler's fields, but "
+            "is not adopted, so it is never deleted with %s. To adopt it, use cluster.sync(..., adopt=True).",
+            live.get("kind"),
+            reference(live),
+            _name_of(owner),
+        )
+
+
+def _name_of(owner: Owner) -> str:
+    return f"{owner.reference.get('kind')} {reference(owner.body)}"
