@@ -54,6 +54,10 @@ def sleeps(name, body):
     time.sleep(float(body["data"]["n"]))
     note(f"{name} ends")
 
+@task("threads")
+async def threads(name, body):
+    await asyncio.to_thread(sleeps, name, body)
+
 @task("blocks")
 async def blocks(name, body):
     sleeps(name, body)

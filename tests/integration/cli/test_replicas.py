@@ -28,15 +28,31 @@ def test_standby_takes_over_when_a_killed_leaders_lease_expires(site):
     assert DURATION - 0.8 < site.moment(standby, "a 1") - killed < DURATION + 1
 
 
-def test_thread_that_outlives_leadership_exits_the_process(site):
+@pytest.mark.rule("5.11")
+@pytest.mark.parametrize("task", ["sleeps", "threads"])
+def test_thread_that_outlives_leadership_exits_the_process(site, task):
     """The process logs the handler's name, and exits before another replica starts the work."""
-    site.ask("a", "sleeps", 60)
+    site.ask("a", task, 60)
     leader, standby = site.pair()
     site.moment(leader, "a begins")
     site.api.patch(f"{site.leases}/op", {"spec": {"holderIdentity": "me"}}).ok(200)
     assert leader.process.wait(10) == 70
     ended = time.monotonic()
-    assert leader.said("sleeps on default/a is still running, but another process may now take over its work: exiting.")
+    assert leader.said(
+        f"{task} on default/a is still running, but another process may now take over its work: exiting."
+    )
+    assert site.moment(standby, "a begins") > ended
+
+
+@pytest.mark.rule("5.11", "11.8")
+def test_the_lease_is_not_released_while_a_function_runs_in_a_thread(site):
+    site.handlers.write_text(site.handlers.read_text().replace("election.stall = 5", "settings.shutdown.grace = 0.2"))
+    site.ask("a", "threads", 60)
+    leader, standby = site.pair()
+    site.moment(leader, "a begins")
+    leader.send(signal.SIGTERM)
+    leader.process.wait(20)
+    ended = time.monotonic()
     assert site.moment(standby, "a begins") > ended
 
 

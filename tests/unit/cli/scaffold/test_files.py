@@ -3,6 +3,8 @@
 import configparser
 from pathlib import Path
 
+import pytest
+
 import opkit._cli.scaffold
 from opkit._cli.scaffold.files import project_files
 from opkit._cli.scaffold.names import ResourceNames
@@ -24,3 +26,10 @@ def test_all_template_files_are_listed_as_package_data():
 def test_names_are_replaced_in_paths_too():
     files = project_files(ResourceNames.of("cake", "bakery.example.org"), typed=False)
     assert "name: cakes.bakery.example.org" in files["config/crds/cakes.bakery.example.org.yaml"]
+
+
+@pytest.mark.parametrize("typed", [True, False])
+def test_projects_with_the_same_kind_get_different_operator_names(typed):
+    for project, name in (("alerts", "alerts"), ('Dash "Boards"', "dash-boards")):
+        files = project_files(ResourceNames.of(project, "example.org", "Site"), typed=typed)
+        assert f'settings.name = "{name}.example.org"' in files["handlers.py"]

@@ -705,3 +705,21 @@ def test_object_deleted_during_a_list_is_reported_once(store):
     store.apply(None, [("LISTED", body("a", "u1"))])
     assert kinds(store.apply(None, [("DELETED", body("a", "u1", "2"))])) == [("DELETED", "u1")]
     assert not store.apply(None, Mark.END_LIST) and not store._members[None]
+
+
+@pytest.mark.rule("1.7")
+@pytest.mark.parametrize(("write", "newest"), [("during the list", "9"), ("before the list", "5")])
+def test_only_a_list_that_began_after_a_write_replaces_its_response(store, write, newest):
+    """A later list with a lower version follows a restore of etcd."""
+    listed(store, body(version="1"))
+    if write == "during the list":
+        store.apply(None, Mark.BEGIN_LIST)
+    store.begin_write("a", "default")
+    store.end_write("a", "default", body(version="9"))
+    if write == "before the list":
+        store.apply(None, Mark.BEGIN_LIST)
+    store.apply(None, [("LISTED", body(version="5"))])
+    store.apply(None, Mark.END_LIST)
+    assert store.get("u1")["metadata"]["resourceVersion"] == newest
+    store.apply(None, [("MODIFIED", body(version="9"))])
+    assert store.statistics().expected_echoes == 0

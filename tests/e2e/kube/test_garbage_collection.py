@@ -1,0 +1,105 @@
+"""Test each deletion mode with the real garbage collector, while handlers write the children."""
+
+import asyncio
+import contextlib
+import subprocess
+import threading
+
+import pytest
+import yaml
+
+import opkit
+from opkit.testing._kube import KubeServer
+from tests.e2e.requirements import controller_manager
+from tests.support.client import Api, eventually, unique
+from tests.support.lagging_proxy import LaggingProxy
+
+from .conftest import CRDS, GROUP, Running, Things, definition
+
+THINGS = (GROUP, "v1", "things")
+
+pytestmark = pytest.mark.xdist_group("garbage collector")
+
+
+@pytest.fixture(scope="module")
+def site(kube_assets, tmp_path_factory):
+    """Yield a server of this module's own, because the garbage collector would disturb other tests, and a client."""
+    with KubeServer() as server, contextlib.closing(Api(server.url, server.token, server.certificate)) as api:
+        api.post(CRDS, definition("things", "Thing")).ok(201)
+        # The garbage collector looks for new kinds only every 30 s.
+        eventually(lambda: api.get(f"/apis/{GROUP}/v1").status == 200)
+        options = ["--secure-port=0", "--leader-elect=false", "--controllers=garbagecollector"]
+        with (
+            (tmp_path_factory.mktemp("collector") / "log").open("w") as log,
+            subprocess.Popen(
+                [controller_manager(), f"--kubeconfig={server.kubeconfig}", *options], stdout=log, stderr=log
+            ) as collector,
+        ):
+            try:
+                yield server, api
+            finally:
+                collector.kill()
+
+
+def config(name, value):
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"value": value}}
+
+
+@pytest.mark.rule("7.29", "7.30", "13.18")
+@pytest.mark.parametrize("writer", ["finalizer", "run in progress"])
+@pytest.mark.parametrize("policy", ["Orphan", "Background", "Foreground"])
+def test_only_an_orphan_deletion_keeps_the_children(site, registry, tmp_path, writer, policy):
+    (server, api), resume = site, threading.Event()
+    things = Things(api, unique("test"))
+    api.post("/api/v1/namespaces", {"metadata": {"name": things.namespace}}).ok(201)
+    root = f"/api/v1/namespaces/{things.namespace}"
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "theirs"}, "spec": spec}
+    api.post(f"{root}/persistentvolumeclaims", claim).ok(201)
+
+    async def write(cluster, value):
+        await cluster.sync([claim, config("applied", value), opkit.create_only(config("once", value))])
+
+    @opkit.reconcile(*THINGS, owns=["configmaps", "persistentvolumeclaims"], registry=registry)
+    async def reconcile(spec, cluster):
+        if spec.get("pause"):
+            await asyncio.to_thread(resume.wait, 60)
+        await write(cluster, str(spec))
+
+    if writer == "finalizer":
+
+        @opkit.finalizer(*THINGS, registry=registry)
+        async def drain(cluster):
+            await asyncio.to_thread(resume.wait, 60)
+            await write(cluster, "drained")
+
+    def children():
+        return {one["metadata"]["name"]: one["metadata"] for one in api.get(f"{root}/configmaps").ok()["items"]}
+
+    things.create("a")
+    with LaggingProxy(api) as proxy:
+        kubeconfig = yaml.safe_load(server.kubeconfig.read_text())
+        kubeconfig["clusters"][0]["cluster"] = {"server": proxy.url}
+        (tmp_path / "kubeconfig").write_text(yaml.safe_dump(kubeconfig))
+        with Running(registry, tmp_path / "kubeconfig", None, [things.namespace]) as running:
+            eventually(lambda: running.watcher.ended("reconcile"))
+            running.quiet(0.3)
+            before = children()
+            if writer == "run in progress":
+                things.patch("a", {"spec": {"pause": True}})
+                eventually(lambda: running.watcher.calls[-1].outcome is None)
+            with proxy.lagging("configmaps"):
+                api.delete(f"{things.path}/a", {"propagationPolicy": policy}).ok()
+                if policy == "Orphan":
+                    eventually(lambda: not any("ownerReferences" in one for one in children().values()), 60)
+                resume.set()
+                eventually(lambda: not things.exists("a") and running.watcher.calls[-1].outcome is not None, 60)
+            if policy == "Orphan":
+                assert not any("ownerReferences" in one for one in children().values())
+                uid = things.create("a")["metadata"]["uid"]
+                eventually(lambda: all(uid in str(one.get("ownerReferences")) for one in children().values()))
+                assert {one["uid"] for one in children().values()} == {one["uid"] for one in before.values()}
+            else:
+                eventually(lambda: not children(), 60)
+    theirs = api.get(f"{root}/persistentvolumeclaims/theirs").ok()["metadata"]
+    assert not theirs.keys() & {"ownerReferences", "deletionTimestamp"}

@@ -1,0 +1,93 @@
+"""Test with real threads that a hanging function blocks nothing but its own object."""
+
+import asyncio
+import concurrent.futures
+import datetime
+import random
+import threading
+
+import pytest
+
+import opkit
+from opkit._apiserver.cluster import SimulatedCluster
+from opkit._apiserver.store import ClusterStore
+
+pytestmark = pytest.mark.rule("5.11")
+
+
+def run(registry, settings, configmaps, check):
+    """Run an operator with this many ConfigMaps, and await `check(operator, add)`."""
+
+    async def main():
+        cluster = SimulatedCluster(ClusterStore(lambda: datetime.datetime.now(datetime.UTC), random.Random(0)))
+        operator = opkit.Operator(registry=registry, settings=settings, cluster=cluster)
+
+        async def add(plural, name):
+            resource = next(one for one in cluster.store.resources() if one.plural == plural)
+            await cluster.create(resource, {"metadata": {"name": name}}, "default")
+
+        for number in range(configmaps):
+            await add("configmaps", f"hangs-{number}")
+        running = asyncio.create_task(operator.run())
+        try:
+            await asyncio.wait_for(check(operator, add), 20)
+        finally:
+            operator.stop()
+            await running
+
+    asyncio.run(main())
+
+
+async def until(condition):
+    while not condition():  # noqa: ASYNC110  (threads change it)
+        await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("way", ["def", "to_thread"])
+def test_a_kind_that_hangs_stops_no_other_kind_probe_or_the_default_executor(registry, way):
+    settings, release, hanging, served = opkit.Settings(), threading.Event(), [], []
+    settings.parallel.limit = 40  # more than asyncio's default executor has threads
+
+    def hang(name):
+        hanging.append(name)
+        release.wait()
+
+    async def hang_in_thread(name):
+        await asyncio.to_thread(hang, name)
+
+    opkit.reconcile("v1", "configmaps", timeout=0.05, registry=registry)(hang if way == "def" else hang_in_thread)
+
+    @opkit.reconcile("v1", "secrets", registry=registry)
+    def in_thread(name):
+        served.append("def")
+
+    @opkit.reconcile("v1", "secrets", registry=registry)
+    async def in_loop(name):
+        await asyncio.to_thread(served.append, "to_thread")
+
+    async def check(operator, add):
+        try:
+            await until(lambda: len(hanging) == 40)
+            await asyncio.sleep(0.1)
+            await add("secrets", "healthy")
+            await until(lambda: len(served) == 2)
+            assert await asyncio.to_thread(len, hanging) == 40
+        finally:
+            release.set()
+
+    run(registry, settings, 40, check)
+
+
+def test_a_default_executor_that_the_user_has_set_is_used(registry):
+    names = []
+
+    @opkit.startup(registry=registry)
+    async def configure():
+        asyncio.get_running_loop().set_default_executor(concurrent.futures.ThreadPoolExecutor(1, "mine"))
+
+    @opkit.reconcile("v1", "configmaps", registry=registry)
+    async def reconcile():
+        names.append((await asyncio.to_thread(threading.current_thread)).name)
+
+    run(registry, None, 2, lambda operator, add: until(lambda: len(names) == 2))
+    assert names == ["mine_0"] * 2

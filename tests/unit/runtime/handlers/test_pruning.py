@@ -1,0 +1,194 @@
+"""Test that `cluster.sync` deletes a child only on current and unambiguous evidence."""
+
+import asyncio
+import itertools
+
+import pytest
+
+import opkit
+from opkit.testing import FakeEventInjector
+from opkit.testing._connection import ProcessConnection
+from opkit.testing._gates import Gates
+from tests.unit.workqueue.backends.group import Member
+
+APPS = ("example.com", "v1", "apps")
+
+
+def config(name):
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
+
+
+def with_child(webapps, before_sync, **options):
+    """Start a run that no longer lists the child `store`, and return the injector, the owner and the child."""
+
+    async def reconcile(body, spec, cluster):
+        is_wanted = spec["n"] == 1 or "store" in (*body.labels, *body.annotations, *body.status)
+        await before_sync(body, cluster)
+        await cluster.sync([opkit.create_only(config("store")) if is_wanted else None])
+
+    op = webapps(reconcile, owns=["configmaps"], **options)
+    web = op.add("webapps", "shop", spec={"n": 1})
+    op.settle()
+    child = op.get("configmaps", "store")
+    op.modify(web, {"spec": {"n": 2}})
+    return op, web, child
+
+
+async def pause(body, cluster):
+    await asyncio.sleep(5)
+
+
+@pytest.mark.rule("13.15")
+@pytest.mark.parametrize("part", ["labels", "annotations", "status"])
+def test_nothing_is_pruned_for_an_owner_that_has_changed(webapps, part):
+    op, web, child = with_child(webapps, pause)
+    op.watch("webapps").silence()
+    if part == "status":
+        op.modify_status(web, {"store": "yes"})
+    else:
+        op.modify(web, {"metadata": {part: {"store": "yes"}}})
+    op.advance(60)
+    assert op.get("configmaps", "store").uid == child.uid and len(op.calls()) == 3
+
+
+@pytest.mark.rule("13.15")
+def test_a_runs_own_writes_do_not_postpone_pruning(webapps):
+    stamps = itertools.count()
+
+    async def stamp(body, cluster):
+        await cluster.patch_status("webapps", body.name, None, {"at": next(stamps)})
+        await cluster.patch("webapps", body.name, None, {"metadata": {"annotations": {"at": str(next(stamps))}}})
+
+    op, _, _ = with_child(webapps, stamp)
+    op.drain()
+    assert not op.list("configmaps")
+
+
+@pytest.mark.rule("13.15")
+def test_a_status_that_never_stands_still_does_not_prevent_pruning(webapps):
+    op, web, _ = with_child(webapps, pause)
+    for second in range(90):
+        op.modify_status(web, {"heartbeat": second})
+        op.advance(1)
+    assert not op.list("configmaps")
+
+
+@pytest.mark.rule("13.15")
+def test_a_child_that_is_orphaned_while_its_deletion_is_under_way_stays(webapps):
+    op, web, child = with_child(webapps, pause)
+    op.fail("delete", "configmaps").delay(10)
+    op.advance(6)
+    op.delete(web, propagation="orphan")
+    op.settle()
+    assert op.get("configmaps", "store").uid == child.uid
+
+
+@pytest.mark.rule("13.15")
+def test_a_finalizer_does_not_prune_before_the_garbage_collector_has_orphaned(event_injector, registry):
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([config("store")])
+
+    @opkit.finalizer(*APPS, registry=registry)
+    async def cleanup(cluster):
+        await cluster.sync([])
+
+    op = event_injector(registry, collect_garbage=False)
+    app = op.add("apps", "a", spec={})
+    op.settle()
+    op.modify(app, {"metadata": {"finalizers": ["example.com/cleanup", "orphan"]}})
+    op.delete(app, propagation="orphan")
+    op.settle()
+    assert op.calls("cleanup") and op.exists("configmaps", "store")
+
+
+class SharedCluster(FakeEventInjector):
+    """Run several operators with the default name, as in production. The injector's own operator does nothing."""
+
+    def __init__(self):
+        registry = opkit.Registry()
+        opkit.reconcile(*APPS, registry=registry)(lambda: None)
+        self.others = []
+        super().__init__(registry)
+
+    def _new_process(self):
+        return self._member(self._code.registry)
+
+    def _member(self, registry):
+        cluster = ProcessConnection(self.store, faults=self._faults, bookmark_interval=None)
+        options = {"settings": self._settings, "observers": [self._recorder], "seed": 0, "start": self._start}
+        return Member(loop=self._loop, cluster=cluster, registry=registry, gates=Gates(), **options)
+
+    def start(self, *children, installation=None, wrap=lambda body: body, selector=None):
+        """Start an operator that syncs these ConfigMaps."""
+        registry = opkit.Registry()
+
+        @opkit.reconcile(*APPS, owns=[opkit.watch("configmaps", label_selector=selector)], registry=registry)
+        async def reconcile(cluster):
+            await cluster.sync([wrap(config(name)) for name in children])
+
+        self.others.append(process := self._member(registry))
+        process.operator._internals.is_only_operator, process.operator._internals.installation = False, installation
+        self.advance(60)
+        return process
+
+    def children(self):
+        return {one.name: one.uid for one in self.list("configmaps")}
+
+    def close(self):
+        for process in self.others:
+            process.kill()
+        super().close()
+
+
+@pytest.fixture
+def shared():
+    with SharedCluster() as op:
+        op.add("apps", "a", spec={})
+        yield op
+
+
+WRAPS = [pytest.param(lambda body: body, id="applied"), opkit.create_only]
+
+
+@pytest.mark.rule("13.21")
+@pytest.mark.parametrize("wrap", WRAPS)
+@pytest.mark.parametrize("installations", [(None, None), (None, "b"), ("a", None), ("a", "b")])
+def test_running_operators_keep_each_others_children(shared, caplog, wrap, installations):
+    shared.start("dashboard", installation=installations[0], wrap=wrap)
+    first = shared.children()
+    shared.start("alert", installation=installations[1], wrap=wrap)
+    written = len(shared.writes())
+    shared.advance(600)
+    assert shared.children().items() > first.items() and "delete" not in [one.verb for one in shared.writes()]
+    assert len(shared.writes()) == written
+    assert ("Give each operator its own settings.name" in caplog.text) == (None in installations)
+
+
+@pytest.mark.rule("13.21")
+@pytest.mark.parametrize("wrap", WRAPS)
+@pytest.mark.parametrize("second", [None, "b"])
+def test_an_installation_keeps_its_children_while_it_is_down(shared, wrap, second):
+    shared.start("dashboard", installation="a", wrap=wrap).kill()
+    shared.start("alert", installation=second, wrap=wrap)
+    assert shared.children().keys() == {"dashboard", "alert"}
+
+
+@pytest.mark.rule("13.21")
+@pytest.mark.parametrize("installations", [(None, None), (None, "a"), ("a", "a")])
+@pytest.mark.parametrize("selector", [None, "opkit/group=reconcile"])
+def test_a_new_release_prunes_the_previous_ones_child_and_keeps_its_field_manager(shared, installations, selector):
+    shared.start("old", "kept", installation=installations[0], selector=selector).kill()
+    shared.start("kept", installation=installations[1], selector=selector)
+    (kept,) = shared.list("configmaps")
+    assert (kept.name, kept.labels.get("opkit/installation")) == ("kept", installations[1])
+    assert {one["manager"] for one in kept.metadata["managedFields"]} == {"opkit/reconcile"}
+
+
+@pytest.mark.rule("13.21")
+@pytest.mark.parametrize("wrap", WRAPS)
+@pytest.mark.parametrize("second", [None, "b"])
+def test_two_installations_with_the_same_child_do_not_alternate(shared, wrap, second):
+    shared.start("same", installation="a", wrap=wrap)
+    shared.start("same", installation=second, wrap=wrap)
+    assert len(shared.writes()) <= 2
