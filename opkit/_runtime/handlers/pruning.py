@@ -21,7 +21,7 @@ from opkit._registry.plan.parts import Watched
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.writer.adoption import controller_of
-from opkit._runtime.writer.field_managers import managers_of_label
+from opkit._runtime.writer.field_managers import managers_of_label, managers_of_owner
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 from opkit._runtime.writer.writer import ObjectGone, Writer, version_of
 from opkit.errors import Conflict, NotFound
@@ -124,7 +124,11 @@ class Parent:
         """Return the field managers of the object's other controllers that have set a child's group label."""
         if not self.is_reconciling:
             return set()  # any of the controllers may call a finalizer
-        return managers_of_label(live, GROUP_LABEL).intersection(self.other_managers()) - {self.manager}
+        labelers = managers_of_label(live, GROUP_LABEL)
+        if self.manager in labelers:
+            # One that shares the label without the reference has only called a finalizer of an earlier owner.
+            labelers &= managers_of_owner(live, identity(self.raw))
+        return labelers.intersection(self.other_managers()) - {self.manager}
 
 
 class Pruner:

@@ -42,6 +42,11 @@ def managers_of_label(raw: Raw, key: str) -> set[str]:
     return _managers_of(raw, "f:labels", f"f:{key}")
 
 
+def managers_of_owner(raw: Raw, uid: str) -> set[str]:
+    """Return the field managers that own an object's owner reference with this UID."""
+    return _managers_of(raw, "f:ownerReferences", f'k:{{"uid":"{uid}"}}')
+
+
 def is_last_writer(raw: Raw, manager: str | None) -> bool:
     """Return whether a field manager certainly changed an object last. Writes within one second can't be ordered."""
     newest = max((entry.get("time") or "" for entry in _entries(raw)), default="")
@@ -58,7 +63,7 @@ def former_managers(live: Raw, desired: Raw, owner: str, operator: str, current:
     """
     names = {
         name
-        for name in _managers_of(live, "f:ownerReferences", f'k:{{"uid":"{owner}"}}')
+        for name in managers_of_owner(live, owner)
         if name not in current and (name == operator or name.startswith(f"{operator}/"))
     }
     applied = {

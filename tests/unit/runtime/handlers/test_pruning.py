@@ -102,6 +102,31 @@ def test_a_finalizer_does_not_prune_before_the_garbage_collector_has_orphaned(ev
     assert op.calls("cleanup") and op.exists("configmaps", "store")
 
 
+@pytest.mark.rule("13.15")
+def test_a_child_that_another_controllers_finalizer_call_has_written_is_pruned(event_injector, registry):
+    opkit.reconcile(*APPS, controller="audit", registry=registry)(lambda: None)
+
+    @opkit.reconcile(*APPS, owns=["configmaps"], label_selector="!leaving", registry=registry)
+    async def reconcile(spec, cluster):
+        await cluster.sync([config(name) for name in spec["children"]], group="main")
+
+    @opkit.finalizer(*APPS, registry=registry)
+    async def drain(cluster):
+        await cluster.sync([config("store")], group="main")
+
+    op = event_injector(registry)
+    first = op.add("apps", "a", spec={"children": ["store"]})
+    op.settle()
+    op.modify(first, {"metadata": {"labels": {"leaving": "yes"}}})
+    op.delete(first, propagation="orphan")
+    op.settle()
+    second = op.add("apps", "a", spec={"children": ["store"]})
+    op.settle()
+    op.modify(second, {"spec": {"children": []}})
+    op.settle()
+    assert op.calls("drain")[0].controller == "audit" and not op.list("configmaps")
+
+
 class SharedCluster(FakeEventInjector):
     """Run several operators with the default name, as in production. The injector's own operator does nothing."""
 
