@@ -20,10 +20,10 @@ from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._registry.registry import Registry
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import current_run
-from opkit._runtime.handlers.threads import Pool
 from opkit._runtime.manager.leadership import GiveUp
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.operator import Operator
+from opkit._runtime.threads import Pool
 from opkit.testing._collectors import process_context
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._failures import WebhookFailed

@@ -27,7 +27,7 @@ from opkit._registry.declarations.binding import PreservedArguments, preserved_a
 from opkit._registry.declarations.signature import wraps_async
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.run import ObjectSource, Run, Source, current_run, typed_values
-from opkit._runtime.handlers.threads import ExecutorCalls, Pool, Threads, wait_for_threads
+from opkit._runtime.threads import ExecutorCalls, Pool, Threads, wait_for_threads
 
 
 def exit_if_forked(process: int) -> None:

@@ -38,12 +38,12 @@ from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.pruning import PruningState
 from opkit._runtime.handlers.run import Source
 from opkit._runtime.handlers.runtime import Runtime
-from opkit._runtime.handlers.threads import Pool, intercept_executor_calls
 from opkit._runtime.handlers.values import Memo
 from opkit._runtime.manager.leadership import GiveUp, LeadershipManager
 from opkit._runtime.manager.watches import Watches
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.recorder.recorder import EventRecorder
+from opkit._runtime.threads import Pool, intercept_executor_calls
 from opkit._runtime.writer.ownership import ChildWriter
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import RegistrationError, StartupError, describe, is_temporary

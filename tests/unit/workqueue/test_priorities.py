@@ -486,7 +486,8 @@ def test_explain_and_status_report_the_priority(app, event_injector):
     (snapshot,) = snapshots(operator := op._process.operator)
     rows = [row(snapshot, uid, snapshot.body(uid), operator.clock) for uid in snapshot.controller.store]
     assert {one["name"]: one["priority"] for one in rows} == {OLD[0]: "low", OLD[1]: "low", "new": "high"}
-    assert ["at low priority" in _controller_state(one, False, False) for one in rows] == [False, True, False]
+    found = {"deleted": None, "shared_queue": False}
+    assert ["at low priority" in _controller_state(one, found) for one in rows] == [False, True, False]
 
 
 @pytest.mark.rule("4.8")

@@ -12,8 +12,8 @@ from opkit import Settings
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, Source
-from opkit._runtime.handlers.threads import Pool
 from opkit._runtime.handlers.values import Stopping
+from opkit._runtime.threads import Pool
 
 
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])

@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from opkit._runtime.handlers.invoker import call_in_thread
-from opkit._runtime.handlers.threads import Threads
+from opkit._runtime.threads import Threads
 
 
 def test_unawaited_failure_is_not_reported_to_the_event_loop():
