@@ -24,9 +24,11 @@ def has_unknown_outcome(error: ApiError) -> bool:
 
 
 def is_transient(error: ApiError) -> bool:
-    """Return whether a request that failed with this error may succeed later, unchanged or with a newer version."""
+    """Return whether a patch that failed with this error may succeed later, unchanged or with a newer version."""
     if error.status == 500 and re.search("too large|larger than max", error.message):
         return False  # etcd's size limit
+    if error.status == 403:
+        return " cannot patch resource " in error.message  # RBAC, as opposed to an admission rule
     return error.status in (0, 401, 408, 409, 429) or error.status >= 500 or is_not_leading(error)
 
 

@@ -17,8 +17,8 @@ GROUP_LABEL = "opkit/group"
 INSTALLATION_LABEL = "opkit/installation"
 """The label that records which installation manages a child, if its operator has the default name."""
 
-CREATOR_ANNOTATION = "opkit/created-by"
-"""The annotation that records which operator created a create-only child, and under which name."""
+ORIGIN_ANNOTATION = "opkit/origin"
+"""The annotation that records which operator synced a child that is not adopted by default, and for which owner."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -75,6 +75,12 @@ def installation_of(raw: Raw) -> str | None:
     """Return the value of an object's installation label."""
     labels = metadata(raw).get("labels")
     return labels.get(INSTALLATION_LABEL) if isinstance(labels, dict) else None
+
+
+def origin_of(raw: Raw) -> str:
+    """Return the value of an object's origin annotation, or an empty string."""
+    annotations = metadata(raw).get("annotations")
+    return str(annotations.get(ORIGIN_ANNOTATION) or "") if isinstance(annotations, dict) else ""
 
 
 def group_of(raw: Raw) -> str | None:

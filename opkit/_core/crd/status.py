@@ -48,7 +48,8 @@ def read_status(type_: Any, raw: Raw) -> Any:
         _warn(raw, paths, "It can't be read. Correct or remove the stored status")
         raise InvalidObject(invalid.errors) from invalid.__cause__
     if not (is_new and found.is_unwritten):
-        _warn(raw, paths, "Its valid fields are kept. Write valid values, or make the model accept the stored ones")
+        advice = "Its valid fields are kept, but the next write may remove the others unless the model accepts them"
+        _warn(raw, paths, advice)
     return None if found.is_unwritten else found.model
 
 

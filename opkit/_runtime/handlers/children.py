@@ -12,19 +12,20 @@ from typing import Any, Protocol
 
 from opkit._core.api.body import Body, Raw, metadata, reference
 from opkit._core.api.children import (
-    CREATOR_ANNOTATION,
     GROUP_LABEL,
     INSTALLATION_LABEL,
+    ORIGIN_ANNOTATION,
     CreateOnly,
     group_label_value,
     group_of,
     installation_of,
+    origin_of,
 )
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.handlers.manifests import manifest_of
 from opkit._runtime.handlers.pruning import Parent, Pruner
-from opkit._runtime.writer.adoption import Decision, Owner, controller_of, has_reference, has_same_name
+from opkit._runtime.writer.adoption import DATA_KINDS, Decision, Owner, controller_of, has_reference, has_same_name
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import AlreadyExists
 
@@ -202,6 +203,7 @@ class ChildSync:
 
     async def _write(self, child: _Child) -> Body:
         self._add_installation(child)
+        self._add_origin(child)
         if child.is_create_only:
             stored = await self._create_once(child)
         else:
@@ -220,14 +222,21 @@ class ChildSync:
         if installation is not None:
             child.manifest["metadata"]["labels"][INSTALLATION_LABEL] = installation
 
+    def _add_origin(self, child: _Child) -> None:
+        """Annotate a child whose adoption needs a record. One from an earlier release is not rewritten for that."""
+        needs_record = child.is_create_only or child.resource.kind_key in DATA_KINDS or child.owner.adopt is False
+        if not needs_record:
+            return
+        is_older = any(has_reference(raw, child.owner.reference) and not origin_of(raw) for raw in self._cached(child))
+        meta = child.manifest["metadata"]
+        if (child.is_create_only or not is_older) and isinstance(annotations := meta.get("annotations") or {}, dict):
+            origin = self._writer.adoption.origin(child.manifest, child.owner)
+            meta["annotations"] = {**annotations, ORIGIN_ANNOTATION: origin}
+
     async def _create_once(self, child: _Child) -> Body:
         # Read first: a create is a write for admission and quotas, even if the object exists.
         live = await self._read(child)
         if live is None:
-            meta = child.manifest["metadata"]
-            if isinstance(annotations := meta.get("annotations") or {}, dict):  # the server reports other types
-                mark = self._writer.adoption.creator_mark(child.manifest)
-                meta["annotations"] = {**annotations, CREATOR_ANNOTATION: mark}
             try:
                 return await self._cluster._send_create(child.resource, child.manifest)
             except AlreadyExists:
@@ -241,7 +250,7 @@ class ChildSync:
         return live
 
     async def _keep(self, child: _Child, live: Raw) -> Raw:
-        """Return an existing create-only child, after updating its owner reference and opkit's labels."""
+        """Return an existing create-only child, after updating its owner reference and opkit's marks."""
         self._check_not_taken(child, live)
         adoption, wanted = self._writer.adoption, child.owner.reference
         decision = await adoption.decide(child.resource, live, child.owner, is_create_only=True)
@@ -252,6 +261,8 @@ class ChildSync:
         if decision is Decision.ADOPT or (controller_of(live) or {}).get("apiVersion") != wanted["apiVersion"]:
             others = [one for one in meta.get("ownerReferences") or () if not has_same_name(one, wanted)]
             changes["ownerReferences"] = [*others, wanted]
+        if decision is Decision.ADOPT:
+            changes["annotations"] = {ORIGIN_ANNOTATION: origin_of(child.manifest)}
         labels = {GROUP_LABEL: group_of(child.manifest), INSTALLATION_LABEL: installation_of(child.manifest)}
         is_labeled = (group_of(live), installation_of(live)) == tuple(labels.values())
         # A child that `sync` did not write stays unlabeled, and so is never pruned.

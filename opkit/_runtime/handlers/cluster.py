@@ -425,8 +425,9 @@ class Cluster:
         the group, which defaults to the controller's name.
 
         An existing object without a controller is adopted, and so deleted like any child. The exceptions are a
-        create-only child, Namespace, PersistentVolumeClaim, PersistentVolume or CRD that this operator did not create.
-        `adopt=True` adopts those too, and `adopt=False` raises `AlreadyOwned` for any object that it did not create.
+        create-only child, Namespace, PersistentVolumeClaim, PersistentVolume or CRD that this operator did not create
+        for this object, or whose owner reference a user has removed. `adopt=True` adopts those too, and
+        `adopt=False` raises `AlreadyOwned` for any object that it did not create.
 
         Raises `ValueError` before any write if a kind is not in `owns=`, a child is listed twice or can't be owned, or
         the group was already synced in this run.

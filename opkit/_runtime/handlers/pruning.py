@@ -20,7 +20,7 @@ from opkit._core.api.watch import cached_metadata
 from opkit._registry.plan.parts import Watched
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Origin
-from opkit._runtime.writer.adoption import controller_of
+from opkit._runtime.writer.adoption import DATA_KINDS, controller_of
 from opkit._runtime.writer.field_managers import managers_of_label, managers_of_owner
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 from opkit._runtime.writer.writer import ObjectGone, Writer, version_of
@@ -183,12 +183,31 @@ class Pruner:
         if not await self._is_parent_unchanged():
             return False
         if await self._is_unclaimed(resource, live):
-            name, namespace, version = metadata(live)["name"], metadata(live).get("namespace"), version_of(live)
-            await writer.delete(resource, name, namespace, uid=identity(live), version=version, origin=parent.origin)
+            await self._remove(resource, live)
             self._state.unmark(parent.raw, live)
             self._state.synced.pop(hash(identity(live)), None)
-            logger.info("Pruned %s %s, which cluster.sync() no longer lists.", resource.kind, reference(live))
         return True
+
+    async def _remove(self, resource: Resource, live: Raw) -> None:
+        """Delete a child. If another client has given it a second owner, leave it to that one."""
+        meta, parent = metadata(live), self._parent
+        others = [one for one in meta["ownerReferences"] if one["uid"] != identity(parent.raw)]
+        managers = [managers_of_owner(live, one["uid"]) for one in others]
+        if any(
+            names and names.isdisjoint(managers_of_label(live, GROUP_LABEL) | {parent.manager}) for names in managers
+        ):
+            await self._patch(resource, live, {"ownerReferences": others, "labels": {GROUP_LABEL: None}})
+            logger.info("Left %s %s, which is no longer listed, to its other owner.", resource.kind, reference(live))
+            return
+        options: Raw = {"uid": identity(live), "version": version_of(live), "origin": parent.origin}
+        await self._writer.delete(resource, meta["name"], meta.get("namespace"), **options)
+        logger.info("Pruned %s %s, which cluster.sync() no longer lists.", resource.kind, reference(live))
+
+    async def _patch(self, resource: Resource, live: Raw, change: Raw) -> None:
+        """Change a child's metadata, unless the child has changed since it was read."""
+        meta, patch = metadata(live), {"metadata": {"resourceVersion": version_of(live), **change}}
+        options: Raw = {"origin": self._parent.origin, "manager": self._parent.manager, "seen": UNKNOWN}
+        await self._writer.patch(resource, meta["name"], meta.get("namespace"), patch, **options)
 
     async def _is_parent_unchanged(self) -> bool:
         """Return whether the handler saw the current object. An older one could lack a child that is wanted now."""
@@ -225,11 +244,16 @@ class Pruner:
             self._note_namesake(live)
         if state.has_met_namesake or is_deleting(parent.raw):
             return not state.has_met_namesake  # no operator reconciles a terminating object, or could claim its child
+        if resource.kind_key in DATA_KINDS:  # the other operator may be down
+            logger.warning(
+                "%s %s is no longer listed, but is not pruned, because another operator with the default name may have "
+                "written it. If it is obsolete, delete it. To prevent this, set OPKIT_INSTALLATION.",
+                resource.kind,
+                reference(live),
+            )
+            return False
         if not is_marked:
-            meta = metadata(live)
-            change = {"resourceVersion": version_of(live), "labels": {GROUP_LABEL: obsolete_label_value(self._label)}}
-            options: Raw = {"origin": parent.origin, "manager": parent.manager, "seen": UNKNOWN}
-            await self._writer.patch(resource, meta["name"], meta.get("namespace"), {"metadata": change}, **options)
+            await self._patch(resource, live, {"labels": {GROUP_LABEL: obsolete_label_value(self._label)}})
         marks = state.marked.get(identity(parent.raw), {})
         _remember(state.marked, identity(parent.raw), marks)
         mark = marks.setdefault(uid, _Mark(resource, cached_metadata(live), state.now() + _CLAIM_PERIOD, generation))

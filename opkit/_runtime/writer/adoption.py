@@ -14,14 +14,21 @@ from collections.abc import Awaitable, Callable, Iterator
 
 from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.children import CREATOR_ANNOTATION, GROUP_LABEL, INSTALLATION_LABEL, group_of, installation_of
+from opkit._core.api.children import (
+    GROUP_LABEL,
+    INSTALLATION_LABEL,
+    ORIGIN_ANNOTATION,
+    group_of,
+    installation_of,
+    origin_of,
+)
 from opkit._core.api.resource import Resource
 from opkit._runtime.writer.field_managers import managers_of_label
 from opkit.errors import AlreadyExists, AlreadyOwned, ApiError
 
 logger = logging.getLogger("opkit.objects")
 
-PROTECTED_KINDS = frozenset(
+DATA_KINDS = frozenset(
     {
         ("", "namespaces"),
         ("", "persistentvolumeclaims"),
@@ -29,7 +36,9 @@ PROTECTED_KINDS = frozenset(
         ("apiextensions.k8s.io", "customresourcedefinitions"),
     }
 )
-"""The kinds that are adopted only on request, because deleting such an object destroys the data in it."""
+"""The kinds whose deletion destroys the data in them."""
+
+_MARKS = (GROUP_LABEL, INSTALLATION_LABEL, ORIGIN_ANNOTATION)
 
 _MAX_WARNED = 10_000
 
@@ -53,6 +62,10 @@ class Owner:
     adopt: bool | None = None
     """The `adopt` argument of `cluster.sync`."""
 
+    def adopts_any(self, resource: Resource, *, is_create_only: bool = False) -> bool:
+        """Return whether such a child is adopted even if it is not on record as this owner's."""
+        return not (is_create_only or resource.kind_key in DATA_KINDS) if self.adopt is None else self.adopt
+
 
 class Decision(enum.Enum):
     """Name what a write does with its owner reference."""
@@ -61,9 +74,9 @@ class Decision(enum.Enum):
     """The object has the reference already, or does not exist yet."""
     ADOPT = enum.auto()
     OMIT = enum.auto()
-    """The object is this operator's, but its owner is being deleted."""
+    """The object is this operator's, but its owner is being deleted, or a user has removed the reference."""
     FOREIGN = enum.auto()
-    """The object is someone else's, so it gets neither the reference nor the labels that would let opkit prune it."""
+    """The object is someone else's, so it gets neither the reference nor the marks that would let opkit prune it."""
 
 
 def controller_of(raw: Raw) -> Raw | None:
@@ -101,11 +114,11 @@ def already_owned(child: Raw, controller: Raw, cls: type[AlreadyOwned] = Already
 
 
 def without_owner(manifest: Raw, owner: Owner, decision: Decision) -> Raw:
-    """Return a copy of a manifest without its reference to the owner and, for a foreign object, opkit's labels."""
+    """Return a copy of a manifest without its reference to the owner and, for a foreign object, opkit's marks."""
     meta = dict(manifest["metadata"])
     meta["ownerReferences"] = [one for one in meta["ownerReferences"] if one["uid"] != owner.reference["uid"]]
-    if decision is Decision.FOREIGN and (labels := meta.get("labels")):
-        meta["labels"] = {key: value for key, value in labels.items() if key not in (GROUP_LABEL, INSTALLATION_LABEL)}
+    for part in ("labels", "annotations") if decision is Decision.FOREIGN else ():
+        meta[part] = {key: value for key, value in (meta.get(part) or {}).items() if key not in _MARKS}
     return {**manifest, "metadata": {key: value for key, value in meta.items() if value not in ([], {})}}
 
 
@@ -120,16 +133,22 @@ class Adoption:
         """A function that posts the Event for an adoption."""
         self._warned: set[str] = set()
 
-    def creator_mark(self, raw: Raw) -> str:
-        """Return the annotation value that survives a restore of a create-only child, but does not fit a copy."""
-        return f"{self.operator}:{reference(raw)}"
+    def origin(self, child: Raw, owner: Owner) -> str:
+        """
+        Return a child's origin annotation: `<operator>:<child>:<owner's kind and name>:<owner's UID>`.
+
+        It survives a restore from a backup, but does not fit a copy under another name.
+        """
+        found = owner.reference
+        return f"{self.operator}:{reference(child)}:{found.get('kind')}/{found.get('name')}:{found['uid']}"
 
     def has_synced(self, live: Raw) -> bool:
         """Return whether `cluster.sync` of an operator with this name and installation has written an object."""
         if group_of(live) is None or installation_of(live) not in (None, self.installation):
             return False
-        if (metadata(live).get("annotations") or {}).get(CREATOR_ANNOTATION) == self.creator_mark(live):
-            return True
+        return origin_of(live).startswith(f"{self.operator}:{reference(live)}:") or self._has_set_label(live)
+
+    def _has_set_label(self, live: Raw) -> bool:
         managers = managers_of_label(live, GROUP_LABEL)  # anyone can copy a label
         return not managers or any(one.startswith(f"{self.operator}/") for one in managers)
 
@@ -140,12 +159,13 @@ class Adoption:
             return False  # a recreated owner inherits the child
         if other is not None and owner.reference.get("controller"):
             raise already_owned(live, other)
-        if self.has_synced(live):
+        recorded, wanted = (origin.rpartition(":")[0] for origin in (origin_of(live), self.origin(live, owner)))
+        if self.has_synced(live) and recorded in ("", wanted):
             return False
         if owner.adopt is False:
             raise AlreadyTaken(
-                f"{live.get('kind')} {reference(live)} already exists, and this operator did not create it; give the "
-                "child another name, delete that object, or remove adopt=False from cluster.sync()",
+                f"{live.get('kind')} {reference(live)} already exists, and is not on record as a child of "
+                f"{_name_of(owner)}; give the child another name, or allow its adoption in cluster.sync(adopt=...)",
                 details={"name": metadata(live).get("name")},
             )
         return True
@@ -154,16 +174,26 @@ class Adoption:
         """Decide on the owner reference of an object that was just read. Raises `AlreadyOwned` or `ApiError`."""
         if has_reference(live, owner.reference):
             return Decision.KEEP
-        is_foreign = self.is_foreign(live, owner)
-        if is_foreign and not owner.adopt and is_create_only:
-            return Decision.FOREIGN
-        if is_foreign and not owner.adopt and resource.kind_key in PROTECTED_KINDS:
-            self._warn(live, owner)
-            return Decision.FOREIGN
+        is_foreign, is_unowned = self.is_foreign(live, owner), controller_of(live) is None
+        if not owner.adopts_any(resource, is_create_only=is_create_only):
+            if is_foreign and not is_create_only:  # using an existing object is what `create_only` is for
+                self._warn(live, owner, "already exists, and is not on record as a child")
+            if is_foreign:
+                return Decision.FOREIGN
+            if is_unowned and self._was_released(live, owner):
+                self._warn(live, owner, "has lost its owner reference")
+                return Decision.OMIT
         # Once the garbage collector has orphaned a child, nothing in the owner shows which deletion the user chose.
-        if await owner.is_terminating() and (is_foreign or controller_of(live) is None):
+        if await owner.is_terminating() and (is_foreign or is_unowned):
             return Decision.FOREIGN if is_foreign else Decision.OMIT
         return Decision.ADOPT
+
+    def _was_released(self, live: Raw, owner: Owner) -> bool:
+        """Return whether a synced child had this very owner, so that someone must have removed the reference."""
+        if origin := origin_of(live):
+            return origin == self.origin(live, owner) and self._has_set_label(live)
+        child, parent = (metadata(raw).get("creationTimestamp") or "" for raw in (live, owner.body))
+        return child >= parent  # the child of an earlier release
 
     @contextlib.contextmanager
     def reporting(self, decision: Decision, child: Raw, owner: Owner | None) -> Iterator[None]:
@@ -181,17 +211,18 @@ class Adoption:
                 logger.info("%s", message)
                 self.post_event(owner.body, message)
 
-    def _warn(self, live: Raw, owner: Owner) -> None:
+    def _warn(self, live: Raw, owner: Owner, problem: str) -> None:
         if identity(live) in self._warned or metadata(owner.body).get("deletionTimestamp"):
             return
         if len(self._warned) >= _MAX_WARNED:
             self._warned.clear()
         self._warned.add(identity(live))
         logger.warning(
-            "%s %s already exists, and this operator has no record of creating it. It gets the handler's fields, but "
-            "is not adopted, so it is never deleted with %s. To adopt it, use cluster.sync(..., adopt=True).",
+            "%s %s %s. It is not adopted, so it is never pruned, or deleted with %s. To adopt it, use "
+            "cluster.sync(..., adopt=True).",
             live.get("kind"),
             reference(live),
+            problem,
             _name_of(owner),
         )
 

@@ -21,7 +21,6 @@ from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.writer.adoption import (
-    PROTECTED_KINDS,
     Adoption,
     AlreadyTaken,
     Decision,
@@ -60,9 +59,9 @@ class ApplyOwnership:
     The UID of the object being reconciled; `None` if there is none, or if the handler chose its own field manager.
     """
 
-    def may_stay_foreign(self, resource: Resource, cached: Sequence[Raw]) -> bool:
-        """Return whether a cached child lacks its owner reference, and is of a kind that is not simply adopted."""
-        if resource.kind_key not in PROTECTED_KINDS or self.owner is None or not cached:
+    def may_stay_unowned(self, resource: Resource, cached: Sequence[Raw]) -> bool:
+        """Return whether a cached child lacks its owner reference, and may not get it."""
+        if self.owner is None or self.owner.adopts_any(resource) or not cached:
             return False
         return not has_reference(cached[0], self.owner.reference)
 

@@ -411,10 +411,10 @@ class Writer:
         request = functools.partial(self._cluster.apply, resource, name, namespace, body, manager=manager, force=force)
         if claim is not None:
             fence, plan = functools.partial(self._lead.check, self._epoch), None
-            if comparison is not None and comparison.may_skip and claim.may_stay_foreign(resource, cached):
-                # No run follows a change of a foreign object, so only the server can show that it needs no write.
+            if comparison is not None and comparison.may_skip and claim.may_stay_unowned(resource, cached):
+                # No run follows a change of an unowned object, so only the server can show that it needs no write.
                 plan = await self.bounded(functools.partial(self._ownership.plan, resource, body, claim, fence))
-                live = plan.live if plan.decision is Decision.FOREIGN else None
+                live = plan.live if plan.decision in (Decision.FOREIGN, Decision.OMIT) else None
                 if live is not None and dataclasses.replace(comparison, manifest=plan.body).holds_for(live):
                     return self._skip_apply(write, live, origin)
             options: Raw = {"manager": manager, "force": force, "fence": fence, "plan": plan}

@@ -226,7 +226,7 @@ def test_warning_names_the_paths_once_and_no_values(run, caplog):
     op = run(reconcile, {**OLD, "size": 31337}, resync=10)
     op.advance(60)
     (text,) = warnings(caplog)
-    assert "default/b fails validation at status.state, status.size. " in text and "Write valid values" in text
+    assert "default/b fails validation at status.state, status.size. " in text and "valid fields are kept" in text
     assert not any(value in caplog.text for value in ("31337", "provisioning"))
     op.modify_status(("buckets", "b"), {"size": 2})
     op.advance(60)

@@ -127,6 +127,18 @@ def test_a_child_that_another_controllers_finalizer_call_has_written_is_pruned(e
     assert op.calls("drain")[0].controller == "audit" and not op.list("configmaps")
 
 
+@pytest.mark.rule("13.15")
+def test_a_child_with_a_second_owner_is_left_to_that_one(webapps):
+    op, _, child = with_child(webapps, pause)
+    keeper = op.add("secrets", "keeper")
+    reference = {"apiVersion": "v1", "kind": "Secret", "name": "keeper", "uid": keeper.uid}
+    op.modify(
+        ("configmaps", "store"), {"metadata": {"ownerReferences": [*child.metadata["ownerReferences"], reference]}}
+    )
+    op.settle()
+    assert op.get("configmaps", "store").metadata["ownerReferences"] == [reference]
+
+
 class SharedCluster(FakeEventInjector):
     """Run several operators with the default name, as in production. The injector's own operator does nothing."""
 
@@ -148,7 +160,9 @@ class SharedCluster(FakeEventInjector):
         """Start an operator that syncs these ConfigMaps."""
         registry = opkit.Registry()
 
-        @opkit.reconcile(*APPS, owns=[opkit.watch("configmaps", label_selector=selector)], registry=registry)
+        owns = [opkit.watch("configmaps", label_selector=selector), "persistentvolumeclaims"]
+
+        @opkit.reconcile(*APPS, owns=owns, registry=registry)
         async def reconcile(cluster):
             await cluster.sync([wrap(config(name)) for name in children])
 
@@ -217,3 +231,14 @@ def test_two_installations_with_the_same_child_do_not_alternate(shared, wrap, se
     shared.start("same", installation="a", wrap=wrap)
     shared.start("same", installation=second, wrap=wrap)
     assert len(shared.writes()) <= 2
+
+
+@pytest.mark.rule("13.21")
+def test_a_claim_of_unknown_origin_is_never_pruned(shared, caplog):
+    def as_claim(body):
+        spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+        return {**body, "kind": "PersistentVolumeClaim", "spec": spec}
+
+    shared.start("data", wrap=as_claim).kill()
+    shared.start(installation="b")
+    assert shared.exists("persistentvolumeclaims", "data") and "but is not pruned" in caplog.text

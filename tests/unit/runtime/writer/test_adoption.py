@@ -229,21 +229,82 @@ def test_a_recreated_owner_adopts_the_children_that_the_operator_created(tenants
 
 
 @pytest.mark.rule("7.30", "13.18")
-@pytest.mark.parametrize(("name", "is_adopted"), [("a", True), ("b", False)], ids=["restored", "copied"])
-def test_a_restored_create_only_child_is_adopted_but_a_copy_is_not(tenants, name, is_adopted):
+def test_a_copy_of_a_create_only_child_is_not_adopted(tenants):
     async def reconcile(name, cluster):
         await cluster.sync([opkit.create_only(config("generated", name))])
 
     op = tenants(reconcile)
-    first = op.add("tenants", "a", spec={})
+    op.add("tenants", "a", spec={})
     op.settle()
     saved = op.get("configmaps", "a")
-    op.delete(first)
+    copied = op.add("configmaps", "b", labels=saved.labels, annotations=saved.annotations, data={"value": "kept"})
+    op.add("tenants", "b", spec={})
     op.settle()
-    restored = op.add("configmaps", name, labels=saved.labels, annotations=saved.annotations, data={"value": "kept"})
-    second = op.add("tenants", name, spec={})
+    assert owners(op, copied) == [] and op.get(copied)["data"] == {"value": "kept"}
+
+
+GUARDED = [
+    pytest.param("persistentvolumes", PROTECTED["persistentvolumes"], lambda body: body, None, id="protected"),
+    pytest.param("configmaps", config(), opkit.create_only, None, id="create-only"),
+    pytest.param("configmaps", config(), lambda body: body, False, id="adopt=False"),
+]
+
+
+@pytest.mark.rule("7.30")
+@pytest.mark.parametrize(("plural", "manifest", "wrap", "adopt"), GUARDED)
+@pytest.mark.parametrize("history", ["new", "adopted again", "earlier release"])
+def test_a_removed_owner_reference_stays_removed(tenants, caplog, plural, manifest, wrap, adopt, history):
+    op = tenants(syncing(manifest, adopt, wrap), [plural])
+    tenant = op.add("tenants", "a", spec={})
     op.settle()
-    assert owners(op, restored) == [second.uid] * is_adopted and op.get(restored)["data"] == {"value": "kept"}
+    if history == "adopted again":
+        op.delete(tenant, propagation="orphan")
+        op.settle()
+        tenant = op.add("tenants", "a", spec={})
+        op.settle()
+    annotations = {"annotations": None} if history == "earlier release" else {}
+    op.modify((plural, "data"), {"metadata": {"ownerReferences": None, **annotations}})
+    op.settle()
+    written = len(op.writes())
+    op.restart()
+    op.settle()
+    assert len(op.writes()) == written and "has lost its owner reference" in caplog.text
+    op.delete(tenant)
+    op.settle()
+    assert op.exists(plural, "data")
+
+
+@pytest.mark.rule("7.30")
+@pytest.mark.parametrize(("plural", "manifest", "wrap", "adopt"), GUARDED)
+def test_another_owner_does_not_adopt_an_orphaned_child(tenants, plural, manifest, wrap, adopt):
+    op = tenants(syncing(manifest, adopt, wrap), [plural])
+    first = op.add("tenants", "a", spec={})
+    op.settle()
+    op.delete(first, propagation="orphan")
+    op.settle()
+    op.add("tenants", "b", spec={})
+    op.advance(10)
+    assert owners(op, (plural, "data")) == []
+
+
+@pytest.mark.rule("7.30")
+@pytest.mark.parametrize(("plural", "manifest", "wrap", "adopt"), GUARDED)
+@pytest.mark.parametrize("restored", ["with its owner", "alone"])
+def test_a_restored_child_is_adopted(tenants, plural, manifest, wrap, adopt, restored):
+    op = tenants(syncing(manifest, adopt, wrap), [plural])
+    tenant = op.add("tenants", "a", spec={})
+    op.settle()
+    saved = op.get(plural, "data")
+    op.lose_leadership()
+    op.delete((plural, "data"))
+    if restored == "with its owner":
+        op.delete(tenant)
+        tenant = op.add("tenants", "a", spec={})
+    meta = {key: saved.metadata[key] for key in ("name", "labels", "annotations")}
+    child = provide(op, plural, {**manifest, "metadata": meta})
+    op.gain_leadership()
+    op.settle()
+    assert owners(op, child) == [tenant.uid]
 
 
 @pytest.mark.rule("13.18")

@@ -39,9 +39,12 @@ def in_first_run(op):
     return bucket
 
 
+FORBIDDEN = 'User "operator" cannot patch resource "buckets/status" in API group "example.com"'
+
 FAULTS = {
     "500": lambda op: op.fail("patch", "buckets", "status").times(4, 500),
     "429": lambda op: op.fail("patch", "buckets", "status").once(429),
+    "RBAC": lambda op: op.fail("patch", "buckets", "status").times(3, 403, message=FORBIDDEN),
     "no response": lambda op: op.fail("patch", "buckets", "status").unreachable(3),
     "lost response": lambda op: (op.fail("patch", "buckets", "status").reply_lost(), op.watch("buckets").silence()),
     "failed read": lambda op: (op.fail("patch", "buckets", "status").once(503), op.fail("get").times(3, 503)),
