@@ -231,9 +231,9 @@ class SimulatedCluster:
                 # A conversion webhook can be called only during the request.
                 return page, iter([*bodies]) if endpoint.has_converter else bodies
 
+            yield Mark.BEGIN_LIST
             page, bodies = await self._request("list", scope.resource, None, request)
             endpoint = self._endpoint(scope.resource)
-            yield Mark.BEGIN_LIST
             while chunk := [(EventType.LISTED, body) for body in itertools.islice(bodies, self._chunk_size)]:
                 yield scope.trim(chunk)
             yield Mark.END_LIST

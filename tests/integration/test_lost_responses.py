@@ -9,8 +9,6 @@ import opkit
 from opkit._apiserver.faults import FaultPlan
 from opkit._apiserver.http.embedded import embedded_server
 
-OWNER = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "owner", "uid": "1"}}
-
 
 def counter(name, count, **meta):
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, **meta}, "data": {"count": count}}
@@ -25,6 +23,10 @@ def json_patch(cluster, name, version):
     return cluster.patch("configmaps", name, None, [test, {"op": "add", "path": "/data/count", "value": "1"}], "json")
 
 
+async def adopt(cluster, name, version):
+    await cluster.apply(labelled(name, version), owner=await cluster.get("configmaps", "parent"))
+
+
 WRITES = {
     "replace": lambda cluster, name, version: cluster.replace(counter(name, "1", resourceVersion=version)),
     "apply": lambda cluster, name, version: cluster.apply(labelled(name, version)),
@@ -32,7 +34,7 @@ WRITES = {
         "configmaps", name, None, counter(name, "1", resourceVersion=version)
     ),
     "json patch": json_patch,
-    "adopt": lambda cluster, name, version: cluster.apply(labelled(name, version), owner=OWNER),
+    "adopt": adopt,
 }
 
 

@@ -2,35 +2,52 @@
 
 from __future__ import annotations
 
+import collections
 import math
+from collections.abc import Sized
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, identity, metadata
 from opkit._runtime.cache.progress import version_number
 
 UNKNOWN = math.inf
 """The resource version of an object after a write whose result this process has not seen."""
 
+# Names to remember beyond the cache's size. An object outside the watch's selector never arrives.
+_MAX_UNCACHED = 10_000
+
+_Name = tuple[str | None, str]
+
 
 class Freshness:
-    """Store, by UID, why the objects of one cache must be read from the API server before a handler gets them."""
+    """Store why the objects of one cache must be read from the API server before a handler gets them."""
 
-    def __init__(self) -> None:
-        self._required: dict[str, float] = {}
+    def __init__(self, cached: Sized) -> None:
+        self._cached = cached
+        self._required: collections.OrderedDict[_Name, float] = collections.OrderedDict()
+        """Versions by name, not by UID, because a lagging cache may lack the object or hold its predecessor."""
         self.taken_over: set[str] = set()
-        """The objects that another replica may have handled, and that have not been listed or read since."""
+        """The UIDs of the objects that another replica may have handled, and that were not listed or read since."""
 
-    def require(self, uid: str, cached: Raw, version: float) -> None:
-        """Record that an object has reached a resource version, which its cached body may lack."""
+    def require(self, name: _Name, cached: Raw | None, version: float) -> None:
+        """Record that the object with this name has reached a resource version, which the cache may lack."""
         if version > (version_number(cached) or 0):
-            self._required[uid] = max(version, self._required.get(uid, 0))
+            self._required[name] = max(version, self._required.pop(name, 0))
+            if len(self._required) > len(self._cached) + _MAX_UNCACHED:
+                self._required.popitem(last=False)
 
-    def is_outdated(self, uid: str, cached: Raw) -> bool:
+    def is_outdated(self, cached: Raw) -> bool:
         """Return whether a cached body may be older than a state that this operator has acted on."""
-        if uid in self._required and self._required[uid] <= (version_number(cached) or 0):
-            del self._required[uid]
-        return uid in self._required or uid in self.taken_over
+        if self._required and (name := _name_of(cached)) in self._required:
+            if self._required[name] > (version_number(cached) or 0):
+                return True
+            del self._required[name]
+        return bool(self.taken_over) and identity(cached) in self.taken_over
 
-    def forget(self, uid: str) -> None:
-        """Forget an object, because a response has shown its current state or it has left the cache."""
-        self._required.pop(uid, None)
-        self.taken_over.discard(uid)
+    def confirm(self, response: Raw) -> None:
+        """Record that the cache holds a response, which shows the object's current state."""
+        self._required.pop(_name_of(response), None)
+        self.taken_over.discard(identity(response))
+
+
+def _name_of(raw: Raw) -> _Name:
+    return metadata(raw).get("namespace"), metadata(raw).get("name", "")

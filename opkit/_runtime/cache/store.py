@@ -215,7 +215,7 @@ class Store:
         self.keeps_applied_fields = False
         """Whether to keep which fields of each owned object were applied, so that no-op applies can be skipped."""
         self._applied = AppliedFields()
-        self.freshness = Freshness()
+        self.freshness = Freshness(self._seen)
 
     def get(self, uid: str) -> Raw | None:
         """
@@ -254,16 +254,15 @@ class Store:
         Without a name, exclude all objects in the namespace.
         """
         if self.keeps_applied_fields:
-            self._applied.stale.update(self._named(name, namespace))
+            self._applied.stale.update(self._uids[key] for key in self._named(name, namespace) if key in self._uids)
 
     def require(self, name: str | None, namespace: str | None, version: float) -> None:
         """Record that an object, or without a name all in the namespace, has reached a resource version."""
-        for uid in self._named(name, namespace):
-            self.freshness.require(uid, self.get(uid) or {}, version)
+        for key in self._named(name, namespace):
+            self.freshness.require(key, self.find(key[1], key[0]), version)
 
-    def _named(self, name: str | None, namespace: str | None) -> list[str]:
-        keys = [(namespace, name)] if name else [key for key in self._uids if namespace in (None, key[0])]
-        return [self._uids[key] for key in keys if key in self._uids]
+    def _named(self, name: str | None, namespace: str | None) -> list[_Name]:
+        return [(namespace, name)] if name else [key for key in self._uids if namespace in (None, key[0])]
 
     def outcome(self, uid: str, manager: str) -> bytes | None:
         """Return the digest that `remember_outcome` has stored for an object and a field manager."""
@@ -498,7 +497,7 @@ class Store:
         own = self._own.pop(uid, None)
         self.outdated.pop(uid, None)
         self._applied.forget(uid)
-        self.freshness.forget(uid)
+        self.freshness.taken_over.discard(uid)
         meta = raw["metadata"]
         name = (meta.get("namespace"), meta["name"])
         self._uids.pop(name, None)
@@ -568,7 +567,7 @@ class Store:
                 self._remember_creation(uid, version, origin)
             return
         self._applied.stale.discard(uid)
-        self.freshness.forget(uid)
+        self.freshness.confirm(response)
         if version == seen["metadata"].get("resourceVersion"):
             return  # the write changed nothing, so no event will come
         own = self._own.setdefault(uid, _OwnWrites([]))

@@ -67,7 +67,7 @@ class CurrentState:
         return (
             self._is_shared  # the previous run may have been in another process
             or uid in self._kind.unsent
-            or self._store.freshness.is_outdated(uid, cached)
+            or self._store.freshness.is_outdated(cached)
             # A cleanup can't be undone, and the name may belong to a successor by now.
             or (is_deleting(cached) and bool(self._finalizers.pending(cached)))
         )

@@ -160,6 +160,7 @@ class Finalizers:
         removal = asyncio.get_running_loop().create_task(self._detach(raw, name, manager), name=f"removal of {name}")
         self._removals.add(removal)  # the loop itself keeps only weak references
         removal.add_done_callback(self._removals.discard)
+        removal.add_done_callback(lambda task: task.cancelled() or task.exception())  # its caller may be gone by then
         return await asyncio.shield(removal)
 
     async def _detach(self, raw: Raw, name: str, manager: str) -> Raw | None:

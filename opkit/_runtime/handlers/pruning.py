@@ -125,9 +125,8 @@ class Parent:
         if not self.is_reconciling:
             return set()  # any of the controllers may call a finalizer
         labelers = managers_of_label(live, GROUP_LABEL)
-        if self.manager in labelers:
-            # One that shares the label without the reference has only called a finalizer of an earlier owner.
-            labelers &= managers_of_owner(live, identity(self.raw))
+        if self.manager in (referrers := managers_of_owner(live, identity(self.raw))):
+            labelers &= referrers  # any other one has only called a finalizer of an earlier owner
         return labelers.intersection(self.other_managers()) - {self.manager}
 
 

@@ -176,6 +176,26 @@ def test_a_run_from_a_shared_queue_does_not_trust_its_watch(registry, made):
         assert made == ["b0", "b1"]
 
 
+@pytest.mark.rule("1.17")
+def test_a_controller_whose_watch_lags_skips_what_another_has_left_behind(event_injector, registry):
+    seen = []
+    for name, selector in (("all", None), ("gold", "tier=gold")):
+        options = {"controller": name, "label_selector": selector, "registry": registry}
+        opkit.reconcile(*BUCKETS, **options)(lambda spec: seen.append(spec["n"]))
+    op = event_injector(registry)
+    lagging, _ = op.watch("buckets")._streams
+    lagging.is_held = True
+    bucket = op.add("buckets", "b", spec={"n": 1}, labels={"tier": "gold"})
+    first = op.get(bucket)
+    op.modify(bucket, {"spec": {"n": 2}})
+    op.drain()
+    lagging.is_held, lagging.is_silent = False, True
+    lagging.injected.append(("ADDED", first))
+    lagging.wake()
+    op.drain()
+    assert seen == [2, 2]
+
+
 @pytest.mark.rule("7.1")
 def test_a_steady_reconcile_sends_no_request(event_injector, registry):
     @opkit.reconcile(*BUCKETS, owns=["configmaps"], registry=registry)
