@@ -1,0 +1,20 @@
+"""Check invariants 1 to 4 of docs/reference/guarantees.md in random scenarios, in virtual time."""
+
+import contextlib
+import logging
+
+import pytest
+
+from tests.support.sizes import seeds
+from tests.unit.runtime.invariants.scenario import Scenario
+from tests.unit.runtime.invariants.world import World
+
+
+@pytest.mark.rule("1.2", "1.17", "5.11", "7.28", "13.15", "13.21")
+@pytest.mark.parametrize("seed", seeds(80))
+def test_no_scenario_breaks_an_invariant(seed, caplog):
+    caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
+    with contextlib.closing(World(seed)) as world:
+        Scenario(world).play()
+        if violations := world.oracle.violations:
+            pytest.fail("\n".join([f"seed {seed} violates {violations[0]}", *world.oracle.trace]), pytrace=False)

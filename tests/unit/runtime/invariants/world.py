@@ -1,0 +1,196 @@
+"""Run operator processes against one simulated API server, over connections that lag and fail."""
+
+import asyncio
+import collections
+import contextlib
+import copy
+import datetime
+import math
+import random
+
+import opkit
+from opkit._apiserver.cluster import bookmark
+from opkit._apiserver.storage.watchers import Selection
+from opkit._apiserver.store import ClusterStore
+from opkit._core.api.protocol import Mark
+from opkit._leaderelection.pod_identity import PodIdentity
+from opkit._runtime.observers.observer import Observer
+from opkit.testing._connection import ProcessConnection
+from opkit.testing._gates import Gates
+from opkit.testing._harness import START
+from opkit.testing._process import Process
+from opkit.testing._virtual_time import VirtualLoop
+from tests.unit.runtime.invariants.handlers import CRD, WIDGETS, registry_of
+from tests.unit.runtime.invariants.oracle import Oracle
+
+
+class Connection(ProcessConnection):
+    """Delay each request and response, and apply the faults that the scenario has set for this process."""
+
+    def __init__(self, pod):
+        super().__init__(pod.world.store)
+        self.pod, self.world = pod, pod.world
+
+    async def _travel(self, fault):
+        await asyncio.sleep(self.world.random.uniform(0.01, 0.03) + (1.5 if self.pod.has(fault) else 0))
+
+    async def _request(self, verb, resource, subresource, request):
+        self.check()
+        pod, oracle = self.pod, self.world.oracle
+        target = subresource or {"widgets": "owner", "leases": "lease", "events": "event"}.get(resource.plural, "child")
+        what = f"{'write' if verb in ('apply', 'create', 'patch', 'update') else verb} {target}"
+        self.world.reach(what)
+        with oracle.request(pod, what) as sent:
+            await self._travel(f"slow request: {what}")
+            self.check()
+            if pod.has(f"fail: {what}"):
+                raise opkit.ApiError.of(self.world.random.choice([0, 429, 500, 503]), message="injected")
+            try:
+                response = oracle.execute(sent, lambda: request(self._endpoint(resource)))
+            finally:
+                self.world.reach(f"{what} done")
+                await self._travel(f"slow response: {what}")
+            if pod.has(f"lose response: {what}"):
+                raise opkit.ApiError.of(0, message="the response was lost")
+            return response
+
+    async def watch(self, scope, *, since=None, cached=False, **options):
+        is_primary, is_listing = scope.resource.plural == "widgets", since is None
+        if is_listing and cached and is_primary and self.world.oracle.versions:
+            # A server whose watch cache is behind returns an old list, and the later changes only slowly.
+            old, endpoint = self.world.random.choice(self.world.oracle.versions[-12:]), self._endpoint(scope.resource)
+            yield Mark.BEGIN_LIST
+            yield [
+                ("LISTED", endpoint.decode(one)) for one in self.store.list(endpoint, Selection(), exactly=old).records
+            ]
+            yield Mark.END_LIST
+            yield [bookmark(endpoint, old)]
+            since = str(old)
+            self.pod.suffer("stall: widgets", 3)
+        fault = f"stall: {scope.label_selector or 'widgets' if is_primary else 'children'}"
+        async with contextlib.aclosing(super().watch(scope, since=since, cached=cached, **options)) as batches:
+            async for batch in batches:
+                is_listing = is_listing and batch != ()  # an empty batch starts the watch
+                if batch and not is_listing:
+                    await asyncio.sleep(max(0.01, self.pod.faults.get(fault, 0) - self.world.now))
+                yield batch
+
+
+class Pod(Observer):
+    """Run one process of an operator in an event loop of its own."""
+
+    def __init__(self, world, operator):
+        self.world, self.operator = world, operator
+        self.name = f"{operator}{len(world.loops)}"
+        self.faults = {}
+        self.is_alive = True
+        self.loop = VirtualLoop(world.random.randrange(1000))
+        self.loop.sleep_until(world.now)
+        world.loops.append(self.loop)
+        settings = opkit.Settings()
+        settings.parallel.limit = 4
+        settings.retry = opkit.Retry(maximum=8)
+        settings.events.failures = False
+        if world.rival == "named":
+            settings.name = operator
+        if world.has_election and operator == "first":
+            settings.leader_election.mode = "single"
+            settings.leader_election.lease_name = operator
+        self.process = Process(
+            loop=self.loop,
+            cluster=Connection(self),
+            registry=registry_of(self),
+            settings=settings,
+            observers=[self],
+            gates=Gates(),
+            seed=world.random.randrange(1000),
+            start=START,
+            pod_identity=PodIdentity(self.name),
+            give_up=lambda names: self.exit(f"exits, because it can't stop {names}"),
+        )
+        self.process.operator._internals.is_only_operator = False
+        if world.rival == "installed":
+            self.process.operator._internals.installation = operator
+        world.oracle.log(f"{self.name} starts")
+
+    def on_bug(self, error):
+        self.world.oracle.check(not self.is_alive, "bug", f"{self.name} raised {error!r}")
+
+    def has(self, fault):
+        return self.faults.get(fault, 0) > self.world.now
+
+    def suffer(self, fault, seconds):
+        self.world.oracle.log(f"{self.name} has for {seconds:.1f} s the fault '{fault}'")
+        self.faults[fault] = self.world.now + seconds
+
+    def exit(self, why):
+        """Cut the process off at once. `World.advance` then ends its tasks and replaces it."""
+        self.world.oracle.log(f"{self.name} {why}")
+        self.world.oracle.interrupted(self)
+        self.is_alive = False
+        self.process.cluster.cut()
+
+
+class World:
+    """Hold the cluster, the processes and the clock of one scenario."""
+
+    def __init__(self, seed):
+        self.random = random.Random(seed)
+        self.now = 0.0
+        self.rival = [None, "named", None, "installed", None, "anonymous"][seed % 6]
+        """How the second operator differs from the first, if there is one."""
+        self.has_election = self.rival != "anonymous" and self.random.random() < 0.5
+        self.has_audit = self.random.random() < 0.5
+        data = self.random.choice(["persistentvolumeclaims", "persistentvolumes"])
+        self.plurals = collections.defaultdict(lambda: "configmaps", plain="configmaps", once="secrets", data=data)
+        self.work = {}
+        """The seconds that the next handler call spends in a thread, by operator and widget."""
+        self.store = ClusterStore(
+            lambda: START + datetime.timedelta(seconds=self.now), random.Random(seed), collect_garbage=True
+        )
+        self.store.create(
+            self.store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions"), copy.deepcopy(CRD)
+        )
+        self.oracle = Oracle(self)
+        # Go before the garbage collector, whose own writes would otherwise be reported ahead of their cause.
+        self.store._storage._subscribers.insert(0, self.oracle.on_commit)
+        self.loops, self._reached = [], set()
+        self.reach = self._reached.add
+        operators = ["first"] * (1 + self.has_election) + ["second"] * bool(self.rival)
+        self.pods = [Pod(self, operator) for operator in operators]
+
+    def endpoint(self, plural):
+        return self.store.endpoint(*WIDGETS) if plural == "widgets" else self.store.endpoint("", "v1", plural)
+
+    def pause_collector(self, is_paused):
+        """Make the garbage collector lag, as a real one does, or let it catch up."""
+        self.store._garbage._is_running = is_paused
+        self.store._garbage.collect()
+
+    def advance(self, seconds, until=None):
+        """Run all processes for some seconds, or until one reaches the named point, and replace those that exit."""
+        end = self.now + seconds
+        self._reached.clear()
+        while until not in self._reached and not self.oracle.violations:
+            dues = [self.now if pod.loop.has_work else pod.loop.next_timer() or math.inf for pod in self.pods]
+            self.now = max(self.now, min(end, *dues))
+            for pod in self.pods:
+                pod.loop.sleep_until(self.now)
+            for index, (pod, due) in enumerate(zip(self.pods, dues, strict=True)):
+                if pod.is_alive and due <= self.now:
+                    pod.loop.run_now()
+                if pod.is_alive and pod.process.has_ended:
+                    self.oracle.check(not pod.process.error(), "bug", f"{pod.name} raised {pod.process.error()!r}")
+                    pod.exit("has stopped")
+                if not pod.is_alive:
+                    pod.process.kill()
+                    self.pods[index] = Pod(self, pod.operator)
+            if min(dues) > end:
+                return
+
+    def close(self):
+        for pod in self.pods:
+            pod.is_alive = False
+            pod.process.kill()
+        for loop in self.loops:
+            loop.close()
