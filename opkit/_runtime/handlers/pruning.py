@@ -70,6 +70,8 @@ class PruningState:
     """The hashed UIDs of the children that this process has listed, if the name is shared."""
     marked: dict[str, dict[str, _Mark]] = dataclasses.field(default_factory=dict)
     """By the UIDs of owner and child: the children that are deleted unless another operator claims them."""
+    spared: dict[str, None] = dataclasses.field(default_factory=dict)
+    """The UIDs of the children of unknown origin that are kept for their data, and have been logged."""
     postponed: dict[tuple[str, str], int] = dataclasses.field(default_factory=dict)
     """By owner UID and group: the number of consecutive runs during which the owner has changed."""
 
@@ -91,6 +93,10 @@ class PruningState:
     def was_synced(self, child: Raw) -> bool:
         """Return whether a handler in this process has listed a child."""
         return hash(identity(child)) in self.synced
+
+    def has_unknown_origin(self, child: Raw) -> bool:
+        """Return whether another operator with the same name may have written a child."""
+        return self.has_shared_name and not self.was_synced(child) and installation_of(child) is None
 
 
 def _remember(entries: dict[K, V], key: K, value: V) -> None:
@@ -158,19 +164,22 @@ class Pruner:
 
     async def prune(self) -> None:
         """Delete the group's unlisted children, as far as that is certainly safe. Raises `ApiError`."""
+        state = self._state
         for resource, raw in await self.candidates():
+            if state.has_unknown_origin(raw) and (state.has_met_namesake or identity(raw) in state.spared):
+                continue
             for tries_left in reversed(range(_TRIES)):
                 try:
                     if not await self._prune(resource, raw):
                         return
                     break
                 except ObjectGone:
-                    self._state.unmark(self._parent.raw, raw)
+                    state.unmark(self._parent.raw, raw)
                     break
                 except (NotFound, Conflict):
                     if not tries_left:  # otherwise read the child again
                         raise
-        self._state.postponed.pop((identity(self._parent.raw), self._label), None)
+        state.postponed.pop((identity(self._parent.raw), self._label), None)
 
     async def _prune(self, resource: Resource, cached: Raw) -> bool:
         """Delete a child if it is obsolete and this operator's. Return `False` if the owner has changed."""
@@ -236,7 +245,7 @@ class Pruner:
         group label, which any operator that lists it restores.
         """
         state, parent, uid = self._state, self._parent, identity(live)
-        if not state.has_shared_name or state.was_synced(live) or installation_of(live) is not None:
+        if not state.has_unknown_origin(live):
             return True
         generation, is_marked = metadata(parent.raw).get("generation"), group_of(live) != self._label
         if not is_marked and (mark := state.unmark(parent.raw, live)) and mark.owner_generation == generation:
@@ -244,6 +253,7 @@ class Pruner:
         if state.has_met_namesake or is_deleting(parent.raw):
             return not state.has_met_namesake  # no operator reconciles a terminating object, or could claim its child
         if resource.kind_key in DATA_KINDS:  # the other operator may be down
+            _remember(state.spared, uid, None)
             logger.warning(
                 "%s %s is no longer listed, but is not pruned, because another operator with the default name may have "
                 "written it. If it is obsolete, delete it. To prevent this, set OPKIT_INSTALLATION.",

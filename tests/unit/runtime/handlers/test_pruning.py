@@ -241,4 +241,6 @@ def test_a_claim_of_unknown_origin_is_never_pruned(shared, caplog):
 
     shared.start("data", wrap=as_claim).kill()
     shared.start(installation="b")
-    assert shared.exists("persistentvolumeclaims", "data") and "but is not pruned" in caplog.text
+    shared.modify(("apps", "a"), {"spec": {"n": 2}})
+    shared.advance(60)
+    assert shared.exists("persistentvolumeclaims", "data") and caplog.text.count("but is not pruned") == 1
