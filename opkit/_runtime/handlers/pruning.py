@@ -275,7 +275,8 @@ class Pruner:
             self._state.has_met_namesake = True
             logger.warning(
                 "Another operator with the default name also syncs children of %s, such as %s %s. From now on, this "
-                "process prunes only the children that it has synced itself. Give each operator its own settings.name.",
+                "process prunes only the children that it has synced itself. Give each operator its own "
+                "OPKIT_INSTALLATION, or a new one its own settings.name.",
                 reference(self._parent.raw),
                 live.get("kind"),
                 reference(live),

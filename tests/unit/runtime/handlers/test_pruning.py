@@ -201,7 +201,7 @@ def test_running_operators_keep_each_others_children(shared, caplog, wrap, insta
     shared.advance(600)
     assert shared.children().items() > first.items() and "delete" not in [one.verb for one in shared.writes()]
     assert len(shared.writes()) == written
-    assert ("Give each operator its own settings.name" in caplog.text) == (None in installations)
+    assert ("Another operator with the default name also syncs" in caplog.text) == (None in installations)
 
 
 @pytest.mark.rule("13.21")
