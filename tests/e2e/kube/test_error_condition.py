@@ -11,7 +11,13 @@ from tests.support.client import eventually, unique
 from .conftest import CRDS, GROUP, Things, definition
 
 RETRY = opkit.Retry(initial=0.3, factor=1, jitter=0)
-OTHER = {"type": "Other", "status": "True", "reason": "Up", "message": "", "lastTransitionTime": "2029-01-01T00:00:00Z"}
+OTHER = {
+    "type": "Other",
+    "status": "True",
+    "reason": "Up",
+    "message": "done",
+    "lastTransitionTime": "2029-01-01T00:00:00Z",
+}
 
 
 @pytest.fixture
