@@ -65,6 +65,10 @@ def test_a_kind_that_hangs_stops_no_other_kind_probe_or_the_default_executor(reg
     async def in_loop(name):
         await asyncio.to_thread(served.append, "to_thread")
 
+    @opkit.probe(registry=registry)
+    def alive():
+        return True
+
     async def check(operator, add):
         try:
             await until(lambda: len(hanging) == 40)
@@ -72,6 +76,7 @@ def test_a_kind_that_hangs_stops_no_other_kind_probe_or_the_default_executor(reg
             await add("secrets", "healthy")
             await until(lambda: len(served) == 2)
             assert await asyncio.to_thread(len, hanging) == 40
+            assert await operator.probe() == {"alive": True}
         finally:
             release.set()
 
