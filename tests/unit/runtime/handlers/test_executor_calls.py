@@ -53,6 +53,25 @@ def test_a_retry_waits_for_the_thread_of_a_timed_out_run(webapps, caplog, way):
     assert [call.outcome for call in op.calls()] == ["failure", "success"] and backend.most == 1
 
 
+def test_what_the_thread_of_a_timed_out_run_writes_to_the_patch_is_kept(webapps):
+    created = []
+
+    def create(loop, patch):
+        Backend().call(loop, 60)
+        created.append(f"bucket-{len(created)}")
+        patch.status["bucket"] = created[-1]
+
+    async def reconcile(status, patch):
+        if "bucket" not in status:
+            await asyncio.to_thread(create, asyncio.get_running_loop(), patch)
+
+    op = webapps(reconcile, timeout=2)
+    op.add("webapps", "shop")
+    op.settle()
+    assert [call.outcome for call in op.calls()] == ["failure", "success"]
+    assert created == ["bucket-0"] == [op.get("webapps", "shop")["status"]["bucket"]]
+
+
 def test_a_new_leadership_waits_for_the_thread_of_a_cancelled_run(webapps):
     backend, stops = Backend(), []
 
