@@ -168,6 +168,9 @@ def _service(new: Raw, old: Raw, found: Found) -> None:
         "loadBalancerClass"
     ):
         found.append(bad_value("spec.loadBalancerClass", spec.get("loadBalancerClass"), "may not change once set"))
+    has_health_check = spec["type"] == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
+    if has_health_check and before.get("healthCheckNodePort") not in (None, spec.get("healthCheckNodePort")):
+        found.append(forbidden_value("spec.healthCheckNodePort", _IMMUTABLE))
     address = spec.get("clusterIPs", [None])[0]
     if before.get("clusterIPs", [address])[0] != address:
         found.append(bad_value("spec.clusterIPs[0]", spec.get("clusterIPs"), "may not change once set"))

@@ -1,7 +1,8 @@
 """
-Set the fields that the server adds to built-in kinds beyond defaults: IPs, ports, labels and statuses.
+Set the fields that the server adds to built-in kinds beyond defaults: IPs, labels and statuses.
 
-Cluster IPs and node ports are derived from the UID. This is deterministic, but two Services can occasionally collide.
+Cluster IPs are derived from the UID. This is deterministic, but two Services can occasionally collide. Node ports are
+allocated in `writes/node_ports.py`.
 """
 
 from __future__ import annotations
@@ -15,9 +16,8 @@ from opkit._apiserver.builtins.defaults import is_external
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw
 
-# The usual service CIDR (10.96.0.0/12, without its ends) and node port range.
+# The usual service CIDR (10.96.0.0/12, without its ends).
 _FIRST_ADDRESS, _ADDRESSES = (10 << 24) + (96 << 16) + 256, (1 << 20) - 512
-_FIRST_PORT, _PORTS = 30000, 2768
 _ALLOCATED = ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
 
 _TOLERATION_SECONDS = 300
@@ -186,7 +186,7 @@ def _service(body: Raw, old: Raw | None) -> None:
             del spec["internalTrafficPolicy"]
     else:
         _allocate_cluster_ips(body, before)
-    _allocate_node_ports(body, before)
+    _keep_node_ports(spec, before)
 
 
 def _drop_old_type_fields(body: Raw, before: Raw) -> None:
@@ -226,27 +226,22 @@ def _allocate_cluster_ips(body: Raw, before: Raw) -> None:
     spec.setdefault("ipFamilies", [first, second] if is_free else [first])
 
 
-def _allocate_node_ports(body: Raw, before: Raw) -> None:
-    """Allocate node ports for the Service types that use them, and release those of a previous type."""
-    spec = body["spec"]
+def _keep_node_ports(spec: Raw, before: Raw) -> None:
+    """Keep the node ports that an update omits, and drop those that the Service no longer needs."""
     has_ports = spec["type"] == "NodePort" or (
         spec["type"] == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts") is not False
     )
     if spec["type"] == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local":
-        number = before.get("healthCheckNodePort") or _FIRST_PORT + _from_uid(body, "health", _PORTS)
-        spec.setdefault("healthCheckNodePort", number)
+        if number := before.get("healthCheckNodePort"):
+            spec.setdefault("healthCheckNodePort", number)
     elif spec.get("healthCheckNodePort") == before.get("healthCheckNodePort"):
         spec.pop("healthCheckNodePort", None)
     known = {(port.get("port"), port.get("protocol")): port.get("nodePort") for port in before.get("ports") or ()}
-    taken = {port.get("nodePort") for port in spec.get("ports", ())}
+    requested = {port.get("nodePort") for port in spec.get("ports", ())}
     for port in spec.get("ports", ()):
         given = known.get((port["port"], port["protocol"]))
-        if has_ports and "nodePort" not in port:
-            number = given or _FIRST_PORT + _from_uid(body, f"{port['port']} {port['protocol']}", _PORTS)
-            while number in taken:
-                number = _FIRST_PORT + (number + 1 - _FIRST_PORT) % _PORTS
-            port["nodePort"] = number
-            taken.add(number)
+        if has_ports and given and given not in requested:
+            port.setdefault("nodePort", given)
         elif not has_ports and spec["type"] != "LoadBalancer" and given and port.get("nodePort") == given:
             del port["nodePort"]  # allocated for the former type
 

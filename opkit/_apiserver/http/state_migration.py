@@ -16,7 +16,9 @@ from opkit._apiserver.http.state_managed_fields import migrate_managed_fields
 from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.builtin_kinds import autoscaler_to_v2, builtin_kinds
 from opkit._apiserver.kinds.kind import Endpoint, Kind
+from opkit._apiserver.storage.node_ports import SERVICES, node_ports_of
 from opkit._apiserver.storage.storage import Key
+from opkit._apiserver.writes import node_ports
 from opkit._core.api.body import Raw, clone
 
 logger = logging.getLogger("opkit.apiserver.state")
@@ -27,6 +29,7 @@ class Migration:
 
     def __init__(self) -> None:
         self.changed = 0
+        self._node_ports: set[int] = set()
         self._endpoints: dict[Key, list[Endpoint]] = {}
         for kind in builtin_kinds():
             self._register(kind)
@@ -41,7 +44,9 @@ class Migration:
         # Before defaults are added, because no manager owns those.
         migrate_managed_fields(body, endpoints)
         if endpoints[0].kind.is_builtin:
-            body = _with_defaults(endpoints[0], body)
+            body = _with_defaults(endpoints[0], body, self._node_ports)
+        if key == SERVICES:
+            self._node_ports |= node_ports_of(body)
         if key == crds.KEY:
             self._register(crds.kind_of(body))
         if body == stored:
@@ -50,7 +55,7 @@ class Migration:
         return body
 
 
-def _with_defaults(endpoint: Endpoint, body: Raw) -> Raw:
+def _with_defaults(endpoint: Endpoint, body: Raw, taken_ports: set[int]) -> Raw:
     """
     Apply defaults to a built-in object from an old state file.
 
@@ -74,4 +79,6 @@ def _with_defaults(endpoint: Endpoint, body: Raw) -> Raw:
         meta.setdefault("generation", 1)
     if kind == "Job" and "selector" not in decoded["spec"]:
         additions.add(kind, decoded, None)  # only a create generates the selector
-    return bodies.complete(endpoint, decoded, clone(decoded), [])
+    completed = bodies.complete(endpoint, decoded, clone(decoded), [])
+    node_ports.allocate(endpoint.kind, completed, clone(completed), taken_ports)
+    return completed

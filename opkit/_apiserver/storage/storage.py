@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from opkit._apiserver import errors
 from opkit._apiserver.storage.collection import Collection
+from opkit._apiserver.storage.node_ports import SERVICES, NodePortIndex
 from opkit._apiserver.storage.records import Record, StoredChange
 from opkit._core.api.body import Raw
 
@@ -41,6 +42,7 @@ class Storage:
 
     def __init__(self, history_limit: int, buffer_limit: int) -> None:
         self.version = FIRST_VERSION
+        self.node_ports = NodePortIndex()
         self._limits = (history_limit, buffer_limit)
         self._collections: dict[Key, Collection] = {}
         self._subscribers: list[Subscriber] = []
@@ -77,7 +79,7 @@ class Storage:
             raise errors.too_large_to_store()
         self.version += 1
         is_new = previous is None
-        self._collections[key].put(StoredChange("ADDED" if is_new else "MODIFIED", record, previous))
+        self._put(key, StoredChange("ADDED" if is_new else "MODIFIED", record, previous))
         self._notify(Commit(key, record, body, is_new))
         return record
 
@@ -86,7 +88,7 @@ class Storage:
         # A deletion gets its own version, from which watches resume.
         self.version += 1
         last = record.at(self.version)
-        self._collections[key].put(StoredChange("DELETED", last, record))
+        self._put(key, StoredChange("DELETED", last, record))
         self._notify(Commit(key, record, None))
         return last
 
@@ -95,7 +97,12 @@ class Storage:
         Store an object from a state file under its saved resourceVersion, without running the simulated controllers.
         """
         # The old version breaks the order of the history, so the caller must compact afterwards.
-        self._collections[key].put(StoredChange("ADDED", record, None))
+        self._put(key, StoredChange("ADDED", record, None))
+
+    def _put(self, key: Key, change: StoredChange) -> None:
+        if key == SERVICES:
+            self.node_ports.track(change)
+        self._collections[key].put(change)
 
     def _notify(self, commit: Commit) -> None:
         for subscriber in self._subscribers:

@@ -11,6 +11,7 @@ from opkit._apiserver.kinds.kind import Endpoint, Kind
 from opkit._apiserver.merging import managers
 from opkit._apiserver.merging.managers import ManagerEntry
 from opkit._apiserver.storage.records import Record, encode
+from opkit._apiserver.writes import node_ports
 from opkit._apiserver.writes.context import NAMESPACES, WriteContext
 from opkit._apiserver.writes.options import Options
 from opkit._core.api.body import Raw
@@ -141,6 +142,7 @@ def _new_state(
         new = bodies.complete(endpoint, new, None, unknown)
     options.validate_fields(endpoint, unknown)
     options.warn_about_finalizers(endpoint, meta)
+    node_ports.allocate(endpoint.kind, new, None, context.storage.node_ports, options.dry_run)
     checked = bodies.with_applied_nulls(endpoint, given, new) if is_apply and not options.drops_nulls else new
     bodies.raise_if_invalid(endpoint, meta, bodies.causes(endpoint, checked, None))
     return new

@@ -15,6 +15,7 @@ from opkit._apiserver.merging.field_rules import builtin_rules
 from opkit._apiserver.merging.managers import ManagerEntry
 from opkit._apiserver.schemas.checks import same
 from opkit._apiserver.storage.records import Record
+from opkit._apiserver.writes import node_ports
 from opkit._apiserver.writes.context import WriteContext
 from opkit._apiserver.writes.options import Options
 from opkit._core.api.body import Raw
@@ -102,7 +103,7 @@ def update(
             meta.pop("managedFields", None)
             _check_identity(endpoint, record, meta, is_patch)
     _check_version(endpoint, record, meta, is_patch)
-    new = _next_state(endpoint, old, meta, body, options, unknown, patched, is_apply)
+    new = _next_state(context, endpoint, old, meta, body, options, unknown, patched, is_apply)
     seen = bodies.with_unknown(endpoint, mutated, new, options.subresource)
     # 1.0 differs from the stored 1, so writing it again increases the generation again.
     if endpoint.kind.has_generation and not same(_generation_fields(endpoint, old), _generation_fields(endpoint, seen)):
@@ -202,6 +203,7 @@ def _check_version(endpoint: Endpoint, record: Record, meta: Raw, is_patch: bool
 
 
 def _next_state(
+    context: WriteContext,
     endpoint: Endpoint,
     old: Raw,
     meta: Raw,
@@ -230,6 +232,7 @@ def _next_state(
             new = bodies.complete(endpoint, new, old, unknown)
         options.validate_fields(endpoint, unknown, patched)
         options.warn_about_finalizers(endpoint, new["metadata"], old["metadata"])
+        node_ports.allocate(endpoint.kind, new, old, context.storage.node_ports, options.dry_run)
     checked = bodies.with_applied_nulls(endpoint, merged, new) if is_apply and not options.drops_nulls else new
     # These subresources exist to change fields that are otherwise immutable.
     before = None if options.subresource in _POD_SPEC_SUBRESOURCES else old
