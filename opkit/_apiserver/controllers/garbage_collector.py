@@ -16,7 +16,7 @@ from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.storage import Commit, Key
 from opkit._apiserver.webhooks.exchange import Exchange, service_account
 from opkit._apiserver.writes.context import NAMESPACES, WriteContext
-from opkit._apiserver.writes.delete import FOREGROUND, ORPHAN, delete
+from opkit._apiserver.writes.delete import FOREGROUND, ORPHAN, delete, is_protected
 from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit._apiserver.writes.update import patch, replace
 from opkit._core.api.body import Raw
@@ -130,7 +130,7 @@ class GarbageCollector:
     def __init__(self, context: WriteContext) -> None:
         self._context = context
         self._ownership = OwnerIndex()
-        # Objects to check, and names of namespaces in which an object was deleted.
+        # Objects to check, and names of namespaces that changed or in which an object was deleted.
         self._due: deque[ObjectKey | str] = deque()
         self._is_running = False
         # The UIDs deleted since the last collection. Their CRDs may have gone with them.
@@ -160,6 +160,8 @@ class GarbageCollector:
             owners = commit.body["metadata"].get("ownerReferences") or ()
             left = self._ownership.put(object_key, record.uid, frozenset(str(owner.get("uid")) for owner in owners))
             self._due.extend([object_key, *left])
+            if commit.key == NAMESPACES:
+                self._due.append(record.name)
 
     def collect(self) -> None:
         """
@@ -179,8 +181,6 @@ class GarbageCollector:
 
     def _process(self, item: ObjectKey | str) -> None:
         """Handle one queued item, or set it aside until the webhooks that it needs have responded."""
-        if not isinstance(item, str) and item[0] == NAMESPACES:
-            item = item[2]
         if isinstance(item, str):
             step, user = functools.partial(_terminate_namespace, self._context, item), _NAMESPACE_CONTROLLER
         else:
@@ -238,6 +238,8 @@ class GarbageCollector:
         found = [(owner, meta) for owner in owners if (meta := self._owner(record, owner)) is not None]
         left = [owner for owner, meta in found if not _is_deleting_in_foreground(meta)]
         if not left:
+            if is_protected(endpoint.kind, record.name):
+                return  # the real collector retries this deletion forever, too
             # Foreground deletion waits for all transitive dependents. Without a policy, Jobs and ReplicationControllers
             # would orphan their Pods.
             policy = "Foreground" if found and self._ownership.dependents(record.uid) else "Background"

@@ -33,7 +33,7 @@ def delete(context: WriteContext, endpoint: Endpoint, record: Record, options: D
     """Delete an object or mark it for deletion. Raises 409 if a precondition fails."""
     kind = endpoint.kind
     _check_preconditions(kind, record, options)
-    if _is_namespace(kind) and record.name in _PROTECTED_NAMESPACES:
+    if is_protected(kind, record.name):
         raise errors.forbidden(kind, record.name, "this namespace may not be deleted")
     if context.webhooks.dispatcher.current is not None:
         endpoint.prefetch([record])  # for the response, because a request can't wait after its write
@@ -55,6 +55,11 @@ def delete(context: WriteContext, endpoint: Endpoint, record: Record, options: D
     if not finalizers:
         del meta["finalizers"]
     return DeleteResult(_mark_for_deletion(context, kind, body, record), is_gone=False)
+
+
+def is_protected(kind: Kind, name: str) -> bool:
+    """Return whether an object is one of the namespaces that can't be deleted."""
+    return _is_namespace(kind) and name in _PROTECTED_NAMESPACES
 
 
 def _mark_for_deletion(context: WriteContext, kind: Kind, body: Raw, record: Record) -> Record:

@@ -9,14 +9,14 @@ from opkit._apiserver import errors
 from opkit._apiserver.admission import bodies, metadata
 from opkit._apiserver.errors import Cause, bad_value
 from opkit._apiserver.kinds.builtin_kinds import GENERATION_METADATA, REQUIRES_RESOURCE_VERSION
-from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.kinds.kind import Endpoint, Kind
 from opkit._apiserver.merging import managers, patches, strategic
 from opkit._apiserver.merging.field_rules import builtin_rules
 from opkit._apiserver.merging.managers import ManagerEntry
 from opkit._apiserver.schemas.checks import same
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.writes import node_ports
-from opkit._apiserver.writes.context import WriteContext
+from opkit._apiserver.writes.context import NAMESPACES, WriteContext
 from opkit._apiserver.writes.options import Options
 from opkit._core.api.body import Raw
 
@@ -297,7 +297,7 @@ def _store_or_delete(context: WriteContext, endpoint: Endpoint, record: Record, 
     endpoint.prepare_response(new)
     if options.dry_run:
         return Record.preview(new, str(record.version), endpoint.stores_as)
-    if _is_finalized(new):
+    if _is_finalized(kind, new):
         # Watchers get the last stored state; only the client sees the object without its finalizer.
         context.storage.remove(kind.key, record)
         return Record.preview(new, str(record.version), endpoint.stores_as)
@@ -314,11 +314,10 @@ def _generation_fields(endpoint: Endpoint, body: Raw) -> Raw:
     return counted
 
 
-def _is_finalized(body: Raw) -> bool:
+def _is_finalized(kind: Kind, body: Raw) -> bool:
     """Return whether a terminating object has no finalizers left."""
     meta = body["metadata"]
     if not meta.get("deletionTimestamp") or meta.get("finalizers"):
         return False
     # A Namespace also has `spec.finalizers`, which remain until it is empty.
-    spec = body.get("spec")
-    return not (isinstance(spec, dict) and "finalizers" in spec and spec["finalizers"] == ["kubernetes"])
+    return kind.key != NAMESPACES or not body.get("spec", {}).get("finalizers")

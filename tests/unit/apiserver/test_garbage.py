@@ -120,6 +120,70 @@ def test_empty_namespace_is_deleted_at_once(store):
     assert store.find(namespaces, "short") is None
 
 
+class TestNamespaceOwnership:
+    """Test Namespaces as dependents and as owners."""
+
+    @pytest.fixture
+    def namespaces(self, store):
+        return store.endpoint("", "v1", "namespaces")
+
+    @pytest.fixture(params=[("rbac.authorization.k8s.io", "v1", "clusterroles"), ("", "v1", "namespaces")], ids=str)
+    def owners(self, request, store):
+        return store.endpoint(*request.param)
+
+    @pytest.fixture
+    def owned(self, store, owners):
+        """Create the object `top`, and return the metadata of a dependent."""
+        top = store.create(owners, {"metadata": {"name": "top"}})
+        return {
+            "ownerReferences": [{**owner_of(top, True), "apiVersion": owners.api_version, "kind": owners.kind.kind}]
+        }
+
+    @pytest.mark.parametrize("propagation", ["Background", "Foreground"])
+    def test_namespace_is_emptied_and_deleted_with_its_owner(
+        self, store, shops, namespaces, owners, owned, propagation
+    ):
+        store.create(namespaces, {"metadata": {"name": "team", **owned}})
+        store.create(shops, shop("a", finalizers=["example.com/x"]), "team")
+        store.create(shops, shop("b"), "team")
+        store.delete(owners, "top", None, DeleteOptions(propagation=propagation))
+        assert names(store, shops) == ["a"]
+        assert store.get(namespaces, "team").body()["status"]["phase"] == "Terminating"
+        assert ("top" in names(store, owners)) == (propagation == "Foreground")
+        store.patch(shops, "a", "team", {"metadata": {"finalizers": None}})
+        assert "team" not in names(store, namespaces) and "top" not in names(store, owners)
+
+    def test_orphaned_namespace_stays(self, store, namespaces, owners, owned):
+        store.create(namespaces, {"metadata": {"name": "team", **owned}})
+        store.delete(owners, "top", None, DeleteOptions(propagation="Orphan"))
+        assert "top" not in names(store, owners)
+        assert not store.get(namespaces, "team").body()["metadata"].keys() & {"ownerReferences", "deletionTimestamp"}
+
+    @pytest.mark.parametrize(("kind", "stays"), [("Namespace", False), ("ConfigMap", True)])
+    def test_namespace_with_a_missing_owner_is_deleted_unless_that_is_namespaced(self, store, namespaces, kind, stays):
+        owner = {"apiVersion": "v1", "kind": kind, "name": "never", "uid": "0"}
+        store.create(namespaces, {"metadata": {"name": "team", "ownerReferences": [owner]}})
+        assert ("team" in names(store, namespaces)) == stays
+
+    @pytest.mark.parametrize("propagation", ["Background", "Foreground"])
+    def test_protected_namespace_outlives_its_owner(self, store, shops, namespaces, owners, owned, propagation):
+        store.patch(namespaces, "default", None, {"metadata": owned})
+        store.create(namespaces, {"metadata": {"name": "team", **owned}})
+        create(store, shops, "kept")
+        store.delete(owners, "top", None, DeleteOptions(propagation=propagation))
+        assert store.get(namespaces, "default").body()["status"]["phase"] == "Active"
+        assert names(store, shops) == ["kept"] and "team" not in names(store, namespaces)
+        assert ("top" in names(store, owners)) == (propagation == "Foreground")
+
+    @pytest.mark.parametrize("propagation", ["Foreground", "Orphan"])
+    def test_namespace_outlives_its_contents_with_any_policy(self, store, shops, namespaces, propagation):
+        store.create(namespaces, {"metadata": {"name": "team"}, "spec": {"finalizers": ["example.com/y"]}})
+        store.create(shops, shop("a", finalizers=["example.com/x"]), "team")
+        store.delete(namespaces, "team", None, DeleteOptions(propagation=propagation))
+        assert "finalizers" not in store.get(namespaces, "team").body()["metadata"]
+        assert store.get(shops, "a", "team").body()["metadata"]["deletionTimestamp"]
+
+
 class TestWithoutCollection:
     """Test a store that, like a bare API server, has no garbage collector."""
 
