@@ -8,6 +8,7 @@ Writes are validated and admitted as by the API server. The operator sees them w
 from __future__ import annotations
 
 import dataclasses
+import datetime
 import functools
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -26,7 +27,8 @@ from opkit._core.api.protocol import Propagation
 from opkit._core.api.resource import Resource
 from opkit._core.crd.objects import as_json
 from opkit._registry.plan.plan import Plan
-from opkit.errors import ApiError
+from opkit.errors import ApiError, NotFound
+from opkit.testing import _statuses
 from opkit.testing._convergence import recorded
 from opkit.testing._guesses import PlaceholderCrds
 from opkit.testing._recorder import Recorder
@@ -66,6 +68,10 @@ class ClusterEdits:
 
     def _finish(self, exchange: Exchange[Any]) -> None:
         """Run the operator until a request that waits for its webhooks has ended."""
+        raise NotImplementedError
+
+    def _wall(self) -> datetime.datetime:
+        """Return the time on the simulated API server's clock."""
         raise NotImplementedError
 
     def _create(self, endpoint: Endpoint, raw: Raw, namespace: str | None) -> Record:
@@ -150,6 +156,47 @@ class ClusterEdits:
             options = dataclasses.replace(_OTHER_CLIENT, subresource="status")
         self._recorder.note("status", f"{describe(target)} {body}")
         self._patch(target, clone(body), options)
+
+    @recorded
+    def make_ready(self, ref: Reference) -> None:
+        """
+        Write the status that Kubernetes gives an object once it is ready with its current spec.
+
+        A Deployment, StatefulSet, DaemonSet or ReplicaSet finishes its rollout, a Job completes, a Pod runs, a
+        PersistentVolumeClaim is bound, and a LoadBalancer Service or an Ingress gets an address. Other Services are
+        ready already. Raises `ValueError` for other kinds, a failed Job or Pod, and a suspended Job.
+        """
+        self._write_status(ref, "ready", _statuses.READY)
+
+    @recorded
+    def make_failed(self, ref: Reference) -> None:
+        """
+        Write the status of a Job that has reached its backoff limit, or of a Pod whose containers exited with code 1.
+
+        Raises `ValueError` for other kinds, a Job or Pod that has succeeded, and a suspended Job.
+        """
+        self._write_status(ref, "failed", _statuses.FAILED)
+
+    def _write_status(self, ref: Reference, state: str, kinds: Mapping[tuple[str, str], _statuses.StatusPatch]) -> None:
+        target = self._target(ref)
+        action = f"can't mark {describe(target)} as {state}"
+        compute = kinds.get((target.resource.group, target.resource.kind))
+        if compute is None:
+            supported = ", ".join(kind for _, kind in kinds)
+            raise ValueError(
+                f"{action}: make_{state}() supports only the built-in kinds {supported}; use modify_status() for others"
+            )
+        endpoint = endpoint_of(self.store, target.resource)
+        record = self.store.find(endpoint, target.name, target.namespace)
+        if record is None:
+            raise NotFound(f"{action}: it does not exist; if the operator creates it, call drain() first")
+        try:
+            patch = compute(endpoint.decode(record), f"{self._wall().astimezone(datetime.UTC):%Y-%m-%dT%H:%M:%SZ}")
+        except _statuses.Unreachable as problem:
+            raise ValueError(f"{action}: {problem}") from None
+        self._recorder.note("status", f"{describe(target)} {state}")
+        if patch:
+            self._patch(target, {"status": patch}, dataclasses.replace(_OTHER_CLIENT, subresource="status"))
 
     @recorded
     def delete(self, ref: Reference, propagation: Propagation = "background") -> None:
