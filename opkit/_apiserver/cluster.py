@@ -14,7 +14,7 @@ import dataclasses
 import functools
 import itertools
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from opkit._apiserver import errors, scale, topology
 from opkit._apiserver.faults import Fault, FaultPlan, WatchFaults
@@ -50,6 +50,17 @@ _T = TypeVar("_T")
 
 _MANAGER = "opkit"
 """The default field manager."""
+
+
+class Sent(NamedTuple):
+    """Hold the name and namespace in a request's URL, and its body."""
+
+    name: str | None = None
+    namespace: str | None = None
+    body: Any = None
+
+
+NOTHING_SENT = Sent()
 
 
 class SimulatedCluster:
@@ -93,13 +104,13 @@ class SimulatedCluster:
             record = self.store.get(endpoint, name, namespace)
             return scale.read(endpoint, record) if subresource == "scale" else endpoint.decode(record)
 
-        return await self._request("get", resource, subresource, request)
+        return await self._request("get", resource, subresource, request, sent=Sent(name, namespace))
 
     async def logs(self, pods: Resource, name: str, namespace: str | None, options: LogOptions) -> bytes:
         def request(endpoint: Endpoint) -> bytes:
             return self.store.logs.read(self.store.get(endpoint, name, namespace).body(), options)
 
-        return await self._request("get", pods, "log", request)
+        return await self._request("get", pods, "log", request, sent=Sent(name, namespace))
 
     async def list(
         self,
@@ -132,7 +143,7 @@ class SimulatedCluster:
                 return self.store.create_subresource(endpoint, name or "", namespace, sent, options)
             return endpoint.decode(self.store.create(endpoint, _with_type_meta(endpoint, sent), namespace, options))
 
-        return await self._write("create", resource, subresource, request, body)
+        return await self._write("create", resource, subresource, request, Sent(name, namespace, body))
 
     async def apply(
         self,
@@ -149,7 +160,7 @@ class SimulatedCluster:
             record, _ = self.store.apply(endpoint, name, namespace, _with_type_meta(endpoint, sent), options)
             return endpoint.decode(record)
 
-        return await self._write("apply", resource, None, request, body)
+        return await self._write("apply", resource, None, request, Sent(name, namespace, body))
 
     async def schema(self, resource: Resource) -> Raw | None:
         schema = self._endpoint(resource).version.schema
@@ -182,7 +193,7 @@ class SimulatedCluster:
                 return scale.read(endpoint, scale.write(self.store, endpoint, record, wanted, options))
             return endpoint.decode(self.store.patch(endpoint, name, place, sent, type, options))
 
-        return await self._write("patch", resource, subresource, request, patch)
+        return await self._write("patch", resource, subresource, request, Sent(name, namespace, patch))
 
     async def replace(
         self,
@@ -197,7 +208,7 @@ class SimulatedCluster:
             given = _with_type_meta(endpoint, sent)
             return endpoint.decode(self.store.replace(endpoint, name, namespace, given, _options(manager)))
 
-        return await self._write("update", resource, None, request, body)
+        return await self._write("update", resource, None, request, Sent(name, namespace, body))
 
     async def delete(
         self,
@@ -215,7 +226,8 @@ class SimulatedCluster:
         def request(endpoint: Endpoint) -> Raw:
             return endpoint.decode(self.store.delete(endpoint, name, namespace, options).record)
 
-        return await self._request("delete", resource, None, request)
+        body = {"preconditions": {"resourceVersion": version}} if version else None
+        return await self._request("delete", resource, None, request, sent=Sent(name, namespace, body))
 
     async def watch(
         self, scope: WatchScope, *, since: str | None = None, cached: bool = False, patience: float | None = None
@@ -327,27 +339,33 @@ class SimulatedCluster:
         resource: Resource,
         subresource: str | None,
         request: Callable[[Endpoint, Any], _T],
-        payload: object,
+        sent: Sent,
     ) -> _T:
         """
         Execute a write request. As in the HTTP client, the body is serialized and Secret data is redacted from errors.
         """
-        data = serialize(payload)
+        data = serialize(sent.body)
 
         def receive(endpoint: Endpoint) -> _T:
             return request(endpoint, payloads.decode(data, is_apply=verb == "apply"))
 
         try:
-            return await self._request(verb, resource, subresource, receive)
+            return await self._request(verb, resource, subresource, receive, sent=sent)
         except ApiError as error:
             if (resource.group, resource.plural) == ("", "secrets"):
-                redact_error(error, payload)
+                redact_error(error, sent.body)
             raise
 
     async def _request(
-        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], _T]
+        self,
+        verb: str,
+        resource: Resource,
+        subresource: str | None,
+        request: Callable[[Endpoint], _T],
+        *,
+        sent: Sent = NOTHING_SENT,
     ) -> _T:
-        """Execute a request, applying any injected fault."""
+        """Execute a request, applying any injected fault. `sent` lets a subclass choose a fault for it."""
         fault = self.faults.take(verb, resource.plural, subresource)
         # Always yield to the event loop, as a real request would.
         await asyncio.sleep(fault.delay)

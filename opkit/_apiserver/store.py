@@ -77,6 +77,8 @@ class ClusterStore:
         self._observers: list[Callable[[], None]] = []
         self._resources: tuple[list[Kind], list[Resource]] = ([], [])
         self.logs = PodLogs(clock)
+        self.stale_version: int | None = None
+        """A resourceVersion as of which lists are served, to simulate a client whose cache is behind."""
         self.sharding = Sharding.OFF
         """How this server treats the `shardSelector` parameter, which differs between Kubernetes versions."""
         self._garbage = GarbageCollector(self._context) if collect_garbage else None
@@ -170,6 +172,7 @@ class ClusterStore:
         _check_fields(endpoint, selection)
         if exactly is not None and exactly > self.version:
             raise errors.too_large_version(exactly, self.version)
+        exactly = self.stale_version if exactly is None else exactly
         version = self.version if exactly is None else exactly
         collection = self._storage[endpoint.kind.key]
 
@@ -268,6 +271,11 @@ class ClusterStore:
         record = self.get(endpoint, name, namespace)
         return delete(self._context, endpoint, record, options or DeleteOptions())
 
+    def touch(self, endpoint: Endpoint, name: str, namespace: str | None) -> None:
+        """Give an object a new resourceVersion if it exists, as another client's write would."""
+        if (record := self.find(endpoint, name, namespace)) is not None:
+            self._storage.commit(endpoint.kind.key, record.body(), record, record.stored_as)
+
     def discard(self, endpoint: Endpoint, name: str, namespace: str | None) -> None:
         """Remove an object if it exists, without admission and despite its finalizers."""
         if (record := self.find(endpoint, name, namespace)) is not None:
@@ -329,7 +337,7 @@ class ClusterStore:
         self._storage.restore(kind.key, record)
         # Nothing is collected yet, because the owner may be restored later.
         if self._garbage is not None:
-            self._garbage.track(Commit(kind.key, record, body))
+            self._garbage.restore(Commit(kind.key, record, body))
 
     def resume(self, version: int) -> None:
         """

@@ -18,7 +18,7 @@ import weakref
 from collections.abc import Iterator
 from typing import Any
 
-_process: contextvars.ContextVar[object | None] = contextvars.ContextVar("opkit_test_process", default=None)
+current_process: contextvars.ContextVar[object | None] = contextvars.ContextVar("opkit_test_process", default=None)
 
 # The simulated process that created each collector after its modules were imported.
 _created_by: weakref.WeakKeyDictionary[Any, object] = weakref.WeakKeyDictionary()
@@ -27,7 +27,7 @@ _created_by: weakref.WeakKeyDictionary[Any, object] = weakref.WeakKeyDictionary(
 def process_context() -> contextvars.Context:
     """Return a `contextvars` context that marks asyncio tasks as belonging to a new simulated operator process."""
     context = contextvars.copy_context()
-    context.run(_process.set, object())
+    context.run(current_process.set, object())
     return context
 
 
@@ -95,7 +95,7 @@ class Collectors:
         if importer is not None:
             self._imported.add(collector)
         else:
-            _created_by[collector] = _process.get()
+            _created_by[collector] = current_process.get()
         self._log.append(_Registration(registry, collector, replaced, importer))
 
     def _is_outdated(self, collector: Any, is_importing: bool) -> bool:
@@ -104,7 +104,7 @@ class Collectors:
         """
         if is_importing:
             return collector not in self._imported
-        return _created_by.get(collector, _process.get()) is not _process.get()
+        return _created_by.get(collector, current_process.get()) is not current_process.get()
 
     @contextlib.contextmanager
     def temporary(self) -> Iterator[None]:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from opkit._apiserver.cluster import SimulatedCluster
+from opkit._apiserver.cluster import NOTHING_SENT, Sent, SimulatedCluster
 from opkit._apiserver.faults import Fault
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
@@ -72,7 +72,7 @@ class ProcessConnection(SimulatedCluster):
         return read()
 
     def request_now(
-        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T]
+        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent
     ) -> T:
         """Execute a request for a caller that blocks the event loop, and for which no time can pass."""
         REQUESTS.note(verb, resource, subresource)
@@ -91,7 +91,9 @@ class ProcessConnection(SimulatedCluster):
         """Make all further API requests fail, because the simulated process was killed."""
         self.is_cut = True
 
-    async def _request(self, verb: str, resource: Resource, subresource: str | None, request: Any) -> Any:
+    async def _request(
+        self, verb: str, resource: Resource, subresource: str | None, request: Any, *, sent: Sent = NOTHING_SENT
+    ) -> Any:
         self.check()
         REQUESTS.note(verb, resource, subresource)
         return await super()._request(verb, resource, subresource, request)

@@ -42,11 +42,10 @@ class Replayable(Protocol):
     """Describe the `FakeEventInjector` methods that are needed to replay a test."""
 
     store: ClusterStore
-    history: History
+
+    def _perform(self, method: str, call: Callable[[], R], args: tuple[Any, ...], options: Mapping[str, Any]) -> R: ...
 
     def drain(self) -> None: ...
-
-    def settle(self, within: float = 600) -> None: ...
 
     def restart(self, kill: bool = False) -> None: ...
 
@@ -127,7 +126,7 @@ def recorded(method: M) -> M:
 
     @functools.wraps(method)
     def call(self: Replayable, *args: Any, **options: Any) -> Any:
-        return self.history.call(method.__name__, lambda: method(self, *args, **options), args, options, self.store)
+        return self._perform(method.__name__, lambda: method(self, *args, **options), args, options)
 
     return cast(M, call)
 
@@ -173,7 +172,7 @@ def check(
     Replay a test once per step, killing the operator at that step, and compare the final `state` with `wanted`.
 
     Each step is tried twice: the operator is killed before it sees the step's change, and after it has started to act
-    on it. Raises `AssertionError` for the first final state that differs.
+    on it. The last step must be `settle`. Raises `AssertionError` for the first final state that differs.
     """
     for position, step in enumerate(history.steps):
         if step.method in _TIME:
@@ -201,7 +200,6 @@ def _play(injector: Replayable, steps: list[Step], killed_after: int, begun: boo
             if begun:
                 injector.drain()
             injector.restart(kill=True)
-    injector.settle()
 
 
 def state(store: ClusterStore, ignore: Collection[str] = ()) -> dict[str, Raw]:

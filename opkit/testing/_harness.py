@@ -9,7 +9,7 @@ import datetime
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import TracebackType
-from typing import Any
+from typing import Any, TypeVar
 
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.exchange import Call, Exchange, Outcome
@@ -22,9 +22,12 @@ from opkit.testing._failures import verify
 from opkit.testing._observations import Records
 from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
+from opkit.testing._sockets import explained
 from opkit.testing._sources import HandlerModules, Handlers
 from opkit.testing._virtual_time import VirtualLoop, in_handler_thread, no_real_sleep
 from opkit.testing._webhooks import WebhookControls, WebhookTransport
+
+T = TypeVar("T")
 
 START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 """The default wall-clock time at which a test starts."""
@@ -64,10 +67,13 @@ class Harness(Records, abc.ABC):
         self._task_errors: list[BaseException] = []
         self._raised: list[BaseException] = []
         self._closed = False
+        self._remote_hosts: set[str] = set()
+        """The addresses beyond loopback to which handlers have connected."""
+        self._random = random.Random(seed)
         self._code = handlers if isinstance(handlers, HandlerModules) else HandlerModules.of(handlers)
         self._owns_code = True
         with self._releasing_on_error():
-            store = ClusterStore(self._wall, random.Random(seed), collect_garbage=collect_garbage)
+            store = ClusterStore(self._wall, self._random, collect_garbage=collect_garbage)
             self._plan = self._code.registry.compile(self._settings)
             self._code.redirect.takes_all = bool(self._plan.kopf_handlers)
             self._kopf: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
@@ -91,6 +97,10 @@ class Harness(Records, abc.ABC):
         if not self._plan.has_webhooks:
             raise ValueError("the operator has no handlers of @opkit.validate, @opkit.mutate or @opkit.convert")
         return WebhookControls(self._transport, self, self._recorder)
+
+    def _perform(self, method: str, call: Callable[[], T], args: tuple[Any, ...], options: Mapping[str, Any]) -> T:
+        """Make a call of a method that changes the cluster or runs the operator."""
+        return self.history.call(method, call, args, options, self.store)
 
     @abc.abstractmethod
     def _deliver(self, call: Call, reply: Callable[[Outcome], None]) -> None:
@@ -195,7 +205,12 @@ class Harness(Records, abc.ABC):
         Wrap a block in which handlers run: forbid `time.sleep`, and afterwards raise any error from outside handler
         calls.
         """
-        with no_real_sleep(*self._loops), self._code.activated(self._running_process), self._kopf():
+        with (
+            no_real_sleep(*self._loops),
+            explained(lambda: any(loop.is_calling for loop in self._loops), self._remote_hosts),
+            self._code.activated(self._running_process),
+            self._kopf(),
+        ):
             yield
         self._raise_errors()
 

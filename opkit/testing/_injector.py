@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import datetime
 import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -21,13 +22,11 @@ from opkit.testing._failures import NotSettled
 from opkit.testing._gates import Gate, Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
 from opkit.testing._observations import Observations
-from opkit.testing._process import Process, copy_of
+from opkit.testing._process import PERIODIC, RESYNCS, Process, copy_of
 from opkit.testing._recorder import KOPF
 from opkit.testing._references import Reference, ResourceName, UnknownResource
 from opkit.testing._sources import HandlerModules, Handlers
 from opkit.testing._virtual_time import VirtualLoop
-
-_RESYNC = frozenset({Trigger.RESYNC})
 
 _BOOKMARK_INTERVAL = 60.0
 
@@ -115,10 +114,11 @@ class FakeEventInjector(Harness, Observations):
         self._process.call_webhook(call, reply)
 
     def _after(self, seconds: float, callback: Callable[[], None]) -> None:
+        context = contextvars.Context()  # the API server's work does not belong to the process that caused it
         if seconds:
-            self._loop.call_later(seconds, callback)
+            self._loop.call_later(seconds, callback, context=context)
         else:
-            self._loop.call_soon(callback)
+            self._loop.call_soon(callback, context=context)
 
     def _wake(self, process: Process, callback: Callable[[], None]) -> None:
         self._loop.call_soon(callback)
@@ -137,13 +137,15 @@ class FakeEventInjector(Harness, Observations):
         while condition() and (timer := self._loop.next_timer()) is not None and timer <= deadline:
             self._loop.run_until(timer)
 
+    def _connect(self, **options: Any) -> ProcessConnection:
+        return ProcessConnection(self.store, self._guesses, **options)
+
     def _new_process(self) -> Process:
         # kopf reconnects a watch that is silent for 70 s, and lists again if its version has expired by then.
         bookmarks = _BOOKMARK_INTERVAL if self._plan.kopf_handlers else None
-        cluster = ProcessConnection(self.store, self._guesses, faults=self._faults, bookmark_interval=bookmarks)
         return Process(
             loop=self._loop,
-            cluster=cluster,
+            cluster=self._connect(faults=self._faults, bookmark_interval=bookmarks),
             registry=self._code.registry,
             settings=self._settings,
             observers=[self._recorder],
@@ -190,35 +192,51 @@ class FakeEventInjector(Harness, Observations):
             self._loop.run_until(self._loop.time() + seconds)
 
     @recorded
-    def settle(self, within: float = 600) -> None:
+    def settle(self, within: float = 600, *, allow_requeues: bool = False) -> None:
         """
         Advance virtual time until the operator is idle, apart from periodic resyncs and kopf's timers and daemons.
 
         The pending count updates of repeated Kubernetes Events are then written. Raises `NotSettled`, listing the
-        outstanding work, if the operator is still busy after `within` virtual seconds.
+        outstanding work, if the operator is still busy after `within` virtual seconds. Pass `allow_requeues` for a
+        handler that always returns `requeue_after`: its requeues then run for that time, and may stay scheduled.
         """
-        deadline = self._loop.time() + within
-        with self._running() as process:
-            self._loop.run_now()
-            while self._is_busy(process):
-                timer = self._loop.next_timer()
-                if timer is None or timer > deadline:
-                    raise NotSettled(self._outstanding_work(within, timer))
-                self._loop.run_until(timer)
-                self._raise_errors()
-            process.flush_event_counts()
+        with self._running():
+            is_idle = self._wait_until_idle(within, RESYNCS)
+            if not is_idle and not (allow_requeues and self._wait_until_idle(within, PERIODIC)):
+                raise NotSettled(self._outstanding_work(within, self._loop.next_timer()))
+            self._current.flush_event_counts()
 
-    def _is_busy(self, process: Process) -> bool:
-        operator = process.operator
-        statistics = operator.statistics()
+    @property
+    def _current(self) -> Process:
+        assert self._process is not None, "the operator has not started"
+        return self._process
+
+    def _wait_until_idle(self, within: float, ignoring: frozenset[Trigger]) -> bool:
+        """Run the operator until only requests with these triggers are left. Return whether that took place in time."""
+        deadline = self._loop.time() + within
+        self._loop.run_now()
+        while self._is_busy(ignoring):
+            timer = self._loop.next_timer()
+            if timer is None or timer > deadline:
+                return False
+            self._loop.run_until(timer)
+            self._raise_errors()
+        return True
+
+    def _is_busy(self, ignoring: frozenset[Trigger]) -> bool:
+        process = self._current
+        if process.kopf_work() or self.store.webhooks.dispatcher.in_flight or not self._is_watching():
+            return True
+        return bool(process.operator.statistics().running) or process.operator.next_due(ignoring=ignoring) is not None
+
+    def _is_watching(self) -> bool:
+        """Return whether all of opkit's watches are synced and open."""
+        statistics = self._current.operator.statistics()
         # Count open watches, not failures: a watch that failed earlier may be healthy now.
         open_streams = list(self._faults.streams())
-        own_streams = len(open_streams) - len(process.cluster.http_watches)
-        streaming = statistics.listed and own_streams >= len(statistics.streams)
+        own_streams = len(open_streams) - len(self._current.cluster.http_watches)
         silent = any(stream.is_silent for stream in open_streams)
-        if process.kopf_work() or self.store.webhooks.dispatcher.in_flight:
-            return True
-        return not streaming or silent or bool(statistics.running) or operator.next_due(ignoring=_RESYNC) is not None
+        return statistics.listed and own_streams >= len(statistics.streams) and not silent
 
     def _outstanding_work(self, within: float, timer: float | None) -> str:
         running = [call for call in self._recorder.calls if call.outcome is None and call.controller != KOPF]
@@ -227,7 +245,7 @@ class FakeEventInjector(Harness, Observations):
             for call in running
         ]
         for one in self.scheduled() if self._plan.resources else ():
-            if one.trigger != _RESYNC:
+            if one.trigger != RESYNCS:
                 triggers = ", ".join(sorted(one.trigger))
                 lines.append(
                     f"controller {one.controller} will reconcile {self._name_of(one.uid)} in {one.due_in:g} s "
@@ -239,6 +257,8 @@ class FakeEventInjector(Harness, Observations):
                 "the running handlers are blocked forever, because no timer is left that could wake "
                 "them; waiting tasks: " + "; ".join(self._loop.waiting_tasks())
             )
+        if lines and not self._is_busy(PERIODIC):
+            lines.append("if the handler always returns requeue_after, call settle(allow_requeues=True)")
         return f"the operator did not become idle within {within:g} s of virtual time:\n  " + "\n  ".join(
             lines or ["a watch is disconnected, silent or not synced"]
         )
@@ -322,12 +342,13 @@ class FakeEventInjector(Harness, Observations):
         """Queue a reconcile of an object as `Operator.trigger` does, and return whether the operator accepted it."""
         self._require_reconciles("trigger", ref)
         target = self._target(ref)
-        with self._running() as process:
+        with self._running():
             self._loop.run_now()
+            operator = self._current.operator
 
             def ask() -> None:
                 answers.append(
-                    process.operator.trigger(tuple(target.resource), target.name, target.namespace, after, controller)
+                    operator.trigger(tuple(target.resource), target.name, target.namespace, after, controller)
                 )
 
             answers: list[bool] = []
@@ -343,14 +364,18 @@ class FakeEventInjector(Harness, Observations):
         since handlers may record the same one in every reconcile.
         """
         self._require_reconciles("check_idempotent", ref)
-        self.settle()
+        self.settle(allow_requeues=True)
+        is_periodic = self._is_busy(RESYNCS)
         before, versions = len(self._recorder.writes), _versions(self.store)
         if not self.trigger(ref):
             raise AssertionError(
                 f"cannot reconcile {describe(self._target(ref))}: the operator rejected the request; is the "
                 "object in its cache?"
             )
-        self.settle()
+        if is_periodic:  # what later requeues write, such as a rotated key, is not a result of this run
+            with self._running():
+                self._wait_until_idle(600, PERIODIC)
+        self.settle(within=0 if is_periodic else 600, allow_requeues=True)
         written = [w for w in self._recorder.writes[before:] if (w.verb, w.resource.kind_name) != ("patch", "events")]
         of_kopf = set(map(id, self._process.kopf_writes)) if self._process is not None else ()
         written = [w for w in written if id(w) not in of_kopf]  # such as those of a timer
@@ -371,7 +396,10 @@ class FakeEventInjector(Harness, Observations):
         compared without UIDs, resource versions, timestamps and the dotted field paths in `ignore`. Injected faults are
         not replayed, and state outside the cluster is not reset. Raises `AssertionError` with the differences.
         """
-        self.settle()
+        self.settle(allow_requeues=True)
+        self._check_replays(ignore)
+
+    def _check_replays(self, ignore: Collection[str]) -> None:
         wanted = self._request(lambda: state(self.store, ignore))
 
         def fresh() -> FakeEventInjector:

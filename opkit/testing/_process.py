@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
 import contextlib
+import contextvars
 import copy
 import datetime
 import random
@@ -15,6 +15,7 @@ from opkit._apiserver.webhooks import exchange
 from opkit._core.config.settings import Settings
 from opkit._core.crd.status import forget_warnings
 from opkit._core.reconcile.report import Call, Outcome
+from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import LoopClock
 from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._registry.registry import Registry
@@ -24,7 +25,7 @@ from opkit._runtime.manager.leadership import GiveUp
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.operator import Operator
 from opkit._runtime.threads import Pool
-from opkit.testing._collectors import process_context
+from opkit.testing._collectors import current_process, process_context
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._failures import WebhookFailed
 from opkit.testing._gates import Gates
@@ -39,6 +40,9 @@ T = TypeVar("T")
 
 # Virtual seconds that a stopping operator gets beyond its handlers' grace period.
 _STOPPING = 60.0
+
+RESYNCS = frozenset({Trigger.RESYNC})
+PERIODIC = frozenset({Trigger.RESYNC, Trigger.REQUEUE})
 
 
 class VirtualClock(LoopClock):
@@ -135,6 +139,7 @@ class Process:
         self._before = asyncio.all_tasks(loop)
         self._context = process_context()
         self._webhook_calls: set[asyncio.Task[Any]] = set()
+        self._frozen: tuple[set[asyncio.Task[Any]], Callable[[], None]] | None = None
         cluster.user = exchange.service_account("default", settings.name)
         if (host := self.operator._internals.webhooks) is not None:
             host.on_error = self._on_webhook_error
@@ -257,11 +262,7 @@ class Process:
             finally:
                 del self._waits[task]
 
-        with (
-            contextlib.closing(coroutine),
-            self._outside_kopf(),
-            contextlib.suppress(concurrent.futures.CancelledError),
-        ):
+        with contextlib.closing(coroutine), self._outside_kopf():
             if not self.cluster.is_cut:
                 return self._loop.wait_from_thread(tracked())
         raise asyncio.CancelledError
@@ -280,6 +281,10 @@ class Process:
             self.cluster.cut()
             for task in self._waits:
                 task.cancel()
+
+    def on_end(self, callback: Callable[[], None]) -> None:
+        """Call a function in the event loop when the operator ends."""
+        self._task.add_done_callback(lambda _: callback(), context=contextvars.Context())
 
     @property
     def has_ended(self) -> bool:
@@ -304,8 +309,25 @@ class Process:
             self._loop.call_soon(manager.runtime.events.hurry)
             self._loop.run_now()
 
+    def context(self) -> contextvars.Context:
+        """Return a context for callbacks that belong to this process."""
+        return self._context.copy()
+
+    def suspend(self) -> Callable[[], None]:
+        """Stop running the process's code, and return a function that lets it continue."""
+        return self._loop.suspend(current_process, self._context[current_process])
+
+    def freeze(self) -> None:
+        """Stop the process at once, so that not even its `finally` blocks run until `kill` is called."""
+        self.cluster.cut()
+        self._frozen = set(self._tasks()), self.suspend()
+
     def kill(self) -> None:
         """Kill the operator as with `kill -9`, so that no pending write is sent."""
+        if self._frozen is not None:
+            (tasks, resume), self._frozen = self._frozen, None
+            self._before = asyncio.all_tasks(self._loop) - tasks  # spare the processes that started since
+            resume()
         # Do this first, so that cancelled tasks cannot write.
         self.cluster.cut()
         self._gates.clear()

@@ -76,11 +76,22 @@ class Recorder(Observer):
 
     def timeline(self, last: int | None = None) -> str:
         """Format the timeline with one line per entry, optionally only the `last` entries."""
-        moments = self.moments if last is None else self.moments[-last:]
-        left_out = len(self.moments) - len(moments)
+        return self._formatted(0 if last is None else len(self.moments) - len(self.moments[-last:]), len(self.moments))
+
+    def excerpt(self, kind: str, before: int, after: int) -> str:
+        """Format the entries around the first one of a kind."""
+        middle = next(index for index, moment in enumerate(self.moments) if moment.kind == kind)
+        return self._formatted(max(0, middle - before), middle + after + 1)
+
+    def _formatted(self, start: int, end: int) -> str:
+        moments = self.moments[start:end]
         width = max((len(moment.replica) + 2 for moment in moments if moment.replica), default=0)
         lines = [f"{moment.at:10.3f}  {moment.replica:{width}}{line}" for moment in moments for line in _lines(moment)]
-        return "\n".join([f"({left_out} earlier entries are left out)", *lines] if left_out else lines)
+        if start:
+            lines.insert(0, f"({start} earlier entries are left out)")
+        if end < len(self.moments):
+            lines.append(f"({len(self.moments) - end} later entries are left out)")
+        return "\n".join(lines)
 
 
 def is_call_of(handler: str | None, call: Call) -> bool:

@@ -8,12 +8,12 @@ import contextlib
 import importlib
 import os
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from importlib.abc import MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import spec_from_file_location
 from pathlib import Path
-from types import ModuleType
+from types import FunctionType, ModuleType
 from typing import Any
 
 from opkit._registry.loader import kopf_handlers
@@ -24,16 +24,17 @@ from opkit._registry.registry import Registry
 from opkit.testing._patches import carry_over, patches_of, without_patches
 
 
-def run_again(modules: Mapping[str, ModuleType]) -> Registry:
+def run_again(modules: Mapping[str, ModuleType], kept: Collection[str] = ()) -> Registry:
     """
     Execute the handler modules again, and return a registry of the handlers that they declare.
 
-    If this raises `LoadError`, the modules are left partly executed.
+    The objects that `kept` names as `module.name` or `*.name` replace their new versions. If this raises `LoadError`,
+    the modules are left partly executed.
     """
     modules = {name: module for name, module in modules.items() if file_of(module) is not None}
     for name, module in modules.items():
         unregister_module(name, module)
-    finder = _Finder(modules)
+    finder = _Finder(modules, kept)
     sys.meta_path.insert(0, finder)
     try:
         with Registry().as_default() as registry, kopf_handlers.isolated(), kopf_handlers.collecting(registry):
@@ -75,8 +76,9 @@ class _Finder(MetaPathFinder):
     objects.
     """
 
-    def __init__(self, modules: Mapping[str, ModuleType]) -> None:
+    def __init__(self, modules: Mapping[str, ModuleType], kept: Collection[str]) -> None:
         self._modules = modules
+        self._kept = kept
 
     def find_spec(self, name: str, path: Any = None, target: Any = None) -> ModuleSpec | None:
         module = self._modules.get(name)
@@ -86,7 +88,7 @@ class _Finder(MetaPathFinder):
         usual = PathFinder.find_spec(name, path)
         if usual is not None and usual.origin is not None and _is_other_file_with_same_name(usual.origin, file):
             return None  # the import refers to a file of the same name beside another handler file
-        return spec_from_file_location(name, file, loader=_Loader(name, file, module))
+        return spec_from_file_location(name, file, loader=_Loader(name, file, module, self._kept))
 
 
 def _is_other_file_with_same_name(one: str, other: str) -> bool:
@@ -97,9 +99,10 @@ def _is_other_file_with_same_name(one: str, other: str) -> bool:
 class _Loader(SourceFileLoader):
     """Execute a source file in an existing module object."""
 
-    def __init__(self, name: str, file: str, module: ModuleType) -> None:
+    def __init__(self, name: str, file: str, module: ModuleType, kept: Collection[str]) -> None:
         super().__init__(name, file)
         self._module = module
+        self._kept = kept
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
         self._patches, self._before = patches_of(self._module), without_patches(self._module)
@@ -110,4 +113,14 @@ class _Loader(SourceFileLoader):
         super().exec_module(module)
         # Restore the patches now, so that modules that import from this one see them.
         carry_over(self._before, module)
+        for name, value in self._before.items():
+            if (f"{self.name}.{name}" in self._kept or f"*.{name}" in self._kept) and _is_shared(name, value):
+                vars(module)[name] = value
         vars(module).update(self._patches)
+
+
+def _is_shared(name: str, value: Any) -> bool:
+    """Return whether a global can be a test's fake or its exception class, as opposed to code or a private cache."""
+    if isinstance(value, type):
+        return issubclass(value, BaseException)
+    return not name.startswith("_") and not isinstance(value, FunctionType | ModuleType)

@@ -11,7 +11,7 @@ import os
 import re
 import sys
 import traceback
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
@@ -108,17 +108,31 @@ class HandlerModules:
         folders = {Path(declaration.place.file).parent for declaration in located}
         return sorted(folder for folder in folders if folder.is_dir())
 
-    def restart(self) -> None:
-        """Execute the handler modules again, discarding their global state except for the test's monkeypatches."""
+    @property
+    def has_imported_modules(self) -> bool:
+        """Return whether the test has imported some of the modules itself, so that they outlast it."""
+        return self._load is not None and bool(self._modules().keys() - self._load.modules.keys())
+
+    def restart(self, kept: Collection[str] = ()) -> None:
+        """
+        Execute the handler modules again, discarding their global state except for the test's monkeypatches.
+
+        `kept` names modules without handlers, and globals as `module.name` or `*.name`, that keep their state.
+        """
         self._collectors.restart()
         self.redirect.restart()
         with self.activated():
             modules = self._modules()
+            if kept:
+                files = {declaration.place.file for declaration in self.registry.declarations}
+                declaring = {name for name, module in modules.items() if file_of(module) in files}
+                spared = reached(modules.keys() & set(kept) - declaring).keys() - declaring
+                modules = {name: module for name, module in modules.items() if name not in spared}
             watch(modules.values())
             for module in modules.values():
                 self._before.setdefault(module, without_patches(module))
             if modules:
-                self.registry = run_again(modules)
+                self.registry = run_again(modules, kept)
 
     @contextlib.contextmanager
     def preserving_modules(self) -> Iterator[None]:

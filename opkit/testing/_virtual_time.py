@@ -27,6 +27,8 @@ from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any, TypeVar
 
 from opkit.errors import OpkitError
+from opkit.testing._callers import waiting_frame
+from opkit.testing._sockets import LoopWithoutSockets
 
 T = TypeVar("T")
 
@@ -121,15 +123,23 @@ class _Job:
                 break
             modules = len(sys.modules)
         self._loop.fail(
-            RealSleep(f"{describe(self._call[0])} blocks its thread for more than {THREAD_TIMEOUT:g} s of real time")
+            RealSleep(
+                f"{describe(self._call[0])} blocks its thread for more than {THREAD_TIMEOUT:g} s of real time; "
+                "if it waits for a socket or a subprocess, mock that call"
+            )
         )
 
     def wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """From the job's thread, run a coroutine in the event loop and wait for its result."""
         answer: concurrent.futures.Future[T] = concurrent.futures.Future()
-        self._loop.call_soon(self._begin, coroutine, answer)
+        context = contextvars.copy_context()
+        context.run(waiting_frame.set, sys._getframe())
+        self._loop.call_soon(self._begin, coroutine, answer, context=context)
+        del context  # it refers to this frame
         self._parked.release()
         self._may_run.acquire()
+        if answer.cancelled():
+            raise asyncio.CancelledError  # the process is gone, so `except Exception` must not continue
         return answer.result()
 
     def _begin(self, coroutine: Coroutine[Any, Any, Any], answer: concurrent.futures.Future[Any]) -> None:
@@ -196,7 +206,7 @@ class _NumberedTask(asyncio.Task[Any]):
         return self._number
 
 
-class VirtualLoop(asyncio.BaseEventLoop):
+class VirtualLoop(LoopWithoutSockets):
     """
     Run asyncio code in virtual time. The only other threads that may call this loop are those of its `run_in_executor`.
     """
@@ -215,6 +225,8 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._rounds = 0
         self._calls: collections.Counter[str] = collections.Counter()
         self._endless: Endless | None = None
+        self._suspensions: list[tuple[contextvars.ContextVar[Any], object, list[asyncio.Handle]]] = []
+        self._interruptions: list[Callable[[], None]] = []
         self.idle_threads: list[_Thread] = []
         self.errors: list[BaseException] = []
         """The errors that must fail the test, such as calls of `time.sleep`."""
@@ -229,6 +241,35 @@ class VirtualLoop(asyncio.BaseEventLoop):
             self.set_task_factory(
                 lambda loop, call, **options: _NumberedTask(next(numbers), call, loop=loop, **options)
             )
+
+    @property
+    def is_calling(self) -> bool:
+        """Return whether the caller is code that this loop runs, in its own thread or in an executor's."""
+        return self._thread_id is not None and (threading.get_ident() == self._thread_id or in_handler_thread())
+
+    def suspend(self, marker: contextvars.ContextVar[Any], value: object) -> Callable[[], None]:
+        """Set aside all callbacks in whose context `marker` has this value. Return a function that resumes them."""
+        waiting: list[asyncio.Handle] = []
+        suspension = (marker, value, waiting)
+        self._suspensions.append(suspension)
+
+        def resume() -> None:
+            self._suspensions = [one for one in self._suspensions if one is not suspension]
+            self._ready.extend(waiting)
+
+        return resume
+
+    def _sets_aside(self, handle: Any) -> bool:
+        for marker, value, waiting in self._suspensions:
+            if handle._context.get(marker) is value:
+                waiting.append(handle)
+                return True
+        return False
+
+    def interrupt(self, callback: Callable[[], None]) -> None:
+        """Stop after the current iteration, call a function outside the loop, and then continue."""
+        self._interruptions.append(callback)
+        self.stop()
 
     def run_in_executor(  # type: ignore[override]  # a plain Future, as the base class returns too
         self, executor: Any, func: Callable[..., T], *args: Any
@@ -298,7 +339,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         if self._random is not None and len(batch) > 1:
             self._shuffle(batch)
         for handle in batch:
-            if not handle._cancelled:
+            if not handle._cancelled and not (self._suspensions and self._sets_aside(handle)):
                 handle._run()
 
     def _shuffle(self, batch: list[asyncio.Handle]) -> None:
@@ -329,6 +370,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._calls.clear()
         self._rounds = 0
         call_outside_running_loop(self.run_forever)
+        while self._interruptions:
+            self._interruptions.pop(0)()
+            call_outside_running_loop(self.run_forever)
         self._now = max(self._now, when)
 
     def run_now(self) -> None:
@@ -452,8 +496,8 @@ def no_real_sleep(*loops: VirtualLoop) -> Iterator[None]:
 
     def sleep(seconds: Any) -> None:
         # Only one loop runs at a time.
-        running = [loop for loop in loops if loop._thread_id is not None]
-        if not running or (threading.get_ident() != running[0]._thread_id and _job.current is None):
+        running = [loop for loop in loops if loop.is_calling]
+        if not running:
             _REALLY_SLEEP(seconds)  # a thread that the loops do not manage
             return
         if _job.current is not None and (virtual := thread_sleep.get()) is not None:

@@ -8,6 +8,8 @@ Provide opkit's pytest fixtures and options. Everything else is imported only wh
 
     --opkit-seed N              run event_injector and replicas tests with this seed
     --opkit-interleavings N     run them with each of the seeds 0 to N-1
+    --opkit-faults              run event_injector tests again for each kill, failed request and delayed watch
+    --opkit-replay ATTEMPT      repeat one of those attempts
     --opkit-rbac FILE           record their API requests, for `opkit generate --observed FILE`
 """
 
@@ -33,6 +35,7 @@ _LAST = 100
 
 _SEED = "_opkit_seed"
 _MADE = pytest.StashKey[list[Any]]()
+_INJECTOR = pytest.StashKey[Callable[..., Any]]()
 _NOT_WRITTEN = pytest.StashKey[str]()
 _MAKERS = frozenset({"event_injector", "replicas"})
 
@@ -54,6 +57,15 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "orders (seeds 0 to N-1)",
     )
     group.addoption(
+        "--opkit-faults",
+        action="store_true",
+        help="run each test that uses the event_injector fixture again for each kill, failed request and delayed "
+        "watch that the operator could meet",
+    )
+    group.addoption(
+        "--opkit-replay", metavar="ATTEMPT", help="repeat only one attempt of --opkit-faults, as named in its report"
+    )
+    group.addoption(
         "--opkit-rbac",
         metavar="FILE",
         help="record the API requests of operators under test in FILE, from which `opkit generate --observed "
@@ -65,11 +77,25 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers", "opkit_interleavings(n): run this test n times, with different task orders (seeds 0 to n-1)"
     )
+    config.addinivalue_line(
+        "markers",
+        "opkit_faults(ignore=(), limit=1000): run this test again for each kill, failed request and delayed watch that "
+        "the operator could meet, without comparing the field paths in ignore",
+    )
     if config.getoption("--opkit-rbac"):
         from opkit.testing._usage import REQUESTS
 
         _check_file(config.invocation_params.dir / config.getoption("--opkit-rbac"))
         REQUESTS.is_on = True
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    is_asked = config.getoption("--opkit-faults") or config.getoption("--opkit-replay") is not None
+    if is_asked or any(item.get_closest_marker("opkit_faults") for item in items):
+        from opkit.testing._search.plugin import FaultSearchPlugin
+
+        config.pluginmanager.register(FaultSearchPlugin(config, items, _INJECTOR))
 
 
 def _check_file(file: Path) -> None:
@@ -108,6 +134,11 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
 
 
 def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> None:
+    reports = [report for group in terminalreporter.stats.values() for report in group]
+    if searches := {report.nodeid: report.opkit_faults for report in reports if hasattr(report, "opkit_faults")}:
+        from opkit.testing._search.summary import write_summary
+
+        write_summary(terminalreporter, searches)
     if reason := config.stash.get(_NOT_WRITTEN, ""):
         file = config.getoption("--opkit-rbac")
         terminalreporter.write_line(f"--opkit-rbac: {file} was not written, because {reason}", yellow=True)
@@ -151,7 +182,7 @@ def event_injector(request: pytest.FixtureRequest) -> Iterator[Callable[..., Fak
     """
     from opkit.testing._injector import FakeEventInjector
 
-    with _factory(request, FakeEventInjector) as make:
+    with _factory(request, request.node.stash.get(_INJECTOR, FakeEventInjector)) as make:
         yield make
 
 

@@ -21,6 +21,12 @@ SOURCE_NAMESPACE = "mirror.example.com/source-namespace"
 REQUEUE_DELAY = 60
 
 
+@opkit.startup()
+def configure(settings: opkit.Settings) -> None:
+    # Also call the finalizer for a ConfigMap that loses the label, even if that happened while the operator was down.
+    settings.finalizers.on_leave = "finalize"
+
+
 # Owner references cannot cross namespaces, so a label leads from a changed or deleted copy to its original.
 @opkit.secondary(*CONFIGMAPS, of=CONFIGMAPS)
 def original_of(name: str, labels: dict[str, str]) -> tuple[str, str] | None:
@@ -63,13 +69,9 @@ async def remove_all_copies(uid: str, cluster: Cluster) -> None:
 
 
 @opkit.delete(*CONFIGMAPS)
-async def stop_mirroring(
-    uid: str, reason: opkit.DeleteReason, cluster: Cluster, logger: logging.LoggerAdapter[logging.Logger]
-) -> None:
-    # This is also called when the label is removed. The ConfigMap still exists then, so its finalizer is not called.
-    # After a real deletion, the finalizer has already removed the copies.
+async def stop_mirroring(reason: opkit.DeleteReason, logger: logging.LoggerAdapter[logging.Logger]) -> None:
+    # This is also called when the label is removed. It is skipped if the operator is down, so it does no cleanup.
     logger.info("Stopped mirroring (%s).", reason)
-    await remove_copies(cluster, uid, keep=set())
 
 
 def wanted_namespaces(body: Body) -> set[str]:

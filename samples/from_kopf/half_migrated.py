@@ -76,7 +76,10 @@ def page_changed(event, meta, namespace, labels, **_):
 
 @kopf.timer(*WEBSITES, interval=60)
 def count_pages(name, namespace, pages, patch, **_):
-    patch.status["pages"] = len(pages.get((namespace, name), []))
+    names = sorted(pages.get((namespace, name), []))
+    patch.status["pages"] = len(names)
+    # This triggers the update handler even if `page_changed` has failed, which kopf does not retry.
+    patch.metadata.annotations["example.com/pages"] = ",".join(names) or None
 
 
 def has_index(name, namespace):

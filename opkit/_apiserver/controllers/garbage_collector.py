@@ -163,6 +163,13 @@ class GarbageCollector:
             if commit.key == NAMESPACES:
                 self._due.append(record.name)
 
+    def restore(self, commit: Commit) -> None:
+        """Track an object from a state file. A live Namespace is not collected on loading, even without its owner."""
+        self.track(commit)
+        # Earlier releases kept it, so it may have contents that no one means to lose.
+        if commit.key == NAMESPACES and commit.body and not commit.body["metadata"].get("deletionTimestamp"):
+            self._due.remove((commit.key, "", commit.record.name))
+
     def collect(self) -> None:
         """
         Check the objects that `track` queued, and delete those whose owners are gone or whose namespace is terminating.

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import dataclasses
 import datetime
 import functools
@@ -23,7 +24,7 @@ from typing import Any, NamedTuple, cast
 
 import kopf
 from kopf._cogs.aiokits import aioenums, aiotoggles
-from kopf._cogs.clients import api, auth, errors, watching
+from kopf._cogs.clients import api, auth, errors, patching, watching
 from kopf._cogs.structs import credentials, ephemera, references
 from kopf._core.actions import execution, invocation, lifecycles, progression
 from kopf._core.engines import activities, daemons, indexing, posting
@@ -294,6 +295,32 @@ Process = Callable[..., Coroutine[Any, Any, str | None]]
 """kopf's function that handles one watch event. It takes keyword arguments only."""
 
 
+_patch_obj = patching.patch_obj
+
+
+async def _patch_status_first(*, patch: kopf.Patch, resource: kopf.Resource, **options: Any) -> Any:
+    """
+    Send a patch as kopf does, but its status before the annotations that mark the object as handled.
+
+    In kopf's order, a kill between the two requests loses the handler's result, and the handler is not called again.
+    """
+    send = functools.partial(_patch_obj, resource=resource, **options)
+    meta = patch.get("metadata") or {}
+    storage = options["settings"].persistence.diffbase_storage
+    is_marking = meta.get("annotations") and isinstance(storage, kopf.AnnotationsDiffBaseStorage)
+    has_status = patch.get("status") is not None and "status" in resource.subresources
+    if not (is_marking and has_status) or "resourceVersion" in meta:
+        return await send(patch=patch)
+    rest = copy.copy(patch)
+    try:
+        await send(patch=kopf.Patch({"status": rest.pop("status")}))
+    except Exception:
+        # A status that is always rejected must not repeat the handler forever.
+        await send(patch=kopf.Patch(dict(rest)))
+        raise
+    return await send(patch=rest)
+
+
 class Engine:
     """Start kopf's watches, workers and daemons once, and expose their state."""
 
@@ -314,6 +341,7 @@ class Engine:
     ) -> list[asyncio.Task[Any]]:
         """Start kopf and return its root tasks. Every watch event passes through the function that `wrap` returns."""
         shared, loop = self._shared, asyncio.get_running_loop()
+        vars(patching)["patch_obj"] = _patch_status_first  # kopf has no setting for the order
         events: asyncio.Queue[Any] = asyncio.Queue()
         paused = aiotoggles.ToggleSet(any)
         state: dict[str, Any] = {"settings": shared.settings, "indexers": shared.indexers, "memories": self._memories}

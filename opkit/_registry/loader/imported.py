@@ -31,11 +31,11 @@ def reached(roots: Iterable[str]) -> dict[str, ModuleType]:
             is_of_package = name.partition(".")[0] == root.partition(".")[0]
             if isinstance(module, ModuleType) and name not in found and (is_of_package or is_user_module(module)):
                 found[name] = module
-                waiting += [name.rpartition(".")[0], *_imported(module)]
+                waiting += [name.rpartition(".")[0], *imports_of(module)]
     return found
 
 
-def _imported(module: ModuleType) -> Iterator[str]:
+def imports_of(module: ModuleType) -> Iterator[str]:
     """Yield the names in a module's import statements. Some may not be modules."""
     nodes = list(ast.walk(source_of(module)))
     package = vars(module).get("__package__") or ""

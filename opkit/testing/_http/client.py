@@ -9,6 +9,7 @@ import urllib.parse
 from collections.abc import AsyncGenerator, Callable, Mapping
 from typing import Any, Protocol, TypeVar
 
+from opkit._apiserver.cluster import Sent
 from opkit._apiserver.http import queries, views
 from opkit._apiserver.http.routes import Route
 from opkit._apiserver.kinds.kind import Endpoint
@@ -43,11 +44,11 @@ class Connection(Protocol):
     async def converting(self, read: Callable[[], T]) -> T: ...
 
     async def _request(
-        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T]
+        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent
     ) -> T: ...
 
     def request_now(
-        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T]
+        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent
     ) -> T: ...
 
     def _changes(
@@ -87,7 +88,9 @@ async def send(connection: Connection, request: Request, timeout: float | None =
             verb = request.verb(route)
             if verb == "watch":
                 return await _watch(connection, request, route, deadline)
-            await connection._request(verb, route.endpoint.resource(), route.subresource or None, exchange.execute)
+            await connection._request(
+                verb, route.endpoint.resource(), route.subresource or None, exchange.execute, sent=exchange.sent
+            )
     except ApiError as error:
         return exchange.failed(error)
     except TimeoutError:
@@ -107,7 +110,9 @@ def send_now(connection: Connection, request: Request) -> Response:
                 f"can't watch {route.endpoint.kind.plural} with a blocking client here, because virtual time would "
                 "stop: watch in a synchronous handler's own thread, or use an async client"
             )
-        connection.request_now(verb, route.endpoint.resource(), route.subresource or None, exchange.execute)
+        connection.request_now(
+            verb, route.endpoint.resource(), route.subresource or None, exchange.execute, sent=exchange.sent
+        )
     except ApiError as error:
         return exchange.failed(error)
     return exchange.response
@@ -117,6 +122,7 @@ class _Exchange:
     """Carry one request to the simulated API server, and keep its response."""
 
     response: Response
+    sent: Sent
 
     def __init__(self, connection: Connection, request: Request) -> None:
         self._connection = connection
@@ -128,9 +134,13 @@ class _Exchange:
         connection, request = self._connection, self._request
         connection.check()
         route = request.route(connection.store)
-        if route is None or (verb := request.verb(route)) in _READS:
+        if route is None:
+            return None
+        verb = request.verb(route)
+        self.sent = Sent(route.name, route.namespace, None if verb in _READS else request.payload())
+        if verb in _READS:
             return route
-        body, resource = request.payload(), route.endpoint.resource()
+        body, resource = self.sent.body, route.endpoint.resource()
         raw: Raw = body if isinstance(body, dict) else {}
         if verb != "delete" and not route.subresource and isinstance(kind := raw.get("kind"), str) and kind.isalnum():
             connection.learn(ResourceSelector(kind, resource.group, resource.version))

@@ -37,7 +37,7 @@ from opkit.errors import OpkitError
 from opkit.testing._failures import NotSettled
 from opkit.testing._gates import Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
-from opkit.testing._process import Process
+from opkit.testing._process import PERIODIC, RESYNCS, Process
 from opkit.testing._references import endpoint_of
 from opkit.testing._replicas.leases import Lease
 from opkit.testing._replicas.network import Network, NetworkConnection, SimulatedApiServer, Timeline
@@ -395,17 +395,19 @@ class ReplicaGroup(Harness):
         with self._running():
             self._run_until(self.now + seconds)
 
-    def settle(self, within: float = 600) -> None:
+    def settle(self, within: float = 600, *, allow_requeues: bool = False) -> None:
         """
         Advance virtual time until there is a leader and the replicas are idle, apart from periodic resyncs.
 
         Pauses and partitions that were given a duration must have ended too. Raises `NotSettled`, naming the
-        outstanding work, if that takes more than `within` virtual seconds.
+        outstanding work, if that takes more than `within` virtual seconds. Pass `allow_requeues` for a handler that
+        always returns `requeue_after`: its requeues then run for that time, and may stay scheduled.
         """
-        deadline = self.now + within
         with self._running():
-            self._run_until(deadline, lambda: not self._pending_work())
-            if pending_work := self._pending_work():
+            pending_work = self._wait_until_idle(within, RESYNCS)
+            if pending_work and allow_requeues:
+                pending_work = self._wait_until_idle(within, PERIODIC)
+            if pending_work:
                 self._raise_errors()  # such as a failed startup, which is the better explanation
                 raise NotSettled(
                     f"the replicas did not become idle within {within:g} s of virtual time: {pending_work}"
@@ -415,7 +417,12 @@ class ReplicaGroup(Harness):
                     replica.process.flush_event_counts()
         self.drain()
 
-    def _pending_work(self) -> str:
+    def _wait_until_idle(self, within: float, ignoring: frozenset[Trigger]) -> str:
+        """Run the replicas until only requests with these triggers are left. Describe the work left after `within`."""
+        self._run_until(self.now + within, lambda: not self._pending_work(ignoring))
+        return self._pending_work(ignoring)
+
+    def _pending_work(self, ignoring: frozenset[Trigger]) -> str:
         """Describe what keeps the replicas from being idle, or return "" if they are idle."""
         if self._network.in_flight or self._next() <= self.now:
             return "network messages are still in flight, or a replica has tasks that are ready to run"
@@ -427,7 +434,7 @@ class ReplicaGroup(Harness):
             return "there is no leader"
         if self._has_unowned_shards():
             return "some shards are not owned by any replica"
-        return next((pending_work for one in self._replicas if (pending_work := one.pending_work())), "")
+        return next((pending_work for one in self._replicas if (pending_work := one.pending_work(ignoring))), "")
 
     def _has_unowned_shards(self) -> bool:
         """Return whether any shard has no replica that owns it."""
@@ -479,7 +486,7 @@ class ReplicaGroup(Harness):
         Raises `AssertionError` listing the objects that were not. Objects that your filters exclude are exempt.
         """
         self._require_reconciles("check_served")
-        self.settle()
+        self.settle(allow_requeues=True)
         if missing := self._request(lambda: list(self._served.missing(self.store, self._plan))):
             lines = "\n  ".join(missing)
             raise AssertionError(

@@ -20,7 +20,7 @@ from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from typing import Any, Protocol, TypeVar
 
 from opkit._apiserver import topology
-from opkit._apiserver.cluster import bookmark
+from opkit._apiserver.cluster import NOTHING_SENT, Sent, bookmark
 from opkit._apiserver.faults import Fault, FaultPlan
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.watchers import Selection, Watcher
@@ -356,6 +356,8 @@ class NetworkConnection(ProcessConnection):
         subresource: str | None,
         request: Callable[[Endpoint], _T],
         within: float = _TIMEOUT,
+        *,
+        sent: Sent = NOTHING_SENT,
     ) -> _T:
         self.check()
         if verb != "discover":  # which needs no RBAC permission
@@ -364,7 +366,7 @@ class NetworkConnection(ProcessConnection):
         response: asyncio.Future[_T] = loop.create_future()
         if verb not in _READS:
             request = self._with_write_callback(verb, request)
-        sent = NetworkRequest(
+        message = NetworkRequest(
             verb,
             resource,
             subresource,
@@ -373,14 +375,14 @@ class NetworkConnection(ProcessConnection):
             ),
             reply=lambda result: self._reply(functools.partial(_settle, response, result)),
         )
-        self._pod.requests.send(functools.partial(self._server.receive, sent))
+        self._pod.requests.send(functools.partial(self._server.receive, message))
         timeout = loop.call_later(within, _settle, response, ApiError.of(0, message="the request timed out"))
         try:
             return await response
         finally:
             timeout.cancel()
             if not self.is_cut:  # a killed process cannot withdraw its requests
-                sent.closed = self._server.now
+                message.closed = self._server.now
 
     async def discover(self, read: Callable[[], _T]) -> _T:
         return await self._request(
@@ -388,7 +390,7 @@ class NetworkConnection(ProcessConnection):
         )
 
     def request_now(
-        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], _T]
+        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], _T], *, sent: Sent
     ) -> _T:
         REQUESTS.note(verb, resource, subresource)
         if self._pod.requests.is_cut or self._server.is_down:

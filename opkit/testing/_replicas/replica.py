@@ -16,8 +16,6 @@ from opkit.testing._recorder import Recorder, is_call_of
 from opkit.testing._replicas.network import Channel, Network
 from opkit.testing._virtual_time import VirtualLoop
 
-_RESYNC = frozenset({Trigger.RESYNC})
-
 # Seconds until a container that exited is restarted.
 _RESTART = 1.0
 
@@ -88,9 +86,9 @@ class Replica:
         """Return whether the replica is paused or cut off by a network partition."""
         return self.is_paused or self.requests.is_cut or self.replies.is_cut
 
-    def pending_work(self) -> str:
+    def pending_work(self, ignoring: frozenset[Trigger]) -> str:
         """
-        Describe what keeps the replica from being idle.
+        Describe what keeps the replica from being idle, apart from queued runs with the triggers in `ignoring`.
 
         Return "" if it is idle, has exited, or is paused or partitioned with no scheduled end.
         """
@@ -108,7 +106,7 @@ class Replica:
             return f"replica {self.name} is running a handler"
         if work := self.process.kopf_work():
             return f"on replica {self.name}, {work[0]}"
-        due = self.operator.next_due(ignoring=_RESYNC)
+        due = self.operator.next_due(ignoring=ignoring)
         return "" if due is None else f"replica {self.name} has a reconcile that is due in {due:g} s"
 
     def calls(self, handler: str | None = None) -> Sequence[Call]:

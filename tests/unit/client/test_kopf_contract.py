@@ -26,6 +26,7 @@ USED = {
     "kopf._cogs.clients.api": ["request"],
     "kopf._cogs.clients.errors": ["APIError"],
     "kopf._cogs.clients.auth": ["APIContext", "vault_var"],
+    "kopf._cogs.clients.patching": ["patch_obj"],
     "kopf._cogs.clients.watching": ["watch_objs", "WatchingError"],
     "kopf._cogs.structs.credentials": ["KubeContext", "Vault"],
     "kopf._cogs.structs.references": ["NamespaceName", "Insights"],

@@ -1,0 +1,41 @@
+"""Find the line of the user's code that has caused a request or a connection, for error messages."""
+
+from __future__ import annotations
+
+import contextvars
+import os
+import sys
+import traceback
+from collections.abc import Collection
+from types import FrameType
+
+from opkit._registry.loader.errors import LIBRARIES, OURS
+
+waiting_frame: contextvars.ContextVar[FrameType | None] = contextvars.ContextVar("opkit_waiting_frame", default=None)
+"""The innermost frame of the handler's thread that waits for the current task."""
+
+
+def caller(preferred: Collection[str] = ()) -> str:
+    """Return the innermost line of user code as `file:line`, if possible in one of the `preferred` files, or ""."""
+    lines = [*_lines(sys._getframe(1)), *_lines(waiting_frame.get())]
+    found = [one for one in lines if one[0] in preferred] or [one for one in lines if is_user_code(one[0])]
+    return location(*found[0]) if found else ""
+
+
+def location(file: str, line: int) -> str:
+    """Format a source location as `file:line`, without the directory."""
+    return f"{os.path.basename(file)}:{line}"
+
+
+def _lines(frame: FrameType | None) -> list[tuple[str, int]]:
+    lines = []
+    for one, line in traceback.walk_stack(frame) if frame is not None else ():
+        if one.f_code.co_name == "_run_once":
+            break  # the rest is the test that runs the event loop
+        lines.append((one.f_code.co_filename, line))
+    return lines
+
+
+def is_user_code(file: str) -> bool:
+    """Return whether a source file belongs neither to opkit nor to a library."""
+    return not file.startswith(("<", OURS, *LIBRARIES)) and "site-packages" not in file and file.endswith(".py")

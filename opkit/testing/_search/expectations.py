@@ -1,0 +1,90 @@
+"""Decide which differences from the run without faults a correct operator can show."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Collection, Sequence
+
+from opkit.testing._search.recording import Recording, Step
+from opkit.testing._search.state import MISSING, Difference, RandomValues, State, differences, value_at
+from opkit.testing._search.traced import Position
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Comparison:
+    """Hold the result of comparing an attempt's cluster with the expected one."""
+
+    wrong: Sequence[Difference] = ()
+    is_ahead: bool = False
+    """Whether the operator is further than the test expects, because it was called more often."""
+
+
+class Expectations:
+    """Compare an attempt's states with those of a recording."""
+
+    def __init__(self, recording: Recording) -> None:
+        self.recording = recording
+        self.random = RandomValues()
+
+    def step_at(self, position: Position) -> Step | None:
+        """Return the recorded step. For a test that polls until a condition holds, that may be its round's last."""
+        number, index = position
+        steps = self.recording.rounds[number].steps if number < len(self.recording.rounds) else []
+        return steps[min(index, len(steps) - 1)] if steps else None
+
+    def differences(self, wanted: State, found: State) -> list[Difference]:
+        return differences(self.random.masked(wanted), self.random.masked(found))
+
+    def compare(self, position: Position, state: State, optional_results: Collection[str]) -> Comparison:
+        """Compare the state after a step. `optional_results` are status fields that need not be written."""
+        step = self.step_at(position)
+        if step is None or not (found := self.differences(step.state, state)):
+            return Comparison()
+        rest = self._not_in(found, step.later)
+        rest = [one for one in rest if one.path[:1] != ("status",) or one.path[1] not in optional_results]
+        is_ahead = len(rest) < len(found)
+        # An operator that changes something in every reconcile is not idempotent.
+        if step.resynced and not self.differences(*step.resynced):
+            before, rest = rest, self._not_in(rest, step.resynced)
+            has_filtered = any(one.changes and not one.calls for one in self.recording.rounds[: position[0] + 1])
+            is_ahead |= has_filtered and len(rest) < len(before)
+        if step.restarted and not self.differences(*step.restarted):
+            added = [one for one in rest if one.path and one.wanted is MISSING]
+            rest = [one for one in rest if one not in added] + self._not_in(added, step.restarted)
+        return Comparison(rest, is_ahead and not rest)
+
+    def _not_in(self, found: Sequence[Difference], states: Sequence[State]) -> list[Difference]:
+        masked = [self.random.masked(state) for state in states]
+        return [one for one in found if all(value_at(state, one.key, one.path) != one.found for state in masked)]
+
+    def depends_on_intermediate_state(self, position: Position, wrong: Sequence[Difference], between: State) -> bool:
+        """
+        Return whether a correct operator differs like this, after it has missed the state between two rounds.
+
+        `between` is the attempt's state at that time. The result for that state can remain if it is written only once,
+        or if the second round stops the operator from acting, as a pause, an invalid spec or a deletion does.
+        """
+        first, second = self.recording.rounds[position[0] - 1 : position[0] + 1]
+        step = self.step_at(position)
+        assert step is not None
+        result, missed = self.random.masked(first.steps[-1].state), self.random.masked(between)
+        remains = [
+            one
+            for one in wrong
+            if value_at(missed, one.key, one.path) != value_at(result, one.key, one.path) == one.wanted
+        ]
+        for one in remains:
+            if MISSING not in (one.wanted, one.found) and one.found != value_at(missed, one.key, one.path):
+                return True  # written only once, but for the newer state
+        if len(remains) < len(wrong):
+            return False
+        if deleted := [one.deletes for one in second.changes if one.deletes is not None]:
+            is_leftover = any(one.wanted is MISSING for one in remains)
+            return not is_leftover or any(key in step.state for key in deleted)
+        reaction = self.differences(second.changed, step.state)
+        has_acted = any(one.path[:1] not in (("status",), ("metadata",)) for one in reaction)
+        # What the operator does on a schedule is not made up for.
+        has_waited = any(one.method == "advance" for one in first.steps) and any(
+            call.at > first.calls[0].at for call in first.calls
+        )
+        return has_waited or not has_acted

@@ -1,0 +1,231 @@
+"""
+Run the fault search inside pytest, and report its results.
+
+pytest has no public way to run a test again with fresh fixtures, so this uses `runtestprotocol`, as
+pytest-rerunfailures does.
+"""
+
+from __future__ import annotations
+
+import ast
+import dataclasses
+import zlib
+from collections.abc import Collection, Generator, Iterator
+from types import ModuleType
+from typing import Any
+
+import pytest
+from _pytest.runner import runtestprotocol
+
+from opkit._registry.loader.imported import imports_of
+from opkit._registry.loader.source_files import source_of
+from opkit.testing._search import assertions
+from opkit.testing._search.search import NotSearched, Result, Run, Search
+
+DEFAULT_LIMIT = 1000
+
+# The further failed attempts, and the further problems of the first one, that a report lists.
+_LISTED = 8
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Options:
+    """Hold the arguments of the marker."""
+
+    ignore: Collection[str] = ()
+    limit: int = DEFAULT_LIMIT
+
+    @classmethod
+    def of(cls, item: pytest.Item) -> Options:
+        """Return a test's options. Raises `UsageError`."""
+        marker = item.get_closest_marker("opkit_faults")
+        given = dict(marker.kwargs) if marker is not None else {}
+        ignore, limit = given.pop("ignore", ()), given.pop("limit", DEFAULT_LIMIT)
+        paths = [ignore] if isinstance(ignore, str) else ignore
+        if given or (marker is not None and marker.args):
+            problem = "takes only the keywords ignore and limit"
+        elif not isinstance(paths, Collection) or not all(isinstance(path, str) and path for path in paths):
+            problem = f'needs field paths, as in ignore=["data.password"], not {ignore!r}'
+        elif type(limit) is not int or limit < 0:
+            problem = f"needs a number of attempts, as in limit=2000, not {limit!r}"
+        else:
+            return cls(tuple(paths), limit)
+        raise pytest.UsageError(f"{item.nodeid}: the marker opkit_faults {problem}")
+
+
+def _test_id(item: pytest.Item) -> str:
+    """Return a short ID of a test that does not depend on the working directory."""
+    name = item.path.name + item.nodeid.partition("::")[2]
+    return f"{zlib.crc32(name.encode()):08x}"
+
+
+class FaultSearchPlugin:
+    """Search the selected tests. It is registered only if a test needs it."""
+
+    def __init__(self, config: pytest.Config, items: list[pytest.Item], injector: pytest.StashKey[Any]) -> None:
+        """Select the tests to search. The `event_injector` fixture takes its class from the stash key `injector`."""
+        self._injector = injector
+        self._only: str | None = None
+        self._run: Run | None = None
+        self._sections: list[tuple[str, str]] = []
+        """The captured output of the last run."""
+        self._is_quiet = self._is_finishing = False
+        if (replay := config.getoption("--opkit-replay")) is not None:
+            wanted, _, self._only = replay.partition(":")
+            if not any(_test_id(item) == wanted for item in items):
+                raise pytest.UsageError(
+                    f"--opkit-replay={replay} belongs to none of the collected tests; copy the option from the report, "
+                    "and collect the same test file"
+                )
+            config.hook.pytest_deselected(items=[item for item in items if _test_id(item) != wanted])
+            items[:] = [item for item in items if _test_id(item) == wanted]
+        is_for_all = config.getoption("--opkit-faults") or replay is not None
+        self._options = {
+            item.nodeid: Options.of(item)
+            for item in items
+            if item.get_closest_marker("opkit_faults") or (is_for_all and _uses_injector(item))
+        }
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_protocol(self, item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
+        options = self._options.get(item.nodeid)
+        if options is None or not isinstance(item, pytest.Function):
+            return None
+        item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
+        search = Search(lambda run: self._rerun(item, run), options.ignore, set(_names_used_by(item)))
+        reports = self._execute(item, search.first_run)
+        if search.first_run.error is None and len(reports) == 3 and not reports[1].skipped:
+            reports[1] = self._search(item, search, options, reports[1])
+        # Tear down the wider fixtures that the next test does not use.
+        self._is_finishing = True
+        teardown = runtestprotocol(item, log=False, nextitem=nextitem)[-1]
+        self._is_finishing = False
+        for report in [*reports[:-1], teardown if teardown.failed else reports[-1]]:
+            item.ihook.pytest_runtest_logreport(report=report)
+        item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
+        return True
+
+    def _search(
+        self, item: pytest.Function, search: Search, options: Options, report: pytest.TestReport
+    ) -> pytest.TestReport:
+        """Search a test that has passed, and return the new report of its call."""
+        summary: dict[str, Any] = {}
+
+        def call() -> None:
+            try:
+                with assertions.guarded(item.module, search.judge):
+                    result = search.search(DEFAULT_LIMIT if self._only else options.limit, self._only)
+            except NotSearched as reason:
+                summary["obstacle"] = str(reason) if _uses_injector(item) else "it does not use event_injector"
+                return
+            summary.update(attempts=result.attempts, failed=len(result.findings), beyond_limit=result.beyond_limit)
+            summary["skipped"] = dict(result.skipped)
+            if self._only is not None and not result.attempts:
+                pytest.fail(f"this test has no attempt {self._only} any more; run it with --opkit-faults", False)
+            if result.findings:
+                pytest.fail(_report(item, result), pytrace=False)
+
+        info = pytest.CallInfo.from_call(call, "call", reraise=(pytest.exit.Exception, KeyboardInterrupt))
+        if info.excinfo is not None:
+            report = item.ihook.pytest_runtest_makereport(item=item, call=info)
+            report.sections = self._sections if self._only is not None else []
+        report.duration += 0 if info.excinfo is not None else info.duration
+        vars(report)["opkit_faults"] = summary  # pytest-xdist passes it to the main process
+        return report
+
+    def _execute(self, item: pytest.Function, run: Run) -> list[pytest.TestReport]:
+        """Run a test, and tear down only its own fixtures."""
+        self._run, item.stash[self._injector] = run, run.make
+        try:
+            return runtestprotocol(item, log=False, nextitem=item.parent)  # type: ignore[arg-type]
+        finally:
+            self._run = None
+            del item.stash[self._injector]
+
+    def _rerun(self, item: pytest.Function, run: Run) -> None:
+        """Run a test again, and leave nothing of that run in its report."""
+        sections, properties = item._report_sections, item.user_properties
+        item._report_sections, item.user_properties = [], []
+        if item.cls is not None and vars(item).pop("_instance", None) is not None:
+            item._obj = None  # a new instance of the class
+        self._is_quiet = True
+        try:
+            self._sections = self._execute(item, run)[-1].sections
+        finally:
+            self._is_quiet = False
+            item._report_sections, item.user_properties = sections, properties
+
+    @pytest.hookimpl(tryfirst=True, specname="pytest_runtest_setup")
+    def pytest_runtest_setup_skipped(self) -> None:
+        if self._is_finishing:
+            pytest.skip()
+
+    @pytest.hookimpl(wrapper=True, trylast=True)
+    def pytest_runtest_setup(self) -> Generator[None]:
+        try:
+            return (yield)
+        except BaseException:
+            self._end_tracing()
+            raise
+
+    @pytest.hookimpl(wrapper=True, trylast=True)
+    def pytest_runtest_call(self) -> Generator[None]:
+        try:
+            return (yield)
+        finally:
+            self._end_tracing()
+
+    def _end_tracing(self) -> None:
+        if self._run is not None:
+            self._run.end_tracing()
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtest_makereport(self, call: pytest.CallInfo[None]) -> Generator[None, Any, Any]:
+        self._keep_error(call)
+        if self._is_quiet and call.excinfo is not None:
+            # pytest would format the traceback and start the debugger, even for an error that is no finding.
+            call.excinfo = pytest.CallInfo.from_call(pytest.skip, call.when).excinfo
+        report = yield
+        self._keep_error(call)  # that of a unittest.TestCase appears only now
+        return report
+
+    def _keep_error(self, call: pytest.CallInfo[None]) -> None:
+        if self._run is not None and self._run.error is None and call.excinfo is not None:
+            self._run.error = call.excinfo.value
+
+
+def _uses_injector(item: pytest.Item) -> bool:
+    return "event_injector" in getattr(item, "fixturenames", ())
+
+
+def _names_used_by(item: pytest.Function) -> Iterator[str]:
+    """Yield the modules that a test's file and the conftest.py files import, and the globals that they use."""
+    plugins = item.config.pluginmanager.get_plugins()
+    conftests = [one for one in plugins if isinstance(one, ModuleType) and one.__name__.endswith("conftest")]
+    for module in (item.module, *conftests):
+        imported = set(imports_of(module))
+        yield from imported
+        for node in ast.walk(source_of(module)):
+            if isinstance(node, ast.Attribute):
+                owner = getattr(node.value, "id", None)
+                yield from (f"{name}.{node.attr}" for name in imported if name.rpartition(".")[2] == owner)
+                if node.attr.isupper():  # the module may come from a fixture
+                    yield f"*.{node.attr}"
+
+
+def _report(item: pytest.Item, result: Result) -> str:
+    first, *others = result.findings
+    lines = [
+        str(first),
+        *(f"  and {problem}" for problem in first.problems[1 : _LISTED + 1]),
+        "",
+        first.details.strip("\n"),
+    ]
+    seed = getattr(getattr(item, "callspec", None), "params", {}).get("_opkit_seed")
+    option = f"--opkit-replay={_test_id(item)}:{first.name}" + ("" if seed is None else f" --opkit-seed={seed}")
+    lines += ["", f"To repeat only this attempt: pytest {option}"]
+    if others:
+        lines += ["", f"{len(result.findings)} of {result.attempts} attempts failed. The others:"]
+        lines += [f"  {one}" for one in others[:_LISTED]]
+        lines += [f"  and {len(others) - _LISTED} more"] if len(others) > _LISTED else []
+    return "\n".join(lines)

@@ -1,0 +1,198 @@
+"""Compare the states of two simulated clusters, apart from the values that differ between any two runs of a test."""
+
+from __future__ import annotations
+
+import collections
+import re
+import reprlib
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from opkit._apiserver.store import ClusterStore
+
+Path = tuple[str, ...]
+
+MISSING: Any = type("Missing", (), {"__repr__": lambda _: "unset"})()
+
+_TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?")
+_UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+# What the API server allocates or counts, and kopf's own progress.
+_ALLOCATED = frozenset({"clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"})
+_BOOKKEEPING = re.compile(
+    r"metadata\.(name|namespace|uid|resourceVersion|creationTimestamp)$|status\.kopf\."
+    r"|metadata\.annotations\.(kopf\.|deprecated\.daemonset\.|.*/(last-handled-configuration|touch-dummy|kopf-managed)$)"
+)
+_GENERATION = ("metadata", "generation")
+_GENERATE_NAME = ("metadata", "generateName")
+
+_shown = reprlib.Repr()
+_shown.maxstring = _shown.maxother = 80
+
+
+class Key(NamedTuple):
+    """Identify an object by its kind and name."""
+
+    kind: str
+    namespace: str
+    name: str
+
+    def __str__(self) -> str:
+        place = "" if self.namespace in ("", "default") else f"{self.namespace}/"
+        return f"{self.kind} {place}{self.name}"
+
+
+Fields = dict[Path, Any]
+State = dict[Key, Fields]
+
+
+class Difference(NamedTuple):
+    """Describe a field that differs, or with an empty path, an object that exists in only one state."""
+
+    key: Key
+    path: Path
+    wanted: Any
+    found: Any
+
+    def __str__(self) -> str:
+        field = f"{self.key}: {'.'.join(self.path)}"
+        if self.key.kind == "Secret" and self.path[:1] == ("data",) and MISSING not in (self.wanted, self.found):
+            return f"{field} has another value"
+        return f"{field} is {_shown.repr(self.found)} instead of {_shown.repr(self.wanted)}"
+
+
+def snapshot(store: ClusterStore, ignore: Collection[str]) -> State:
+    """Return the fields of a cluster's objects, without times, UIDs and the dotted paths in `ignore`."""
+    records = [(kind, record) for kind, record in store.all_records() if kind.plural not in ("events", "leases")]
+    uids = {record.uid: f"<UID of a {kind.kind}>" for kind, record in records}
+    prefixes = tuple(f"{path}." for path in ignore)
+    state: State = {}
+    for kind, record in records:
+        body = {} if kind.plural == "customresourcedefinitions" else record.body()
+        body.get("metadata", {}).pop("managedFields", None)
+        state[Key(kind.kind, record.namespace, record.name)] = {
+            path: value
+            for path, value in _leaves(_cleaned(body, uids), ())
+            if not (_BOOKKEEPING.match(dotted := ".".join(path)) or f"{dotted}.".startswith(prefixes))
+        }
+    return state
+
+
+def _cleaned(value: Any, uids: Mapping[str, str]) -> Any:
+    if isinstance(value, dict):
+        return {key: _cleaned(item, uids) for key, item in value.items() if key not in _ALLOCATED}
+    if isinstance(value, list):
+        # Conditions, finalizers and the like are in the order in which they were added.
+        return sorted((_cleaned(item, uids) for item in value), key=repr)
+    if isinstance(value, str) and "-" in value:
+        return _TIME.sub("<time>", _UID.sub(lambda match: uids.get(match[0], match[0]), value))
+    return value
+
+
+def _leaves(value: Any, path: Path) -> Iterator[tuple[Path, Any]]:
+    """Yield the values in a body by path. The items of a list are addressed by their names or types, if possible."""
+    if isinstance(value, list) and all(isinstance(item, dict) for item in value):
+        for key in ("name", "type"):
+            named = {item[key]: item for item in value if isinstance(item.get(key), str)}
+            if len(named) == len(value):
+                value = named
+                break
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from _leaves(item, (*path, key))
+    elif value is not None:
+        yield path, value
+
+
+def value_at(state: State, key: Key, path: Path) -> Any:
+    """Return a field's value, `True` for the empty path of an existing object, or `MISSING`."""
+    if key not in state:
+        return MISSING
+    return state[key].get(path, MISSING) if path else True
+
+
+def differences(wanted: State, found: State) -> list[Difference]:
+    """Return the differences between two masked states, with missing and extra objects first."""
+    result = [
+        Difference(key, (), value_at(wanted, key, ()), value_at(found, key, ()))
+        for key in sorted(wanted.keys() ^ found.keys())
+    ]
+    for key in sorted(wanted.keys() & found.keys()):
+        one, other = wanted[key], found[key]
+        if one != other:
+            # More writes give a higher generation.
+            counters = () if one.get(_GENERATION) == other.get(_GENERATION) else ("generation", "observedGeneration")
+            result += [
+                Difference(key, path, one.get(path, MISSING), other.get(path, MISSING))
+                for path in sorted(one.keys() | other.keys())
+                if one.get(path, MISSING) != other.get(path, MISSING) and path[-1] not in counters
+            ]
+    return result
+
+
+class RandomValues:
+    """Learn which names and fields differ between runs without faults, and mask them."""
+
+    def __init__(self) -> None:
+        self._stable: set[Key] = set()
+        self._generated: set[Key] = set()
+        self._paths: dict[Key, set[Path]] = collections.defaultdict(set)
+
+    def learn(self, one: Sequence[State], other: Sequence[State]) -> None:
+        """Compare the successive states of two runs."""
+        first, second = ({key for state in run for key in state} for run in (one, other))
+        self._generated |= first ^ second
+        self._stable = (self._stable | (first & second)) - self._generated
+        for states in zip(one, other, strict=False):
+            left, right = map(self._grouped, states)
+            for key in left.keys() & right.keys():
+                if left[key] != right[key]:
+                    self._paths[key].update(_varying(left[key], right[key]))
+
+    def masked(self, state: State) -> State:
+        """Return a state with a constant for each random value, and numbers for generated names."""
+        result: State = {}
+        for key, objects in self._grouped(state).items():
+            if paths := self._paths.get(key):
+                objects = [_masked(fields, paths) for fields in objects]
+            result[key] = objects[0]
+            if len(objects) > 1:
+                ordered = sorted(objects, key=lambda fields: repr(sorted(fields.items())))
+                result[key] = ordered[0]
+                for number, fields in enumerate(ordered[1:], 2):
+                    result[key._replace(name=f"{key.name} (number {number})")] = fields
+        return result
+
+    def _grouped(self, state: State) -> dict[Key, list[Fields]]:
+        kinds = {key.kind for key in self._generated}
+        groups: dict[Key, list[Fields]] = {}
+        for key, fields in state.items():
+            if _GENERATE_NAME in fields or (key.kind in kinds and key not in self._stable):
+                is_known = "Namespace" not in kinds or Key("Namespace", "", key.namespace) in self._stable
+                key = Key(key.kind, key.namespace if is_known else "", f"{fields.get(_GENERATE_NAME, '')}*")
+            groups.setdefault(key, []).append(fields)
+        return groups
+
+
+def _varying(one: Sequence[Fields], other: Sequence[Fields]) -> Iterator[Path]:
+    """Yield the paths whose values differ between two groups of objects. For a random key, yield its map."""
+    left, right = ({path for fields in group for path in fields} for group in (one, other))
+    for path in left & right:
+        values = [sorted(repr(fields.get(path)) for fields in group) for group in (one, other)]
+        if values[0] != values[1]:
+            yield path
+    shared = {path[:end] for path in left for end in range(len(path))}
+    shared &= {path[:end] for path in right for end in range(len(path))}
+    for path in left ^ right:
+        yield next((path[:end] for end in range(len(path), 0, -1) if path[:end] in shared), path)
+
+
+def _masked(fields: Fields, paths: Collection[Path]) -> Fields:
+    result: Fields = {}
+    for path, value in fields.items():
+        prefix = next((path[:end] for end in range(1, len(path) + 1) if path[:end] in paths), None)
+        if prefix is None:
+            result[path] = value
+        else:
+            result[prefix] = f"<{len(value)} random items>" if prefix == path and type(value) is list else "<random>"
+    return result
