@@ -127,7 +127,7 @@ def describe_call(call: Call) -> str:
     took = f" after {call.duration:g} s" if call.duration else ""
     why = ""
     if call.error is not None:
-        why = f": {type(call.error).__name__}: {call.error}"
+        why = f": {type(call.error).__name__}: {' '.join(str(call.error).splitlines())}"
     elif call.result is not None and call.outcome is Outcome.FAILURE:
         why = f": {call.result.message}"
     elif call.result is not None and call.result.requeue_after is not None:

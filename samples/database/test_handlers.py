@@ -23,10 +23,24 @@ def reason(op, db):
     return op.get(db).status["conditions"][0]["reason"]
 
 
-def end_backup(op, condition):
+def backup(op):
     (job,) = op.list("jobs")
-    op.modify_status(("jobs", job.name), {"conditions": [{"type": condition, "status": "True"}]})
-    op.advance(60)
+    return "jobs", job.name
+
+
+@pytest.mark.opkit_faults
+def test_it_is_created_updated_and_deleted(op, db):
+    """The marker runs this again for each kill, failed request and delayed watch."""
+    password = op.get("secrets", "orders-password")["data"]
+    op.modify(db, {"spec": {"image": "postgres:18", "disruptionBudget": False}})
+    op.settle()
+    assert op.get("statefulsets", "orders").spec["template"]["spec"]["containers"][0]["image"] == "postgres:18"
+    assert op.get("secrets", "orders-password")["data"] == password
+    op.delete(db)
+    op.drain()
+    op.make_ready(backup(op))
+    op.settle()
+    assert not op.exists(db)
 
 
 def test_the_password_is_generated_once(op, mocker):
@@ -65,8 +79,7 @@ def test_a_failure_shows_in_the_status_until_it_ends(op):
 
 def test_it_is_ready_when_its_pod_is(op, db):
     assert reason(op, db) == "Starting"
-    counts = {"replicas": 1, "readyReplicas": 1, "updatedReplicas": 1}
-    op.modify_status(("statefulsets", "orders"), {"observedGeneration": 1, **counts})
+    op.make_ready(("statefulsets", "orders"))
     op.settle()
     assert reason(op, db) == "Running"
     op.check_idempotent(db)
@@ -101,14 +114,16 @@ def test_deletion_waits_for_the_backup(op, db):
     op.delete(db)
     op.advance(600)
     assert reason(op, db) == "BackingUp"
-    end_backup(op, "Complete")
+    op.make_ready(backup(op))
+    op.advance(60)
     assert not op.exists(db)
 
 
 def test_a_failed_backup_keeps_the_database(op, db):
     op.delete(db)
     op.drain()
-    end_backup(op, "Failed")
+    op.make_failed(backup(op))
+    op.advance(60)
     assert reason(op, db) == "BackupFailed"
     op.modify(db, {"spec": {"finalBackup": False}})
     op.settle()

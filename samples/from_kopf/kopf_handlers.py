@@ -41,10 +41,14 @@ def write_index(name, namespace, spec, memo, pages, **_):
         api.patch_namespaced_config_map(f"{name}-index", namespace, index)
 
 
+def page_annotation(pages, namespace, name):
+    return {"example.com/pages": ",".join(sorted(pages.get((namespace, name), []))) or None}
+
+
 @kopf.on.event("v1", "configmaps", labels={"website": kopf.PRESENT})
-def page_changed(event, meta, namespace, labels, **_):
+def page_changed(namespace, labels, pages, **_):
     """Annotate the Website to trigger its update handler, because a kopf index triggers nothing."""
-    patch = {"metadata": {"annotations": {"example.com/page": f"{event['type']} {meta['resourceVersion']}"}}}
+    patch = {"metadata": {"annotations": page_annotation(pages, namespace, labels["website"])}}
     api = kubernetes.client.CustomObjectsApi()
     try:
         api.patch_namespaced_custom_object(*WEBSITES[:2], namespace, WEBSITES[2], labels["website"], patch)
@@ -67,10 +71,9 @@ def leave(spec, namespace, **_):
 
 @kopf.timer(*WEBSITES, interval=60)
 def count_pages(name, namespace, pages, patch, **_):
-    names = sorted(pages.get((namespace, name), []))
-    patch.status["pages"] = len(names)
-    # This triggers the update handler even if `page_changed` has failed, which kopf does not retry.
-    patch.metadata.annotations["example.com/pages"] = ",".join(names) or None
+    patch.status["pages"] = len(pages.get((namespace, name), []))
+    # `page_changed` may have failed, and kopf does not retry an event handler.
+    patch.metadata.annotations.update(page_annotation(pages, namespace, name))
 
 
 def has_index(name, namespace):

@@ -22,21 +22,12 @@ def dns(op, mocker):
     return mocker.patch("handlers.create_dns"), mocker.patch("handlers.drop_dns")
 
 
-def finish_rollout(op):
-    """Write the status that Kubernetes would, because the simulated cluster runs no Pods."""
-    deployment = op.get("deployments", "shop")
-    counts = dict.fromkeys(
-        ["replicas", "updatedReplicas", "readyReplicas", "availableReplicas"], deployment.spec["replicas"]
-    )
-    op.modify_status(("deployments", "shop"), {"observedGeneration": deployment.metadata["generation"], **counts})
-
-
 @pytest.fixture
 def shop(op, dns):
     """Create a WebApp whose replicas are all ready."""
     web = op.add("webapps", "shop", spec={"replicas": 2, "host": "shop.example.com", "settings": {"COLOUR": "red"}})
     op.drain()
-    finish_rollout(op)
+    op.make_ready(("deployments", "shop"))
     op.settle()
     return web
 
@@ -67,7 +58,7 @@ def test_requeues_while_replicas_are_missing(op, dns):
     assert (waiting.due_in, waiting.trigger) == (5, {opkit.Trigger.REQUEUE})
     op.advance(15)
     assert len(op.calls("reconcile")) == 4
-    finish_rollout(op)
+    op.make_ready(("deployments", "shop"))
     op.settle()  # the requeues have stopped
     assert op.get("webapps", "shop").status["readyReplicas"] == 2
 

@@ -3,12 +3,16 @@
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 from opkit.testing import FakeEventInjector
 
 HANDLERS = Path(__file__).with_name("handlers.py")
 Injector = Callable[..., FakeEventInjector]
 
 
+# Runs the test again for each kill, failed request and delayed watch that the
+# operator could meet, and fails if it does not recover from one.
+@pytest.mark.opkit_faults
 def test_creates_a_deployment(event_injector: Injector) -> None:
     op = event_injector(HANDLERS)
     shop = op.add("shops", "first", spec={"replicas": 2})
@@ -23,7 +27,7 @@ def test_reports_ready_replicas(event_injector: Injector) -> None:
     op = event_injector(HANDLERS)
     shop = op.add("shops", "first", spec={"replicas": 2})
     op.drain()
-    op.modify_status(("deployments", "first"), {"readyReplicas": 2})
+    op.make_ready(("deployments", "first"))
     op.drain()
     assert op.get(shop).status == {"replicas": 2}
     op.check_idempotent(shop)
