@@ -47,4 +47,5 @@ ROWS = {
     "typed": _of("typed"),
     "page": _of("page"),
     "processes": _of("processes"),
+    "faults": _of("faults"),
 }

@@ -12,6 +12,7 @@ from opkit._core.crd.json_schemas import json_schema
 from opkit._core.crd.markers import CONDITIONS, LIST_KEYS
 from opkit._core.crd.salvage import salvage
 from opkit._core.crd.structural import field_schema, schema_of
+from opkit._core.crd.type_caches import cached_by_type
 
 Schema = dict[str, Any]
 
@@ -72,7 +73,7 @@ def _combined(first: Any, second: Any) -> Any:
     return first | {key: _combined(first.get(key), one) for key, one in second.items()}
 
 
-@models.cached_by_type
+@cached_by_type
 def _conditions(type_: Hashable) -> tuple[str, ...]:
     """Return the names of a status model's fields that hold Kubernetes conditions."""
     fields = json_schema(type_).get("properties", {})

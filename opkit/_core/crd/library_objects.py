@@ -7,10 +7,11 @@ The libraries are optional and slow to import, so their classes are recognized b
 from __future__ import annotations
 
 import copy
-import functools
 import re
 import sys
 from typing import Any, Protocol
+
+from opkit._core.crd.type_caches import cached_by_type
 
 
 class KubernetesModel(Protocol):
@@ -102,7 +103,7 @@ def _is_pykube(value: object) -> bool:
     return "pykube.objects" in sys.modules and isinstance(value, sys.modules["pykube.objects"].APIObject)
 
 
-@functools.lru_cache(maxsize=1024)
+@cached_by_type
 def _library_class(cls: type) -> type | None:
     """Return the nearest base class that is a `kubernetes` model or pykube's base class, if any."""
     for base in cls.__mro__:

@@ -6,7 +6,6 @@ import collections
 import contextlib
 import dataclasses
 import datetime
-import functools
 import json
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -16,12 +15,10 @@ from pydantic_core import SchemaError
 
 from opkit._core.api.body import clone
 from opkit._core.api.secret_errors import SecretText
+from opkit._core.crd.type_caches import cached_by_type
 from opkit.errors import describe
 
 SECRETS = (pydantic.SecretStr, pydantic.SecretBytes, pydantic.Secret)
-
-# Bounded, because each test and each simulated restart defines the models again, and a model keeps its module alive.
-cached_by_type = functools.lru_cache(maxsize=256)
 
 
 @cached_by_type

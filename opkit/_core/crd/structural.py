@@ -23,7 +23,7 @@ from opkit._core.crd.markers import (
     PRESERVE,
     RULES,
 )
-from opkit._core.crd.models import cached_by_type
+from opkit._core.crd.type_caches import cached_by_type
 
 Schema = dict[str, Any]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import contextlib
+import functools
 import importlib.util
 import inspect
 import sys
@@ -37,17 +38,25 @@ def reached(roots: Iterable[str]) -> dict[str, ModuleType]:
 
 def imports_of(module: ModuleType) -> Iterator[str]:
     """Yield the names in a module's import statements. Some may not be modules."""
-    nodes = list(ast.walk(source_of(module)))
+    nodes, is_dynamic = _import_statements(source_of(module))
     package = vars(module).get("__package__") or ""
-    if package and any(getattr(node, "id", getattr(node, "attr", "")) in _DYNAMIC for node in nodes):
+    if package and is_dynamic:
         yield from (name for name in list(sys.modules) if name.startswith(f"{package}."))
     for node in nodes:
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
-        elif isinstance(node, ast.ImportFrom):
+        else:
             with contextlib.suppress(ImportError):  # a relative import outside a package, in a branch that never ran
                 base = importlib.util.resolve_name("." * node.level + (node.module or ""), package)
                 yield from (base, *(f"{base}.{alias.name}" for alias in node.names))
+
+
+@functools.lru_cache(maxsize=64)
+def _import_statements(tree: ast.Module) -> tuple[list[ast.Import | ast.ImportFrom], bool]:
+    """Return a module's import statements, and whether it also imports dynamically."""
+    nodes = list(ast.walk(tree))
+    is_dynamic = any(getattr(node, "id", getattr(node, "attr", "")) in _DYNAMIC for node in nodes)
+    return [node for node in nodes if isinstance(node, ast.Import | ast.ImportFrom)], is_dynamic
 
 
 def declared_by(modules: Collection[ModuleType]) -> Registry:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import ast
+import functools
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from opkit._registry.loader.errors import LIBRARIES, OURS, LoadError
@@ -13,6 +14,8 @@ from opkit.errors import Problem
 
 _NOT_HANDLERS = ("test_*.py", "*_test.py", "conftest.py", "setup.py")
 _NATIVE = (".so", ".pyd")
+
+_parse: Callable[[bytes], ast.Module] = functools.lru_cache(maxsize=64)(ast.parse)  # each test loads its handlers again
 _INSTALLED = frozenset({"site-packages", "dist-packages"})
 
 
@@ -55,9 +58,9 @@ def file_of(module: object) -> str | None:
 
 
 def source_of(module: object) -> ast.Module:
-    """Parse a module's source. Returns an empty tree if the source is unavailable."""
+    """Parse a module's source. Returns an empty tree if the source is unavailable. The tree is shared."""
     try:
-        return ast.parse(Path(file_of(module) or os.devnull).read_bytes())
+        return _parse(Path(file_of(module) or os.devnull).read_bytes())
     except (OSError, SyntaxError, ValueError):
         return ast.Module([], [])
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ast
 import contextlib
+import copy
 import functools
 import inspect
 import re
@@ -154,7 +155,7 @@ def guarded(module: ModuleType, judge: Judge) -> Iterator[None]:
 @functools.lru_cache(maxsize=1)
 def _compiled(module: ModuleType) -> tuple[dict[object, CodeType], list[Assertion]]:
     guarding, file = _Guarding(), str(file_of(module))
-    tree = ast.fix_missing_locations(guarding.visit(source_of(module)))
+    tree = ast.fix_missing_locations(guarding.visit(copy.deepcopy(source_of(module))))
     if "@pytest_ar" in vars(module):  # keep pytest's explanations of failed assertions
         rewrite_asserts(tree, b"", file)
     codes: dict[object, CodeType] = {}

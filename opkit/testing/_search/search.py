@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from opkit._core.crd.type_caches import clear_type_caches
 from opkit.testing._callers import is_user_code, location
 from opkit.testing._search import assertions
 from opkit.testing._search.attempt import AHEAD, NEEDS_OPERATOR, AttemptInjector
@@ -134,6 +135,7 @@ class Search:
         )
         self._execute(run)
         self._current = None
+        clear_type_caches()
         return run
 
     def _repeat_without_faults(self) -> None:
@@ -187,6 +189,9 @@ class Search:
         if error is not None:
             summary, details = _failure(error)
             problems = [*problems, summary]
+        elif not attempt.unrecovered and problems:
+            paths = list(dict.fromkeys(".".join(one.path) for one in attempt.comparison.wrong))
+            details = f"If such a difference is harmless, exclude it with opkit_faults(ignore={paths[:3]}).\n"
         if not problems:
             return None
         timeline = attempt._recorder.excerpt("FAULT", _BEFORE, _AFTER)

@@ -56,7 +56,9 @@ def test_project_has_all_files_and_no_template_names(project):
 
 
 def test_project_passes_its_tests_and_checks(project):
-    assert "3 passed" in run(project, "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio")
+    for options, searched in (((), "1 test"), (("--opkit-faults",), "3 tests")):
+        output = run(project, "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio", *options)
+        assert "3 passed" in output and f"attempts in {searched}: 0 failed" in output
     assert "1 resource, 1 controller" in run(project, "opkit", "check")
     run(project, "opkit", "generate", "--check")
     assert max(len(line) for file in project.glob("*.py") for line in file.read_text().splitlines()) <= 88

@@ -149,3 +149,13 @@ def test_an_edited_backup_is_not_replaced(old):
     with pytest.raises(state.StateError, match="move that file"):
         load(old)
     assert backup.read_text() == "mine"
+
+
+def test_a_namespace_that_outlived_its_owner_is_not_collected_on_loading(tmp_path):
+    """Earlier releases did not collect Namespaces."""
+    store, path = new_store(collect_garbage=False), tmp_path / "state.jsonl"
+    owner = {"apiVersion": "v1", "kind": "Namespace", "name": "gone", "uid": "0"}
+    store.create(store.endpoint("", "v1", "namespaces"), {"metadata": {"name": "team", "ownerReferences": [owner]}})
+    store.create(store.endpoint("", "v1", "configmaps"), {"metadata": {"name": "precious"}}, "team")
+    state.save(path, store.version, store.all_records())
+    assert objects(load(path)) == objects(store)

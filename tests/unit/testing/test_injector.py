@@ -701,3 +701,21 @@ def test_a_closed_injector_is_released(handlers, caplog):
     del op
     gc.collect()
     assert [one() for one in used] == [None, None]
+
+
+def test_a_killed_plain_handler_does_not_continue_in_its_except_block(event_injector):
+    continued = []
+
+    def reconcile(cluster):
+        try:
+            cluster.list("secrets")
+        except Exception:
+            continued.append(True)
+
+    op = event_injector(operator(reconcile))
+    op.fail("list", "secrets").delay(10)
+    op.add("webapps", "shop")
+    op.advance(5)
+    op.restart(kill=True)
+    op.settle()
+    assert not continued and op.calls()[-1].outcome == "success"

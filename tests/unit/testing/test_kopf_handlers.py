@@ -544,3 +544,23 @@ def test_replicas_without_an_election_overlap(replicas, source):
 def test_check_served_rejects_an_operator_with_only_kopf_handlers(replicas, source):
     with pytest.raises(ValueError, match="only kopf handlers"):
         replicas(source(LIFECYCLE), n=2).check_served()
+
+
+@pytest.mark.rule("22.12")
+def test_a_result_is_stored_before_the_object_counts_as_handled(event_injector, source):
+    op = event_injector(source(LIFECYCLE))
+    op.fail("patch", "things", "status").delay(10)
+    thing = op.add("things", "a", spec={"n": 1})
+    op.advance(5)
+    op.restart(kill=True)
+    op.settle()
+    assert op.get(thing).status["created"] == "done"
+
+
+@pytest.mark.rule("22.12")
+def test_a_rejected_result_does_not_repeat_the_handler(event_injector, source):
+    op = event_injector(source(LIFECYCLE))
+    op.fail("patch", "things", "status").times(100, status=422)
+    op.add("things", "a", spec={"n": 1})
+    op.advance(3600)
+    assert len(op.calls("created")) == 1

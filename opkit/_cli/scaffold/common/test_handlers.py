@@ -4,6 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+
 from opkit.testing import FakeEventInjector
 
 HANDLERS = Path(__file__).with_name("handlers.py")

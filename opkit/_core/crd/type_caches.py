@@ -1,0 +1,24 @@
+"""Cache results by the user's classes. Each test and each simulated restart defines those again."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from typing import TypeVar
+
+T = TypeVar("T")
+
+_clearers: list[Callable[[], None]] = []
+
+
+def cached_by_type(function: Callable[..., T]) -> Callable[..., T]:
+    """Cache a function's results. The cache is bounded, because a class keeps its module alive."""
+    cached = functools.lru_cache(maxsize=256)(function)
+    _clearers.append(cached.cache_clear)
+    return cached
+
+
+def clear_type_caches() -> None:
+    """Release the classes of modules that have been unloaded."""
+    for clear in _clearers:
+        clear()

@@ -1,0 +1,106 @@
+"""Run the fault search on the corpus of seeded bugs, on correct operators, and on the samples."""
+
+import re
+import subprocess
+import sys
+import xml.etree.ElementTree as ElementTree
+from pathlib import Path
+
+import pytest
+
+from tests.support import ROOT
+from tests.support.sizes import IS_FULL
+
+CORPUS = Path(__file__).with_name("corpus")
+
+# The start of each bug's first report. The short run takes the first bug of each pattern.
+REPORTS = {
+    "intermediate": {
+        "credentials": r"killed after creating Secret orders \(\w+\.py:18\): ConfigMap orders is never created",
+        "finally": "killed after patching Deployment api",
+        "kopf_create": "killed after creating ConfigMap pages",
+        "memo": "killed after deleting ConfigMap blog-legacy",
+        "observed_generation": "killed after writing the status of Worker mail",
+        "rollout": "killed after patching ConfigMap edge",
+    },
+    "unobserved": {
+        "scale_down": "down while the test changes Ring kv .* and changes Ring kv .*: Pod kv-2 is never deleted",
+        "delete_handler": "down while the test deletes",
+        "global": "down while the test changes Route shop",
+        "kopf_update": "down while the test creates Shop books .* and changes",
+        "pod_phase": "down while the test changes the status of Pod report",
+        "recreated_source": "down while the test deletes ConfigMap roots .* and creates",
+    },
+    "stale": {
+        "terminal_phase": "watch of secrets behind while the test creates Secret source",
+        "in_use": "watch of pods behind",
+        "kopf_index": "watch.* behind",
+        "primary": "watch of builds behind",
+        "snapshot": "watch of configmaps behind",
+    },
+    "swallowed": {
+        "conflict": "conflict when replacing ConfigMap peers",
+        "cleanup": "error 500 when reading ConfigMap monitoring/default-latency",
+        "generate_name": r"killed after creating Job monday-\* .*should not exist",
+        "read": "error 500 when reading Secret mq",
+        "write": "error 500 when creating ResourceQuota sales",
+    },
+    "external": {
+        "finally": "killed after applying Deployment public",
+        "duplicate": "killed before writing the status of Server web",
+        "kopf_charge": "killed before patching Subscription",
+        "rotation": "killed after applying Secret ci",
+    },
+}
+
+
+def search(tmp_path, *arguments):
+    """Run pytest with --opkit-faults. Return each test's failure message or `None`, and the output."""
+    results = tmp_path / "results.xml"
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-c",
+        "/dev/null",
+        "--rootdir",
+        tmp_path,
+        "-W",
+        "error",
+        "--opkit-faults",
+    ]
+    command += ["-p", "no:asyncio", "-p", "no:cacheprovider", f"--junitxml={results}", *arguments]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=900)
+    assert done.returncode in (0, 1), done.stdout + done.stderr
+    failures = {
+        case.get("name"): next((one.text for one in case if one.tag in ("failure", "error")), None)
+        for case in ElementTree.parse(results).iter("testcase")
+    }
+    return failures, done.stdout
+
+
+@pytest.mark.parametrize("pattern", REPORTS)
+def test_each_seeded_bug_is_found_and_no_twin_fails(tmp_path, pattern):
+    reports = list(REPORTS[pattern].items())[: None if IS_FULL else 1]
+    failures, output = search(tmp_path, *(f"{CORPUS}/cases.py::test_{pattern}_{name}" for name, _ in reports))
+    assert "not searched" not in output
+    for name, report in reports:
+        assert re.match(report, failures[f"test_{pattern}_{name}[seeded]"] or "passed"), output
+        assert failures[f"test_{pattern}_{name}[correct]"] is None
+
+
+def test_opkit_prevents_these_stale_state_bugs(tmp_path):
+    failures, output = search(tmp_path, CORPUS / "cases.py", "-k", "test_prevented")
+    assert list(failures.values()) == [None] * 4 and "attempts in 4 tests" in output, output
+
+
+def test_correct_operators_pass(tmp_path):
+    failures, output = search(tmp_path, CORPUS / "correct.py")
+    assert not any(failures.values()) and f"attempts in {len(failures)} tests: 0 failed" in output, output
+
+
+@pytest.mark.skipif(not IS_FULL, reason="takes minutes; set OPKIT_TEST_FULL=1")
+@pytest.mark.parametrize("tests", sorted(ROOT.glob("samples/*/test_handlers.py")), ids=lambda path: path.parent.name)
+def test_samples_pass(tmp_path, tests):
+    failures, output = search(tmp_path, tests, "--opkit-seed=0")
+    assert not any(failures.values()) and re.search(r"[1-9]\d* attempts in \d+ tests?: 0 failed", output), output
