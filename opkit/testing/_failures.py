@@ -6,6 +6,8 @@ from collections.abc import Sequence
 
 from opkit.errors import OpkitError
 
+REQUEUE_HINT = "if the handler always returns requeue_after, call settle(allow_requeues=True)"
+
 
 class NotSettled(OpkitError):
     """

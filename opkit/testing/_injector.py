@@ -18,7 +18,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit.testing._cluster_edits import as_received, describe
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._convergence import check, recorded, state
-from opkit.testing._failures import NotSettled
+from opkit.testing._failures import REQUEUE_HINT, NotSettled
 from opkit.testing._gates import Gate, Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
 from opkit.testing._observations import Observations
@@ -198,7 +198,7 @@ class FakeEventInjector(Harness, Observations):
 
         The pending count updates of repeated Kubernetes Events are then written. Raises `NotSettled`, listing the
         outstanding work, if the operator is still busy after `within` virtual seconds. Pass `allow_requeues` for a
-        handler that always returns `requeue_after`: its requeues then run for that time, and may stay scheduled.
+        handler that always returns `requeue_after`: the requeues that are due in that time run, and later ones stay.
         """
         with self._running():
             is_idle = self._wait_until_idle(within, RESYNCS)
@@ -258,7 +258,7 @@ class FakeEventInjector(Harness, Observations):
                 "them; waiting tasks: " + "; ".join(self._loop.waiting_tasks())
             )
         if lines and not self._is_busy(PERIODIC):
-            lines.append("if the handler always returns requeue_after, call settle(allow_requeues=True)")
+            lines.append(REQUEUE_HINT)
         return f"the operator did not become idle within {within:g} s of virtual time:\n  " + "\n  ".join(
             lines or ["a watch is disconnected, silent or not synced"]
         )

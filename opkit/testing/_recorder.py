@@ -58,6 +58,21 @@ class Recorder(Observer):
         self._open = [call for call in self._open if call.outcome is None]
         return [call.error for call in ended if isinstance(call.error, ForgottenAwait)]
 
+    def end_calls(self) -> None:
+        """Show the running handler calls as cancelled, whatever becomes of them, because their process was killed."""
+        ended = {id(one): dataclasses.replace(one, outcome=Outcome.CANCELLED) for one in self.calls if not one.outcome}
+        self.calls[:] = [ended.get(id(one), one) for one in self.calls]
+        self.moments[:] = [
+            dataclasses.replace(one, what=ended[id(one.what)]) if id(one.what) in ended else one for one in self.moments
+        ]
+
+    def mark_failed(self, plural: str) -> None:
+        """Show in the timeline that the last write to a resource was not stored."""
+        for index, one in reversed(list(enumerate(self.moments))):
+            if one.kind == "write" and isinstance(one.what, Write) and one.what.resource.plural == plural:
+                self.moments[index] = dataclasses.replace(one, kind="failed write")
+                return
+
     def on_refusal(self, refusal: Refusal) -> None:
         self.refusals.append(refusal)
         self.note("refused", refusal)

@@ -390,6 +390,7 @@ class Engine:
         """
         event = options["raw_event"]
         if event["type"] != "DELETED":
+            await self._drop_finished_patch(event)
             return await process(**options)
         memory = (await self._memories.recall(event["object"], memobase=self._shared.memo)).daemons_memory
         self._forgotten[id(memory)] = memory
@@ -406,6 +407,17 @@ class Engine:
                 if delay is not None and delay < math.inf:
                     task.get_loop().call_later(delay, _cancel_once, task)
             forget()
+
+    async def _drop_finished_patch(self, event: Any) -> None:
+        """
+        Forget a postponed patch that this event shows to be stored, as after a lost response to adding a finalizer.
+
+        kopf would skip the handlers to send it, and then wait for an event that such a patch never causes.
+        """
+        body, is_listed = event["object"], event["type"] is None
+        memory = await self._memories.recall(body, noticed_by_listing=is_listed, memobase=self._shared.memo)
+        if memory.remaining_patch and not memory.remaining_patch.as_json_patch(body):
+            memory.remaining_patch = None
 
     @property
     def resources(self) -> Collection[kopf.Resource] | None:

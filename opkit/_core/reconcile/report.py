@@ -138,6 +138,8 @@ class Report:
     """
     The record of the handler call, for observers. It is marked as failed if the server rejects the handler's patch.
     """
+    is_unsaved: bool = False
+    """Whether the handler failed, and the API server was unavailable for its patch or the error condition."""
     handler: str = ""
     duration: float = 0.0
     validation_error: str = ""

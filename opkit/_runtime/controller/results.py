@@ -154,6 +154,7 @@ class Results:
                 raise asyncio.CancelledError from error  # the next leader repeats this reconcile
             if report.outcome is Outcome.FAILURE:
                 self.warn(report, "The patch of the failed reconcile also failed: %s", error)
+                report.is_unsaved |= not report.by_runtime and (error.status in (0, 429) or error.status >= 500)
             else:
                 report.by_runtime = True
                 report.fail(f"the patch failed: {error}", error)

@@ -67,7 +67,7 @@ class RetryPolicy:
             return _restore_retry(request, request.retry_due)
         # Finalizers are retried forever, or the object could never be deleted.
         is_final = report.is_invalid or is_permanent(report.error) or self.retry.exhausted(failures)
-        if is_final and not report.finalizing and not isinstance(report.error, NotSynced):
+        if is_final and not (report.finalizing or report.is_unsaved or isinstance(report.error, NotSynced)):
             return self._give_up(request, report, now, rng)
         if delay is None:
             delay = self.retry.delay(failures, rng.random())

@@ -34,7 +34,7 @@ from opkit._registry.plan.plan import Plan
 from opkit._registry.registry import Registry
 from opkit._runtime.observers.observer import Observer, Refusal
 from opkit.errors import OpkitError
-from opkit.testing._failures import NotSettled
+from opkit.testing._failures import REQUEUE_HINT, NotSettled
 from opkit.testing._gates import Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
 from opkit.testing._process import PERIODIC, RESYNCS, Process
@@ -401,7 +401,7 @@ class ReplicaGroup(Harness):
 
         Pauses and partitions that were given a duration must have ended too. Raises `NotSettled`, naming the
         outstanding work, if that takes more than `within` virtual seconds. Pass `allow_requeues` for a handler that
-        always returns `requeue_after`: its requeues then run for that time, and may stay scheduled.
+        always returns `requeue_after`: the requeues that are due in that time run, and later ones stay.
         """
         with self._running():
             pending_work = self._wait_until_idle(within, RESYNCS)
@@ -409,6 +409,8 @@ class ReplicaGroup(Harness):
                 pending_work = self._wait_until_idle(within, PERIODIC)
             if pending_work:
                 self._raise_errors()  # such as a failed startup, which is the better explanation
+                if not self._pending_work(PERIODIC):
+                    pending_work += f"; {REQUEUE_HINT}"
                 raise NotSettled(
                     f"the replicas did not become idle within {within:g} s of virtual time: {pending_work}"
                 )

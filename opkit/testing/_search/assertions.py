@@ -30,7 +30,7 @@ _COUNTS = re.compile(
     r"(call|await)_(count|args|args_list)|called|mock_calls|method_calls"
     r"|assert_(called|awaited|any|not|has)(_once)?(_with|_call|_await|_called|_awaited|_calls|_awaits)?"
 )
-_CALL_LISTS = frozenset({"call_args_list", "await_args_list", "mock_calls", "method_calls"})
+_CALL_LISTS = frozenset({"calls", "call_args_list", "await_args_list", "mock_calls", "method_calls"})
 # Logs, metrics and the fields that every write changes.
 _VOLATILE = re.compile(r"caplog|capsys|capfd|get_sample_value|resourceVersion|generation|\w+(Timestamp|TransitionTime)")
 # With more calls, the expected one need not be the only or the last.
@@ -46,13 +46,16 @@ class Assertion:
     """Describe what an assertion of the test is about."""
 
     def __init__(self, nodes: list[ast.AST]) -> None:
-        counts = [one for one in nodes if isinstance(one, ast.Attribute) and _COUNTS.fullmatch(one.attr)]
-        self.is_about_calls = bool(counts)
-        self._mocks = {ast.unparse(one.value) for one in counts if not one.attr.startswith("assert_any")}
+        of_mocks = [one for one in nodes if isinstance(one, ast.Attribute) and _COUNTS.fullmatch(one.attr)]
+        of_fakes = [one for one in nodes if isinstance(one, ast.Attribute | ast.Name) and _word(one) == "calls"]
+        self.is_about_calls = bool(of_mocks or of_fakes)
+        self._logs = {f"({ast.unparse(one.value)}).mock_calls" for one in of_mocks if "_any_" not in one.attr}
+        self._logs |= set(map(ast.unparse, of_fakes))
+        """The expressions that give the recorded calls, or their number."""
         measured = [one.args[0] for one in nodes if isinstance(one, ast.Call) and _word(one.func) == "len" and one.args]
-        self._reads_arguments = any(one.attr in _CALL_LISTS and one not in measured for one in counts)
+        self._reads_arguments = any(_word(one) in _CALL_LISTS and one not in measured for one in of_mocks + of_fakes)
         self._usual = 0
-        """The most distinct calls that the mocks have had when this assertion passed without a fault."""
+        """The most distinct calls that had been recorded when this assertion passed without a fault."""
         self._is_volatile = any(_VOLATILE.fullmatch(_word(one)) for one in nodes)
 
     def note_success(self, frame: FrameType) -> None:
@@ -68,8 +71,8 @@ class Assertion:
         return True
 
     def _distinct_calls(self, frame: FrameType) -> int:
-        mocks = [eval(one, frame.f_globals, frame.f_locals) for one in self._mocks]
-        calls = [list(mock.mock_calls) for mock in mocks]
+        logs = [eval(one, frame.f_globals, frame.f_locals) for one in self._logs]
+        calls = [list(log) if isinstance(log, list) else [log] * bool(log) for log in logs]
         return sum(call not in some[:index] for some in calls for index, call in enumerate(some))
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import collections
 import contextlib
 import copy
+import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, TypeVar
 
@@ -17,11 +18,11 @@ from opkit.testing._failures import NotSettled
 from opkit.testing._process import Process
 from opkit.testing._recorder import describe_call
 from opkit.testing._references import endpoint_of
-from opkit.testing._search.expectations import Comparison, Expectations
+from opkit.testing._search.expectations import Comparison, Expectations, has_swapped_values
 from opkit.testing._search.faults import Fault, Outage
 from opkit.testing._search.recording import Step
 from opkit.testing._search.requests import Interference, Request
-from opkit.testing._search.state import MISSING, Difference, Key, State
+from opkit.testing._search.state import MISSING, Difference, Key, Path, State
 from opkit.testing._search.traced import TracedInjector
 
 T = TypeVar("T")
@@ -31,6 +32,9 @@ AHEAD = "the test does not expect the operator to be further after an extra run"
 
 # How many more steps than without the fault a round may take, in a test that polls until a condition holds.
 _EXTRA_STEPS = 200
+
+# How often a write may repeat before a watch catches up. The child of a deleted owner is recreated until it does.
+_LOOPS = 5
 
 
 class _Watches(faults.FaultPlan):
@@ -79,6 +83,8 @@ class AttemptInjector(TracedInjector):
         self._first_version, self._first_kinds = self.store.version, {kind.key for kind in self.store.kinds()}
         self._hit: list[int] = []
         """The indexes of the handler calls that were running when a request failed."""
+        self._counters: set[tuple[Key, Path]] = set()
+        """The fields that count the states which the operator has seen, and so stay behind after an outage."""
         self._existed: set[Key] = set()
         self._own: set[Key] = set()
         # kopf stores what a handler returns in the status, and does not call these after every change.
@@ -90,9 +96,13 @@ class AttemptInjector(TracedInjector):
     def _intercept(self, request: Request, name: str, where: str) -> Interference | None:
         fault = self.fault
         if isinstance(fault, Outage):
+            if request.is_write and self._faults.held and self._count((self._now(), request.describe(True))) > _LOOPS:
+                self._faults.release()
             return self._stale_list(request) if not where and current_run.get() is None else None
         if fault.point.name != name:
             return None
+        if request.is_write and fault.effect in ("kill-before", "500", "conflict"):
+            self._recorder.mark_failed(request.resource.plural)
         self._note_fault()
         match fault.effect:
             case "kill-before":
@@ -127,9 +137,7 @@ class AttemptInjector(TracedInjector):
     def _freeze(self) -> None:
         self._current.freeze()
         self._killed.append(self._current)
-        for call in self._recorder.calls:
-            if call.outcome is None:
-                call.outcome = Outcome.CANCELLED
+        self._recorder.end_calls()
 
     def _start_again(self) -> None:
         self._recorder.note("restart", "a new process starts")
@@ -143,10 +151,13 @@ class AttemptInjector(TracedInjector):
             return
         current, errors, resume = self._current, len(self._task_errors), self._current.suspend()
         self._process = self._killed.pop()
+        level = logging.root.manager.disable
+        logging.disable()
         try:
             with contextlib.suppress(Exception), self._running() as process:
                 process.kill()
         finally:
+            logging.disable(level)
             self._process = current
             del self._task_errors[errors:]
             resume()
@@ -236,6 +247,7 @@ class AttemptInjector(TracedInjector):
     def _end_outage(self, outage: Outage) -> None:
         self.is_behind = False
         if not outage.is_down:
+            self._recorder.note("watch", "still behind, while each object is reconciled once more")
             self._reconcile_all()
             self._recorder.note("watch", "the delayed events arrive")
         elif self._process is not None:
@@ -258,16 +270,21 @@ class AttemptInjector(TracedInjector):
             pytest.skip("a mock has run out of values in its side_effect")
         self._hit = []
         self.comparison = self._compare()
-        wrong, fault = self.comparison.wrong, self.fault
-        has_missed = wrong and isinstance(fault, Outage) and fault.first < fault.last == self.position[0]
-        if has_missed and self._expectations.depends_on_intermediate_state(self.position, wrong, self._between):
-            pytest.skip(NEEDS_OPERATOR)
+        fault, expected = self.fault, self._expectations
+        if has_swapped_values(self.comparison.wrong):
+            pytest.skip("the result depends on the order in which the objects are handled")
+        if self.comparison.wrong and isinstance(fault, Outage) and fault.first < fault.last == self.position[0]:
+            self._counters |= expected.counters(self.position, self.comparison.wrong)
+            self.comparison = self._compare()
+            if expected.depends_on_intermediate_state(self.position, self.comparison.wrong, self._between):
+                pytest.skip(NEEDS_OPERATOR)
+        wrong = self.comparison.wrong
         stuck = self._extra_work(step).keys() - {"waiting"}
         if not self.unrecovered and (stuck or any(not one.path for one in wrong)):
             self.unrecovered = self.describe(wrong) + ([self._describe_stuck()] if stuck else [])
 
     def _compare(self) -> Comparison:
-        return self._expectations.compare(self.position, self._state(), self._optional_results)
+        return self._expectations.compare(self.position, self._state(), self._optional_results, self._counters)
 
     def _extra_work(self, step: Step) -> collections.Counter[str]:
         return self._work() - step.work

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import collections
 import dataclasses
+import re
 from collections.abc import Collection, Sequence
 
 from opkit.testing._search.recording import Recording, Step
-from opkit.testing._search.state import MISSING, Difference, RandomValues, State, differences, value_at
+from opkit.testing._search.state import MISSING, Difference, Key, Path, RandomValues, State, differences, value_at
 from opkit.testing._search.traced import Position
 
 
@@ -35,10 +37,13 @@ class Expectations:
     def differences(self, wanted: State, found: State) -> list[Difference]:
         return differences(self.random.masked(wanted), self.random.masked(found))
 
-    def compare(self, position: Position, state: State, optional_results: Collection[str]) -> Comparison:
+    def compare(
+        self, position: Position, state: State, optional_results: Collection[str], ignored: Collection[tuple[Key, Path]]
+    ) -> Comparison:
         """Compare the state after a step. `optional_results` are status fields that need not be written."""
-        step = self.step_at(position)
-        if step is None or not (found := self.differences(step.state, state)):
+        if (step := self.step_at(position)) is None:
+            return Comparison()
+        if not (found := [one for one in self.differences(step.state, state) if (one.key, one.path) not in ignored]):
             return Comparison()
         rest = self._not_in(found, step.later)
         rest = [one for one in rest if one.path[:1] != ("status",) or one.path[1] not in optional_results]
@@ -57,17 +62,37 @@ class Expectations:
         masked = [self.random.masked(state) for state in states]
         return [one for one in found if all(value_at(state, one.key, one.path) != one.found for state in masked)]
 
+    def _changes_of(self, number: int) -> list[Difference]:
+        """Return what the test has changed in a round, with `wanted` as the old value and `found` as the new one."""
+        rounds = self.recording.rounds
+        return self.differences(rounds[number - 1].steps[-1].state if number else {}, rounds[number].changed)
+
+    def counters(self, position: Position, wrong: Sequence[Difference]) -> set[tuple[Key, Path]]:
+        """Return the fields that are one behind after a missed state, such as a revision or a fake's sequential ID."""
+        between = self.random.masked(self.recording.rounds[position[0] - 1].steps[-1].state)
+        edits = [(str(one.wanted), str(one.found)) for one in self._changes_of(position[0]) if one.path]
+        return {
+            (one.key, one.path)
+            for one in wrong
+            if one.found == value_at(between, one.key, one.path)
+            and _is_next(one.found, one.wanted)
+            and not any(old in str(one.found) and new in str(one.wanted) for old, new in edits)
+        }
+
     def depends_on_intermediate_state(self, position: Position, wrong: Sequence[Difference], between: State) -> bool:
         """
         Return whether a correct operator differs like this, after it has missed the state between two rounds.
 
         `between` is the attempt's state at that time. The result for that state can remain if it is written only once,
-        or if the second round stops the operator from acting, as a pause, an invalid spec or a deletion does.
+        if it is kept as history, or if the second round stops the operator, as a pause or an invalid spec does.
         """
         first, second = self.recording.rounds[position[0] - 1 : position[0] + 1]
         step = self.step_at(position)
-        assert step is not None
+        if step is None or not wrong:
+            return False
         result, missed = self.random.masked(first.steps[-1].state), self.random.masked(between)
+        if all(_lacks_only(one, value_at(result, one.key, one.path)) for one in wrong):
+            return True
         remains = [
             one
             for one in wrong
@@ -78,9 +103,13 @@ class Expectations:
                 return True  # written only once, but for the newer state
         if len(remains) < len(wrong):
             return False
+        is_leftover = any(one.wanted is MISSING for one in remains)
         if deleted := [one.deletes for one in second.changes if one.deletes is not None]:
-            is_leftover = any(one.wanted is MISSING for one in remains)
             return not is_leftover or any(key in step.state for key in deleted)
+        earlier, later = ({(one.key, one.path) for one in self._changes_of(position[0] - back)} for back in (1, 0))
+        is_replaced = any(path for _, path in earlier & later)
+        if is_leftover and is_replaced and all(call.outcome == "success" for call in second.calls):
+            return False  # the operator cleans up only in a state that it can miss
         reaction = self.differences(second.changed, step.state)
         has_acted = any(one.path[:1] not in (("status",), ("metadata",)) for one in reaction)
         # What the operator does on a schedule is not made up for.
@@ -88,3 +117,34 @@ class Expectations:
             call.at > first.calls[0].at for call in first.calls
         )
         return has_waited or not has_acted
+
+
+def has_swapped_values(wrong: Sequence[Difference]) -> bool:
+    """Return whether objects have each other's values, as when a fake numbers them in the order of its calls."""
+    fields = collections.defaultdict(list)
+    for one in wrong:
+        fields[one.key.kind, one.path].append(one)
+    return any(
+        path and sorted(repr(one.wanted) for one in some) == sorted(repr(one.found) for one in some)
+        for (_, path), some in fields.items()
+    )
+
+
+def _is_next(value: object, following: object) -> bool:
+    """Return whether two values are equal but for their last number, which the second has incremented."""
+    match = re.fullmatch(r"(.*?)(\d+)(\D*)", str(value))
+    if match is None:
+        return False
+    return str(following) == f"{match[1]}{int(match[2]) + 1:0{len(match[2])}}{match[3]}"
+
+
+def _lacks_only(difference: Difference, earlier: object) -> bool:
+    """Return whether a list lacks only items that an earlier state has added to it."""
+    wanted, found = difference.wanted, difference.found
+    if not (isinstance(wanted, list) and isinstance(found, list) and isinstance(earlier, list)):
+        return False
+    return (
+        len(found) < len(wanted)
+        and all(item in wanted for item in found)
+        and all(item in found or item in earlier for item in wanted)
+    )

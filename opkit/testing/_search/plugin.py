@@ -8,10 +8,14 @@ pytest-rerunfailures does.
 from __future__ import annotations
 
 import ast
+import contextlib
 import dataclasses
+import re
+import signal
+import threading
 import zlib
 from collections.abc import Collection, Generator, Iterator
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import pytest
@@ -26,6 +30,8 @@ DEFAULT_LIMIT = 1000
 
 # The further failed attempts, and the further problems of the first one, that a report lists.
 _LISTED = 8
+
+_PATH = re.compile(r"[^.*\[][^*\[]*")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -44,13 +50,19 @@ class Options:
         paths = [ignore] if isinstance(ignore, str) else ignore
         if given or (marker is not None and marker.args):
             problem = "takes only the keywords ignore and limit"
-        elif not isinstance(paths, Collection) or not all(isinstance(path, str) and path for path in paths):
-            problem = f'needs field paths, as in ignore=["data.password"], not {ignore!r}'
+        elif not isinstance(paths, Collection) or not all(
+            isinstance(one, str) and _PATH.fullmatch(one) for one in paths
+        ):
+            problem = f'needs paths without wildcards or indexes, as in ignore=["data.password"], not {ignore!r}'
         elif type(limit) is not int or limit < 0:
             problem = f"needs a number of attempts, as in limit=2000, not {limit!r}"
         else:
             return cls(tuple(paths), limit)
         raise pytest.UsageError(f"{item.nodeid}: the marker opkit_faults {problem}")
+
+
+class _Found(AssertionError):
+    """Fail a test with the report of a search."""
 
 
 def _test_id(item: pytest.Item) -> str:
@@ -69,13 +81,13 @@ class FaultSearchPlugin:
         self._run: Run | None = None
         self._sections: list[tuple[str, str]] = []
         """The captured output of the last run."""
-        self._is_quiet = self._is_finishing = False
+        self._is_rerun = self._is_finishing = False
         if (replay := config.getoption("--opkit-replay")) is not None:
             wanted, _, self._only = replay.partition(":")
-            if not any(_test_id(item) == wanted for item in items):
+            if not self._only or not any(_test_id(item) == wanted for item in items):
                 raise pytest.UsageError(
-                    f"--opkit-replay={replay} belongs to none of the collected tests; copy the option from the report, "
-                    "and collect the same test file"
+                    f"--opkit-replay={replay} belongs to none of the collected tests; copy the options from the "
+                    "report, and omit those that select other tests or seeds, such as -k and --opkit-interleavings"
                 )
             config.hook.pytest_deselected(items=[item for item in items if _test_id(item) != wanted])
             items[:] = [item for item in items if _test_id(item) == wanted]
@@ -113,22 +125,24 @@ class FaultSearchPlugin:
 
         def call() -> None:
             try:
+                if not _uses_injector(item):
+                    raise NotSearched("it does not use event_injector")
                 with assertions.guarded(item.module, search.judge):
-                    result = search.search(DEFAULT_LIMIT if self._only else options.limit, self._only)
+                    result = search.search(options.limit, self._only)
             except NotSearched as reason:
-                summary["obstacle"] = str(reason) if _uses_injector(item) else "it does not use event_injector"
+                summary["obstacle"] = str(reason)
                 return
             summary.update(attempts=result.attempts, failed=len(result.findings), beyond_limit=result.beyond_limit)
             summary["skipped"] = dict(result.skipped)
-            if self._only is not None and not result.attempts:
-                pytest.fail(f"this test has no attempt {self._only} any more; run it with --opkit-faults", False)
             if result.findings:
-                pytest.fail(_report(item, result), pytrace=False)
+                raise _Found(_report(item, result))
 
         info = pytest.CallInfo.from_call(call, "call", reraise=(pytest.exit.Exception, KeyboardInterrupt))
         if info.excinfo is not None:
             report = item.ihook.pytest_runtest_makereport(item=item, call=info)
             report.sections = self._sections if self._only is not None else []
+            if report.failed and isinstance(info.excinfo.value, _Found):
+                report.longrepr = str(info.excinfo.value)
         report.duration += 0 if info.excinfo is not None else info.duration
         vars(report)["opkit_faults"] = summary  # pytest-xdist passes it to the main process
         return report
@@ -137,7 +151,8 @@ class FaultSearchPlugin:
         """Run a test, and tear down only its own fixtures."""
         self._run, item.stash[self._injector] = run, run.make
         try:
-            return runtestprotocol(item, log=False, nextitem=item.parent)  # type: ignore[arg-type]
+            with _interruptible():
+                return runtestprotocol(item, log=False, nextitem=item.parent)  # type: ignore[arg-type]
         finally:
             self._run = None
             del item.stash[self._injector]
@@ -148,11 +163,11 @@ class FaultSearchPlugin:
         item._report_sections, item.user_properties = [], []
         if item.cls is not None and vars(item).pop("_instance", None) is not None:
             item._obj = None  # a new instance of the class
-        self._is_quiet = True
+        self._is_rerun = True
         try:
             self._sections = self._execute(item, run)[-1].sections
         finally:
-            self._is_quiet = False
+            self._is_rerun = False
             item._report_sections, item.user_properties = sections, properties
 
     @pytest.hookimpl(tryfirst=True, specname="pytest_runtest_setup")
@@ -169,7 +184,10 @@ class FaultSearchPlugin:
             raise
 
     @pytest.hookimpl(wrapper=True, trylast=True)
-    def pytest_runtest_call(self) -> Generator[None]:
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None]:
+        if self._is_rerun and "subtests" in (fixtures := getattr(item, "funcargs", {})):
+            # The real fixture would report each attempt's subtests.
+            fixtures["subtests"] = SimpleNamespace(test=lambda *_, **__: contextlib.nullcontext())
         try:
             return (yield)
         finally:
@@ -182,7 +200,8 @@ class FaultSearchPlugin:
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_makereport(self, call: pytest.CallInfo[None]) -> Generator[None, Any, Any]:
         self._keep_error(call)
-        if self._is_quiet and call.excinfo is not None:
+        is_replay = self._only is not None and self._run is not None and self._run.repeats_finding
+        if self._is_rerun and not is_replay and call.excinfo is not None:
             # pytest would format the traceback and start the debugger, even for an error that is no finding.
             call.excinfo = pytest.CallInfo.from_call(pytest.skip, call.when).excinfo
         report = yield
@@ -192,6 +211,27 @@ class FaultSearchPlugin:
     def _keep_error(self, call: pytest.CallInfo[None]) -> None:
         if self._run is not None and self._run.error is None and call.excinfo is not None:
             self._run.error = call.excinfo.value
+
+
+@contextlib.contextmanager
+def _interruptible() -> Iterator[None]:
+    """Raise `KeyboardInterrupt` after a block in which Ctrl-C may only have failed a handler's run."""
+    before, signals = signal.getsignal(signal.SIGINT), []
+    if threading.current_thread() is not threading.main_thread() or before is not signal.default_int_handler:
+        yield
+        return
+
+    def interrupt(number: int, _frame: object) -> None:
+        signals.append(number)
+        raise KeyboardInterrupt
+
+    signal.signal(signal.SIGINT, interrupt)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)
+    if signals:
+        raise KeyboardInterrupt
 
 
 def _uses_injector(item: pytest.Item) -> bool:

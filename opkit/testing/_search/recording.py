@@ -9,8 +9,6 @@ import dataclasses
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, TypeVar
 
-import pytest
-
 from opkit._core.reconcile.report import Call
 from opkit._runtime.handlers.run import current_run
 from opkit.testing._callers import caller, location
@@ -22,7 +20,12 @@ from opkit.testing._search.traced import Position, TracedInjector
 
 T = TypeVar("T")
 
-_OWN_FAULT = "it has a fault of its own"
+_OWN_FAULTS = {
+    "fault": "fail(), watch() or a webhook fault",
+    "restart": "restart()",
+    "leadership": "a change of leadership",
+    "injected": "inject()",
+}
 _VERBS = {"add": "creates", "apply": "applies", "delete": "deletes", "modify_status": "changes the status of"}
 
 # The handler calls for which a look ahead lets time pass.
@@ -196,27 +199,27 @@ class RecordingInjector(TracedInjector):
 
     @contextlib.contextmanager
     def burst(self) -> Iterator[None]:
-        self.recording.obstacle = _OWN_FAULT
+        self.recording.obstacle = "it has a fault of its own: burst()"
         with super().burst():
             yield
 
     @contextlib.contextmanager
     def hold(self, handler: str) -> Iterator[None]:
-        self.recording.obstacle = _OWN_FAULT
+        self.recording.obstacle = "it has a fault of its own: hold()"
         with super().hold(handler):
             yield
 
     def end_tracing(self) -> None:
         super().end_tracing()
-        if any(one.kind in ("fault", "restart", "leadership", "injected") for one in self._recorder.moments):
-            self.recording.obstacle = _OWN_FAULT
+        if own := [_OWN_FAULTS[one.kind] for one in self._recorder.moments if one.kind in _OWN_FAULTS]:
+            self.recording.obstacle = f"it has a fault of its own: {own[0]}"
         if self._remote_hosts:
             self.recording.obstacle = f"its handlers connect to {min(self._remote_hosts)}; mock that service"
 
 
 class LookAheadInjector(TracedInjector):
     """
-    Run a test up to one step, and record where the operator goes from there if it is called more often.
+    Record where the operator goes after one step of a test, if it is called more often.
 
     A fault causes more calls, so these states are no findings.
     """
@@ -241,7 +244,7 @@ class LookAheadInjector(TracedInjector):
         self._result.later = states[1:]
         self._result.resynced = self._twice(self._reconcile_all)
         self._result.restarted = self._twice(self.restart) if self._plan.kopf_handlers else []
-        pytest.skip("the look ahead is complete")
+        return result  # the test may still have to clean up its fakes
 
     def _twice(self, cause_calls: Callable[[], None]) -> list[State]:
         """Return the states after causing more handler calls twice, unless these fail or change nothing."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar
@@ -90,10 +91,9 @@ class InterceptedConnection(ProcessConnection):
     ) -> Any:
         self.check()
         disturbed = self._disturbed(Request(verb, resource, subresource, sent), request)
-        try:
+        with contextlib.suppress(_Killed):
             return await super()._request(verb, resource, subresource, disturbed)
-        except _Killed:
-            await asyncio.get_running_loop().create_future()
+        return await asyncio.get_running_loop().create_future()
 
     def request_now(
         self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], T], *, sent: Sent

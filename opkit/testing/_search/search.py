@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import collections
+import contextlib
+import copy
 import dataclasses
 import functools
 import traceback
@@ -28,6 +30,9 @@ _BEFORE, _AFTER = 30, 30
 # The further runs without faults that check whether a difference is random.
 _CONFIRMATIONS = 3
 
+# Seconds by which a run's clock is ahead, so that its times differ in both minutes and seconds.
+_DELAY = 61
+
 
 class NotSearched(Exception):
     """Report why no fault is injected into a test."""
@@ -42,6 +47,7 @@ class Run:
         self.error: BaseException | None = None
         self.is_confirmed = False
         """Whether an assertion has failed that more calls can't explain."""
+        self.repeats_finding = False
         self._kind, self._tracing, self._kept = kind, tracing, kept
 
     def make(self, code: HandlerModules, *args: Any, **options: Any) -> TracedInjector:
@@ -103,78 +109,106 @@ class Search:
         """The test's ordinary run, which must have passed before `search` is called."""
 
     def search(self, limit: int, only: str | None = None) -> Result:
-        """Try up to `limit` faults, or only the one with this name. Raises `NotSearched`."""
+        """Try up to `limit` faults, or only the one with this name if it still exists. Raises `NotSearched`."""
+        if not limit and only is None:
+            raise NotSearched("its marker has limit=0")
         recordings = self.first_run.recordings
         if obstacle := next((one.obstacle for one in recordings if one.obstacle), ""):
             raise NotSearched(obstacle)
         faults = [(number, fault) for number, one in enumerate(recordings) for fault in faults_of(one)]
         if not faults:
             raise NotSearched("it does not run an operator")
-        if only is not None:
-            faults = [one for one in faults if _name(*one) == only]
+        if named := [one for one in faults if _name(*one) == only]:
+            faults, limit = named, 1
         result = Result(beyond_limit=max(0, len(faults) - limit))
         self._expectations = [Expectations(one) for one in recordings]
-        if faults[:limit]:
-            self._repeat_without_faults()
-            for number, recording in enumerate(recordings):
-                for position, step in recording.steps():
-                    self._look_ahead(number, position, step)
+        for number, recording in enumerate(recordings):
+            for position, step in recording.steps():
+                self._look_ahead(number, position, step)
+        # This finds times in any format. A test that expects certain times can't be run at another one.
+        with contextlib.suppress(NotSearched):
+            self._repeat_without_faults(_DELAY)
+        self._repeat_without_faults()
+        is_clean = True
         for number, fault in faults[:limit]:
-            outcome = self._confirmed_attempt(number, fault)
+            outcome = self._attempt(number, fault)
             result.attempts += 1
+            try:
+                if isinstance(outcome, Finding) and self._is_new(outcome):
+                    outcome = self._attempt(number, fault, repeats_finding=True)
+                    if isinstance(outcome, Finding):
+                        self._confirmed.add(tuple(outcome.problems))
+            except NotSearched:
+                # What the fault has leaked, as into a module-scoped fake, makes all later runs fail.
+                if is_clean and isinstance(outcome, Finding):
+                    result.findings.append(outcome)
+                if not result.findings:
+                    raise
+                result.skipped["a failed attempt has left state behind"] += len(faults[result.attempts : limit])
+                result.attempts = len(faults[:limit])
+                break
+            is_clean = outcome is None
             if isinstance(outcome, str):
                 result.skipped[outcome] += 1
             elif outcome is not None:
                 result.findings.append(dataclasses.replace(outcome, details="") if result.findings else outcome)
         return result
 
-    def _run(self, number: int | None, kind: Callable[..., TracedInjector], salt: int = 0) -> Run:
+    def _run(
+        self,
+        number: int | None,
+        kind: Callable[..., TracedInjector],
+        salt: int = 0,
+        delay: float = 0,
+        repeats_finding: bool = False,
+    ) -> Run:
         """Run the test with one injector of this kind, or with all of them if `number` is `None`."""
         self._current = run = Run(
-            lambda one: kind if number in (None, one) else TracedInjector, Tracing(self._ignore, salt), self._kept
+            lambda one: kind if number in (None, one) else TracedInjector,
+            Tracing(self._ignore, salt, delay),
+            self._kept,
         )
+        run.repeats_finding = repeats_finding
         self._execute(run)
         self._current = None
         clear_type_caches()
         return run
 
-    def _repeat_without_faults(self) -> None:
+    def _repeat_without_faults(self, delay: float = 0) -> None:
         """Check that the test is repeatable, and learn which of its values are random."""
         self._salt += 1
-        run = self._run(None, RecordingInjector, self._salt)
+        run = self._run(None, RecordingInjector, self._salt, delay)
         if run.error is not None:
             raise NotSearched(
                 f"it fails when it is repeated without a fault ({_failure(run.error)[0]}); reset its state in a fixture"
             )
         for expected, again in zip(self._expectations, run.recordings, strict=False):
             states = expected.recording.states(), again.states()
+            before = copy.deepcopy(expected.random)
             expected.random.learn(*states)
             if len(states[0]) != len(states[1]) or any(map(expected.differences, *states)):
+                expected.random = before
                 raise NotSearched("it takes another course each time, even without a fault")
 
     def _look_ahead(self, number: int, position: Position, step: Step) -> None:
         self._run(number, functools.partial(LookAheadInjector, stop=position, result=step))
         if step.ahead:  # these states may have random values of their own
             again = dataclasses.replace(step, later=[], resynced=[], restarted=[])
-            self._run(number, functools.partial(LookAheadInjector, stop=position, result=again), salt=1)
+            self._run(number, functools.partial(LookAheadInjector, stop=position, result=again), 1, _DELAY)
             self._expectations[number].random.learn(step.ahead, again.ahead)
 
-    def _confirmed_attempt(self, number: int, fault: Fault) -> Finding | str | None:
-        """Make an attempt. For a new problem, first rule out the time of day, chance, and state left by other runs."""
-        outcome = self._attempt(number, fault)
-        if isinstance(outcome, Finding) and (problems := tuple(outcome.problems)) not in self._confirmed:
-            for _ in range(1 if self._confirmed else _CONFIRMATIONS):
-                self._repeat_without_faults()
-            self._confirmed.add(problems)
-            return self._attempt(number, fault)
-        return outcome
+    def _is_new(self, finding: Finding) -> bool:
+        """Return whether a problem is new. If so, repeat the test to rule out the time of day, chance and old state."""
+        if tuple(finding.problems) in self._confirmed:
+            return False
+        for _ in range(1 if self._confirmed else _CONFIRMATIONS):
+            self._repeat_without_faults()
+        return True
 
-    def _attempt(self, number: int, fault: Fault) -> Finding | str | None:
+    def _attempt(self, number: int, fault: Fault, repeats_finding: bool = False) -> Finding | str | None:
         """Run the test with a fault. Return a finding, the reason why it can't be judged, or `None` if it passes."""
-        expectations = self._expectations[number]
-        run = self._run(
-            number, functools.partial(AttemptInjector, fault=fault, expectations=expectations, kept=self._kept)
-        )
+        kind = functools.partial(AttemptInjector, fault=fault, expectations=self._expectations[number], kept=self._kept)
+        run = self._run(number, kind, repeats_finding=repeats_finding)
         attempt, error = run.attempt, run.error
         if attempt is None or not attempt.has_injected:
             return "the operator did not repeat the request"
@@ -188,7 +222,10 @@ class Search:
         details = ""
         if error is not None:
             summary, details = _failure(error)
-            problems = [*problems, summary]
+            if not problems:
+                details += "A fault repeats calls. If this only checks a fake's record of them, name that `calls`.\n"
+            # A missing or extra object says more than the assertion, and that says more than a field.
+            problems = [*problems, summary] if attempt.unrecovered else [summary, *problems]
         elif not attempt.unrecovered and problems:
             paths = list(dict.fromkeys(".".join(one.path) for one in attempt.comparison.wrong))
             details = f"If such a difference is harmless, exclude it with opkit_faults(ignore={paths[:3]}).\n"
@@ -201,6 +238,8 @@ class Search:
         """Return whether the current run continues after an assertion."""
         run = self._current
         attempt = run.attempt if run is not None else None
+        if run is not None and any(isinstance(one, LookAheadInjector) for one in run.injectors):
+            return not any(one._is_busy_with for one in run.injectors)
         if attempt is None and not has_failed:
             assertion.note_success(frame)
         if run is None or attempt is None or not (has_failed and attempt.has_injected) or attempt._is_busy_with:
@@ -239,4 +278,6 @@ def _failure(error: BaseException) -> tuple[str, str]:
     if not frames:
         return first_line, message
     where = location(frames[-1].filename, frames[-1].lineno or 0)
+    if (statement := frames[-1].line or "").startswith("assert ") and isinstance(error, AssertionError):
+        first_line = statement  # the values follow in the details
     return f"{where} fails: {first_line}", "".join(traceback.format_list(frames)) + message

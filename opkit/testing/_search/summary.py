@@ -35,7 +35,7 @@ def write_summary(reporter: Any, searches: Mapping[str, Mapping[str, Any]]) -> N
             reporter.write_line(line, yellow=True)
     for reason, tests in obstacles.items():
         named = tests if reporter.verbosity > 0 else tests[:_NAMED]
-        reporter.write_line(f"not searched, because {reason}:", yellow=True)
+        reporter.write_line(f"not searched, because {reason}", yellow=True)
         for test in named:
             reporter.write_line(f"  {test}")
         if len(named) < len(tests):

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import collections
 import dataclasses
+import datetime
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
@@ -41,6 +42,8 @@ class Tracing:
     ignore: Collection[str]
     salt: int = 0
     """A number that selects the UIDs, generated names and resource versions."""
+    delay: float = 0
+    """The seconds by which the wall clock is set ahead."""
     is_rerun: bool = True
 
 
@@ -48,7 +51,7 @@ def _observed(method: Callable[..., T]) -> Any:
     """Pass the result of an injector's method through `_observe`."""
 
     def call(self: TracedInjector, *args: Any, **options: Any) -> T:
-        return self._observe_if_traced(method.__name__, lambda: method(self, *args, **options))
+        return self._observe_for_test(method.__name__, lambda: method(self, *args, **options))
 
     return call
 
@@ -60,6 +63,7 @@ class TracedInjector(FakeEventInjector):
         super().__init__(*args, **options)
         self._tracing = tracing
         self.store.version += 1000 * tracing.salt
+        self._start += datetime.timedelta(seconds=tracing.delay)
         self.position: Position = (0, 0)
         self._is_traced = True
         self._is_busy_with: str | None = None
@@ -157,8 +161,8 @@ class TracedInjector(FakeEventInjector):
         name = f"{request.verb}:{plural}{f'.{request.subresource}' if request.subresource else ''}"
         return self._intercept(request, f"{name}:{self._count(name)}", where)
 
-    def _observe_if_traced(self, method: str, call: Callable[[], T]) -> T:
-        if not self._is_traced or self._is_busy_with:
+    def _observe_for_test(self, method: str, call: Callable[[], T]) -> T:
+        if self._is_busy_with:
             return call()
         key = (self.position, method)
         return self._observe((key, self._count(key)), call)
@@ -174,14 +178,14 @@ class TracedInjector(FakeEventInjector):
 
     @property
     def now(self) -> float:
-        return self._observe_if_traced("now", self._now)
+        return self._observe_for_test("now", self._now)
 
     def list(self, resource: ResourceName, namespace: str | None = None) -> Sequence[Body]:
         def call() -> Sequence[Body]:
             return FakeEventInjector.list(self, resource, namespace)
 
         is_event = self._names.resource(resource).plural == "events"
-        return self._observe_if_traced("events", call) if is_event else call()
+        return self._observe_for_test("events", call) if is_event else call()
 
     def _state(self) -> State:
         if self._snapshot[0] != self.store.version:

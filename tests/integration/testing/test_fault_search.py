@@ -88,7 +88,7 @@ def test_the_replay_option_repeats_one_attempt_of_one_test(session, options):
     result.assert_outcomes(failed=1, deselected=1)
     result.stdout.fnmatch_lines(["killed after creating Secret db*", "1 attempt in 1 test: 1 failed, 0 skipped"])
     session(tests, *replay, fixed=True).assert_outcomes(passed=1, deselected=1)
-    session(tests, replay[0] + "0", *replay[1:]).stdout.fnmatch_lines(["this test has no attempt kill-after:*"])
+    session(tests, replay[0] + "0", *replay[1:]).stdout.fnmatch_lines(["11 attempts in 1 test: 4 failed*"])
     session(tests, "--opkit-replay=other").stderr.fnmatch_lines(["*belongs to none of the collected tests*"])
 
 
@@ -98,7 +98,9 @@ def test_the_limit_is_reported(session):
     result.stdout.fnmatch_lines(["2 attempts in 1 test*", "*test_it: the limit left out 9 of 11 attempts*limit=11*"])
 
 
-@pytest.mark.parametrize("arguments", ["3", "ignore=3", "ignore=[None]", "limit=-1", "limit='9'", "ignored=['a']"])
+@pytest.mark.parametrize(
+    "arguments", ["3", "ignore=3", "ignore=[None]", "ignore=['a.*']", "limit=-1", "limit='9'", "ignored=['a']"]
+)
 def test_invalid_arguments_are_rejected(session, arguments):
     result = session(marked(f"opkit_faults({arguments})"))
     assert result.ret == pytest.ExitCode.USAGE_ERROR
@@ -171,7 +173,7 @@ def test_each_attempt_gets_new_fixtures_but_shares_the_wider_ones(session):
 def test_a_test_that_can_not_be_searched_runs_once_and_is_named(session, line, reason):
     result = session(f"{marked()}        {line}\n    SEEN = []")
     result.assert_outcomes(passed=1)
-    result.stdout.fnmatch_lines([f"not searched, because {reason}:", "  test_it.py::test_it"])
+    result.stdout.fnmatch_lines([f"not searched, because {reason}*", "  test_it.py::test_it"])
 
 
 def test_a_test_that_fails_without_a_fault_is_reported_as_usual(session):
@@ -182,7 +184,7 @@ def test_a_test_that_fails_without_a_fault_is_reported_as_usual(session):
 
 
 def test_a_known_bug_can_be_an_expected_failure(session):
-    test = marked("opkit_faults\n    @pytest.mark.xfail(strict=True)")
+    test = marked("opkit_faults\n    @pytest.mark.xfail(strict=True, raises=AssertionError)")
     session(test).assert_outcomes(xfailed=1)
     session(test, fixed=True).assert_outcomes(failed=1)
 
@@ -231,3 +233,51 @@ def test_a_mock_that_is_never_called_is_a_finding(session):
 def test_the_second_injector_of_a_test_is_searched_too(session):
     result = session(f"{marked()}{BODY}", fixed=True)
     result.stdout.fnmatch_lines(["20 attempts in 1 test: 0 failed*"])
+
+
+def test_ctrl_c_in_a_handler_ends_the_session(session):
+    tests = """
+    import itertools, signal, opkit
+
+    calls = itertools.count()
+
+    def test_it(event_injector):
+        registry = opkit.Registry()
+
+        @opkit.reconcile("example.com", "v1", "things", registry=registry)
+        async def reconcile(patch):
+            if next(calls) == 6:
+                signal.raise_signal(signal.SIGINT)
+            patch.status["done"] = True
+
+        op = event_injector(registry)
+        op.add("things", "a")
+        op.drain()
+    """
+    with pytest.raises(KeyboardInterrupt):
+        session(tests, "--opkit-faults")
+
+
+def test_a_leak_into_a_wider_fake_is_reported_and_ends_the_search(session):
+    tests = """
+    import opkit
+
+    records = []
+
+    def test_it(event_injector):
+        registry = opkit.Registry()
+
+        @opkit.reconcile("example.com", "v1", "things", registry=registry)
+        async def reconcile(status, patch):
+            if not status:
+                records.append("record")
+            patch.status["done"] = True
+
+        op = event_injector(registry)
+        op.add("things", "a")
+        op.drain()
+        records.pop()
+        assert not records
+    """
+    result = session(tests, "--opkit-faults")
+    result.stdout.fnmatch_lines(["killed before writing the status*", "*has left state behind"])

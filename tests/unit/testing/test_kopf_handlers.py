@@ -564,3 +564,12 @@ def test_a_rejected_result_does_not_repeat_the_handler(event_injector, source):
     op.add("things", "a", spec={"n": 1})
     op.advance(3600)
     assert len(op.calls("created")) == 1
+
+
+@pytest.mark.rule("22.13")
+def test_handlers_run_after_a_lost_response_to_the_finalizer_patch(event_injector, source):
+    op = event_injector(source(LIFECYCLE))
+    op.fail("patch", "things").reply_lost()
+    thing = op.add("things", "a", spec={"n": 1})
+    op.settle()
+    assert op.get(thing).status["created"] == "done"

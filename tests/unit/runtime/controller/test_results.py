@@ -718,3 +718,23 @@ def test_the_metadata_of_a_patch_acts_as_a_dict():
     patch.metadata.labels |= {"a": "b"}
     patch.metadata.annotations = {"c": "d"}
     assert yaml.safe_load(yaml.safe_dump(patch.metadata)) == {"labels": {"a": "b"}, "annotations": {"c": "d"}}
+
+
+@pytest.mark.rule("6.6")
+@pytest.mark.parametrize("error_condition", [None, "Ready"])
+@pytest.mark.parametrize("status", [429, 500])
+def test_the_result_of_a_permanent_error_is_stored_before_giving_up(event_injector, error_condition, status):
+    registry = opkit.Registry()
+
+    @opkit.reconcile("example.com", "v1", "things", registry=registry, error_condition=error_condition)
+    def reconcile(patch):
+        if error_condition is None:
+            patch.status["phase"] = "Invalid"
+        raise opkit.PermanentError("the spec is invalid")
+
+    op = event_injector(registry)
+    op.fail("patch", "things", "status").times(2, status=status)
+    thing = op.add("things", "a")
+    op.settle()
+    assert op.get(thing).status.keys() == {"conditions" if error_condition else "phase"}
+    assert [one.trigger for one in op.scheduled()] == [{Trigger.RESYNC}]
