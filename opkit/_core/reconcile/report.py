@@ -138,14 +138,14 @@ class Report:
     """
     The record of the handler call, for observers. It is marked as failed if the server rejects the handler's patch.
     """
-    is_unsaved: bool = False
-    """Whether the handler failed, and the API server was unavailable for its patch or the error condition."""
     handler: str = ""
     duration: float = 0.0
     validation_error: str = ""
     """Why the object failed validation, if the `on_invalid` handler was called for that reason."""
     saw_conditions: bool = False
     """Whether the conditions that the handler set may depend on the stored ones."""
+    is_unsaved: bool = False
+    """Whether the handler failed, and the API server was unavailable for its patch or the error condition."""
 
     @property
     def requeue_after(self) -> float | None:

@@ -39,7 +39,7 @@ class Server(SimulatedCluster):
                 if self.ends_watches and isinstance(batch, list) and batch[0][0] != EventType.LISTED:
                     return
 
-    async def _request(self, verb, resource, subresource, request):
+    async def _request(self, verb, resource, subresource, request, **_):
         self.asked.append((self.now(), verb))
         return await super()._request(verb, resource, subresource, request)
 

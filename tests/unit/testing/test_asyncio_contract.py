@@ -23,7 +23,7 @@ USED = {
         "_thread_id",
         "_timer_handle_cancelled",
     },
-    "handle": {"_callback", "_cancelled", "_run"},
+    "handle": {"_callback", "_cancelled", "_context", "_run"},
     "timer": {"_cancelled", "_scheduled", "_when"},
 }
 

@@ -34,7 +34,7 @@ class Connection(ProcessConnection):
     async def _travel(self, fault):
         await asyncio.sleep(self.world.random.uniform(0.01, 0.03) + (1.5 if self.pod.has(fault) else 0))
 
-    async def _request(self, verb, resource, subresource, request):
+    async def _request(self, verb, resource, subresource, request, **_):
         self.check()
         pod, oracle = self.pod, self.world.oracle
         target = subresource or {"widgets": "owner", "leases": "lease", "events": "event"}.get(resource.plural, "child")
