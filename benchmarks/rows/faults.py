@@ -38,6 +38,7 @@ _readings: list[tuple[int, int, int]] = []
 
 async def measure(options: Options) -> Row:
     row = Row("faults", "the fault search over one test, with the start of pytest", _GOALS)
+    await asyncio.to_thread(_pytest, "--without-search")  # compiles the bytecode
     for _ in range(options.size(1, 3, options.rounds)):
         seconds, readings = await asyncio.to_thread(_pytest)
         row.add("opkit", "wall", "s", seconds)

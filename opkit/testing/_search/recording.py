@@ -9,6 +9,8 @@ import dataclasses
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, TypeVar
 
+import pytest
+
 from opkit._core.reconcile.report import Call
 from opkit._runtime.handlers.run import current_run
 from opkit.testing._callers import caller, location
@@ -224,11 +226,14 @@ class LookAheadInjector(TracedInjector):
     A fault causes more calls, so these states are no findings.
     """
 
-    def __init__(self, *args: Any, stop: Position, result: Step, **options: Any) -> None:
+    def __init__(self, *args: Any, stop: Position, result: Step, steps: int, **options: Any) -> None:
+        """Create the injector. `result` gets the states after the step `stop`, and the test has this many `steps`."""
         super().__init__(*args, **options)
-        self._stop_at, self._result = stop, result
+        self._stop_at, self._result, self._steps = stop, result, steps
 
     def _step(self, method: str, call: Callable[[], T]) -> T:
+        if self._count("steps") > self._steps:
+            pytest.skip("the test waits for a state that has passed")
         result = call()
         if self.position != self._stop_at:
             return result

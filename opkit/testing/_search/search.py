@@ -48,6 +48,7 @@ class Run:
         self.is_confirmed = False
         """Whether an assertion has failed that more calls can't explain."""
         self.repeats_finding = False
+        """Whether this run repeats an attempt that has just failed."""
         self._kind, self._tracing, self._kept = kind, tracing, kept
 
     def make(self, code: HandlerModules, *args: Any, **options: Any) -> TracedInjector:
@@ -191,11 +192,13 @@ class Search:
                 raise NotSearched("it takes another course each time, even without a fault")
 
     def _look_ahead(self, number: int, position: Position, step: Step) -> None:
-        self._run(number, functools.partial(LookAheadInjector, stop=position, result=step))
+        expectations = self._expectations[number]
+        kind = functools.partial(LookAheadInjector, stop=position, steps=len(list(expectations.recording.steps())))
+        self._run(number, functools.partial(kind, result=step))
         if step.ahead:  # these states may have random values of their own
             again = dataclasses.replace(step, later=[], resynced=[], restarted=[])
-            self._run(number, functools.partial(LookAheadInjector, stop=position, result=again), 1, _DELAY)
-            self._expectations[number].random.learn(step.ahead, again.ahead)
+            self._run(number, functools.partial(kind, result=again), salt=1, delay=_DELAY)
+            expectations.random.learn(step.ahead, again.ahead)
 
     def _is_new(self, finding: Finding) -> bool:
         """Return whether a problem is new. If so, repeat the test to rule out the time of day, chance and old state."""

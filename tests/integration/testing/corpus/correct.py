@@ -102,6 +102,18 @@ def test_phases_that_an_extra_run_advances(reconcile, start):
         op.advance(10)
 
 
+def test_a_test_that_waits_for_a_phase(reconcile, start):
+    @reconcile()
+    def handler(status, patch):
+        patch.status["step"] = min(status.get("step", 0) + 1, 5)
+        return opkit.success(requeue_after=10)
+
+    op, thing = start()
+    while op.get(thing).status["step"] != 3:
+        op.advance(5)
+    assert op.now == 20
+
+
 def test_a_handler_that_turns_errors_into_periodic_requeues(reconcile, start):
     cloud = FakeCloud()
 
