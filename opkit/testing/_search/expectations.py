@@ -7,9 +7,25 @@ import dataclasses
 import re
 from collections.abc import Collection, Sequence
 
-from opkit.testing._search.recording import Recording, Step
-from opkit.testing._search.state import MISSING, Difference, Key, Path, RandomValues, State, differences, value_at
+from opkit.testing._search.recording import Recording, Round, Step
+from opkit.testing._search.state import (
+    GENERATION,
+    MISSING,
+    Difference,
+    Key,
+    Path,
+    RandomValues,
+    State,
+    differences,
+    value_at,
+)
 from opkit.testing._search.traced import Position
+
+# The usual words with which a spec stops an operator, and with which a status rejects a spec.
+_PAUSE = re.compile("pause|suspend|hibernat", re.IGNORECASE)
+_REJECTION = re.compile(
+    "invalid|error|fail|refus|reject|denied|unsupported|cannot|can't|must|not ?allowed", re.IGNORECASE
+)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -79,6 +95,24 @@ class Expectations:
             and not any(old in str(one.found) and new in str(one.wanted) for old, new in edits)
         }
 
+    def _is_history(self, difference: Difference, number: int, between: State) -> bool:
+        """Return whether what is missing is a record of the state `between`, which the round `number` has replaced."""
+        key, path, wanted, found = difference
+        if path:
+            return _lacks_only(wanted, found, value_at(between, key, path))
+        if found is not MISSING or key not in between:
+            return False
+        edits = [one for one in self._changes_of(number) if one.path]
+        words = {one.wanted for one in edits if isinstance(one.wanted, str) and one.wanted}
+        text = " ".join([key.name, *map(str, between[key].values())])
+        if any(re.search(rf"(?<![a-z\d]){re.escape(word)}(?![a-z\d])", text) for word in words):
+            return True
+        # A number in the name may be the generation, unless it could also be the index of a replica.
+        generations = {between[one.key].get(GENERATION) for one in edits if one.key in between}
+        generations -= {one.wanted for one in edits if isinstance(one.wanted, int)}
+        prefix, _, suffix = key.name.rpartition("-")
+        return suffix in map(str, generations) and key._replace(name=f"{prefix}-0") not in between
+
     def depends_on_intermediate_state(self, position: Position, wrong: Sequence[Difference], between: State) -> bool:
         """
         Return whether a correct operator differs like this, after it has missed the state between two rounds.
@@ -91,7 +125,7 @@ class Expectations:
         if step is None or not wrong:
             return False
         result, missed = self.random.masked(first.steps[-1].state), self.random.masked(between)
-        if all(_lacks_only(one, value_at(result, one.key, one.path)) for one in wrong):
+        if all(self._is_history(one, position[0], result) for one in wrong):
             return True
         remains = [
             one
@@ -101,22 +135,35 @@ class Expectations:
         for one in remains:
             if MISSING not in (one.wanted, one.found) and one.found != value_at(missed, one.key, one.path):
                 return True  # written only once, but for the newer state
-        if len(remains) < len(wrong):
-            return False
-        is_leftover = any(one.wanted is MISSING for one in remains)
-        if deleted := [one.deletes for one in second.changes if one.deletes is not None]:
-            return not is_leftover or any(key in step.state for key in deleted)
-        earlier, later = ({(one.key, one.path) for one in self._changes_of(position[0] - back)} for back in (1, 0))
-        is_replaced = any(path for _, path in earlier & later)
-        if is_leftover and is_replaced and all(call.outcome == "success" for call in second.calls):
-            return False  # the operator cleans up only in a state that it can miss
         reaction = self.differences(second.changed, step.state)
-        has_acted = any(one.path[:1] not in (("status",), ("metadata",)) for one in reaction)
-        # What the operator does on a schedule is not made up for.
-        has_waited = any(one.method == "advance" for one in first.steps) and any(
-            call.at > first.calls[0].at for call in first.calls
-        )
-        return has_waited or not has_acted
+        if remains and _is_rejection(second, reaction):
+            return True
+        return len(remains) == len(wrong) and self._may_remain(position[0], remains, step, reaction)
+
+    def _may_remain(
+        self, number: int, remains: Sequence[Difference], step: Step, reaction: Sequence[Difference]
+    ) -> bool:
+        """Return whether the round `number` gives the operator a reason not to make up for the one before it."""
+        first, second = self.recording.rounds[number - 1 : number + 1]
+        if deleted := [one.deletes for one in second.changes if one.deletes is not None]:
+            return all(one.wanted is not MISSING for one in remains) or any(key in step.state for key in deleted)
+        edits = self._changes_of(number)
+        if any(_PAUSE.search(f"{one.path} {one.found}") for one in edits):
+            return True
+        if any(one.method == "advance" for one in first.steps) and len({call.at for call in first.calls}) > 1:
+            return True  # the work of a schedule
+        earlier = {(one.key, one.path) for one in self._changes_of(number - 1)}
+        if second.calls and any(one.path and (one.key, one.path) in earlier for one in edits):
+            return False  # the operator acts only on a value that it can miss
+        return all(one.path[:1] in (("status",), ("metadata",)) for one in reaction)
+
+
+def _is_rejection(changes: Round, reaction: Sequence[Difference]) -> bool:
+    """Return whether the operator has rejected a round's changes, by failing or in a status."""
+    if changes.calls and changes.calls[-1].outcome == "failure":
+        return True
+    written = (one for one in reaction if one.path[:1] == ("status",) and one.found not in (MISSING, "", False))
+    return any(_REJECTION.search(f"{one.path[-1]} {one.found}") for one in written)
 
 
 def has_swapped_values(wrong: Sequence[Difference]) -> bool:
@@ -138,9 +185,8 @@ def _is_next(value: object, following: object) -> bool:
     return str(following) == f"{match[1]}{int(match[2]) + 1:0{len(match[2])}}{match[3]}"
 
 
-def _lacks_only(difference: Difference, earlier: object) -> bool:
+def _lacks_only(wanted: object, found: object, earlier: object) -> bool:
     """Return whether a list lacks only items that an earlier state has added to it."""
-    wanted, found = difference.wanted, difference.found
     if not (isinstance(wanted, list) and isinstance(found, list) and isinstance(earlier, list)):
         return False
     return (

@@ -23,7 +23,7 @@ _BOOKKEEPING = re.compile(
     r"metadata\.(name|namespace|uid|resourceVersion|creationTimestamp)$|status\.kopf\."
     r"|metadata\.annotations\.(kopf\.|deprecated\.daemonset\.|.*/(last-handled-configuration|touch-dummy|kopf-managed)$)"
 )
-_GENERATION = ("metadata", "generation")
+GENERATION = ("metadata", "generation")
 _GENERATE_NAME = ("metadata", "generateName")
 
 _shown = reprlib.Repr()
@@ -121,7 +121,7 @@ def differences(wanted: State, found: State) -> list[Difference]:
         one, other = wanted[key], found[key]
         if one != other:
             # More writes give a higher generation.
-            counters = () if one.get(_GENERATION) == other.get(_GENERATION) else ("generation", "observedGeneration")
+            counters = () if one.get(GENERATION) == other.get(GENERATION) else ("generation", "observedGeneration")
             result += [
                 Difference(key, path, one.get(path, MISSING), other.get(path, MISSING))
                 for path in sorted(one.keys() | other.keys())

@@ -25,6 +25,8 @@ REPORTS = {
     },
     "unobserved": {
         "scale_down": "down while the test changes Ring kv .* and changes Ring kv .*: Pod kv-2 is never deleted",
+        "transient_phase": "down while .*: ConfigMap report-started is never created",
+        "last_replica": "down while .*: ConfigMap kv-2 is never created",
         "delete_handler": "down while the test deletes",
         "global": "down while the test changes Route shop",
         "kopf_update": "down while the test creates Shop books .* and changes",

@@ -197,6 +197,25 @@ def test_unobserved_pod_phase(event_injector, variant):
     assert op.get(task).status["phase"] == "Complete"
 
 
+def test_unobserved_transient_phase(event_injector, variant):
+    op = event_injector("unobserved_transient_phase.py")
+    task = op.add("tasks", "report", spec={"phase": "Queued"})
+    op.drain()
+    for phase in ("Running", "Done"):
+        op.modify(task, {"spec": {"phase": phase}})
+        op.drain()
+
+
+def test_unobserved_last_replica(event_injector, variant):
+    op = event_injector("unobserved_last_replica.py")
+    ring = op.add("rings", "kv", spec={"members": 2})
+    op.drain()
+    for members in (3, 4):
+        op.modify(ring, {"spec": {"members": members}})
+        op.drain()
+    assert op.get(ring).status["members"] == 4
+
+
 def test_unobserved_kopf_update(event_injector, variant):
     op = event_injector("unobserved_kopf_update.py")
     shop = op.add("shops", "books", spec={"image": "shop:1"})

@@ -8,6 +8,7 @@ import itertools
 import secrets
 import time
 import uuid
+import zlib
 
 import pytest
 from manifests import config_map, deployment
@@ -158,6 +159,24 @@ def test_the_last_change_stops_the_operator(reconcile, start, last):
     assert op.get("configmaps", "a")["data"] == {"size": "2"}
 
 
+@pytest.mark.parametrize("last", [{"version": 1}, {"suspended": True}])
+def test_a_refused_downgrade_and_a_suspension(reconcile, start, last):
+    @reconcile()
+    def handler(spec, cluster, patch):
+        current = cluster.get("configmaps", "a", missing_ok=True)
+        if spec.get("suspended"):
+            cluster.apply(config_map("suspension"))
+        elif current and int(current["data"]["version"]) > spec["version"]:
+            patch.status["reason"] = "DowngradeRefused"
+        else:
+            cluster.apply(config_map("a", version=str(spec["version"])))
+
+    op, thing = start(version=1)
+    change(op, thing, version=2)
+    change(op, thing, **last)
+    assert op.get("configmaps", "a")["data"] == {"version": "2"}
+
+
 def test_a_create_only_child_keeps_the_first_spec(reconcile, start):
     @reconcile(owns=["configmaps"])
     def handler(spec, cluster):
@@ -178,6 +197,19 @@ def test_a_history_and_a_revision_counter(reconcile, start):
     op, thing = start(image="old")
     change(op, thing, image="new")
     assert op.get(thing).status["history"] == ["old", "new"]
+
+
+@pytest.mark.parametrize("name", ["revision-{generation}", "revision-{image}", "revision-{checksum}"])
+def test_an_object_for_each_revision(reconcile, start, name):
+    @reconcile()
+    def handler(meta, spec, cluster):
+        image = spec["image"]
+        names = {"generation": meta["generation"], "image": image, "checksum": zlib.crc32(image.encode())}
+        cluster.apply(config_map(name.format(**names), **(spec if "checksum" in name else {})))
+
+    op, thing = start(image="old")
+    change(op, thing, image="new")
+    assert len(op.list("configmaps")) == 2
 
 
 def test_sequential_ids_of_several_objects(event_injector, registry, reconcile):
