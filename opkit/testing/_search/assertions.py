@@ -49,8 +49,8 @@ class Assertion:
         of_mocks = [one for one in nodes if isinstance(one, ast.Attribute) and _COUNTS.fullmatch(one.attr)]
         of_fakes = [one for one in nodes if isinstance(one, ast.Attribute | ast.Name) and _word(one) == "calls"]
         self.is_about_calls = bool(of_mocks or of_fakes)
-        self._logs = {f"({ast.unparse(one.value)}).mock_calls" for one in of_mocks if "_any_" not in one.attr}
-        self._logs |= set(map(ast.unparse, of_fakes))
+        of_calls = [ast.Attribute(one.value, "mock_calls") for one in of_mocks if "_any_" not in one.attr]
+        self._logs = list({ast.unparse(one): one for one in of_calls + of_fakes}.values())
         """The expressions that give the recorded calls, or their number."""
         measured = [one.args[0] for one in nodes if isinstance(one, ast.Call) and _word(one.func) == "len" and one.args]
         self._reads_arguments = any(_word(one) in _CALL_LISTS and one not in measured for one in of_mocks + of_fakes)
@@ -71,7 +71,7 @@ class Assertion:
         return True
 
     def _distinct_calls(self, frame: FrameType) -> int:
-        logs = [eval(one, frame.f_globals, frame.f_locals) for one in self._logs]
+        logs = [_look_up(one, frame) for one in self._logs]
         calls = [list(log) if isinstance(log, list) else [log] * bool(log) for log in logs]
         return sum(call not in some[:index] for some in calls for index, call in enumerate(some))
 
@@ -82,6 +82,17 @@ Judge = Callable[[Assertion, bool, FrameType], bool]
 
 def _word(node: ast.AST) -> str:
     return str(getattr(node, "attr", None) or getattr(node, "id", None) or getattr(node, "value", ""))
+
+
+def _look_up(node: ast.AST, frame: FrameType) -> Any:
+    """Return the value of a variable, attribute or item. A call raises `ValueError`, since it may have effects."""
+    if isinstance(node, ast.Name):
+        return (frame.f_locals if node.id in frame.f_locals else frame.f_globals)[node.id]
+    if isinstance(node, ast.Attribute):
+        return getattr(_look_up(node.value, frame), node.attr)
+    if isinstance(node, ast.Subscript):
+        return _look_up(node.value, frame)[_look_up(node.slice, frame)]
+    return ast.literal_eval(ast.unparse(node))
 
 
 class _Guard:

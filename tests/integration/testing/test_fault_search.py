@@ -1,6 +1,7 @@
 """Test how the fault search works with pytest: its options, its reports, and the fixtures of its attempts."""
 
 import re
+import signal
 
 import pytest
 
@@ -235,7 +236,30 @@ def test_the_second_injector_of_a_test_is_searched_too(session):
     result.stdout.fnmatch_lines(["20 attempts in 1 test: 0 failed*"])
 
 
-def test_ctrl_c_in_a_handler_ends_the_session(session):
+def test_an_assertion_about_calls_is_evaluated_once(session):
+    tests = """
+    import types
+
+    def test_it(event_injector):
+        reads = []
+
+        def service():
+            reads.append(1)
+            return types.SimpleNamespace(calls=["create"])
+
+        op = event_injector("handlers.py")
+        op.add("databases", "db")
+        op.drain()
+        assert service().calls == ["create"]
+        assert reads == [1]
+    """
+    session(tests, "--opkit-faults", fixed=True).stdout.fnmatch_lines(["10 attempts in 1 test: 0 failed*"])
+
+
+def test_ctrl_c_in_a_handler_ends_the_session(session, request):
+    # A shell starts its background jobs with SIGINT ignored.
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    request.addfinalizer(lambda: signal.signal(signal.SIGINT, previous))
     tests = """
     import itertools, signal, opkit
 
