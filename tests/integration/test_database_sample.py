@@ -88,7 +88,11 @@ class Scenario:
 @pytest.mark.parametrize("fault", FAULTS)
 def test_no_failed_request_loses_or_duplicates_anything(fault, seed, monkeypatch):
     send = ProcessConnection._request
-    monkeypatch.setattr(ProcessConnection, "_request", lambda *args: scenario.send(args[0], lambda: send(*args)))
+
+    def request(connection, *args, **options):
+        return scenario.send(connection, lambda: send(connection, *args, **options))
+
+    monkeypatch.setattr(ProcessConnection, "_request", request)
     # In a short run, the faults take turns, so that each request still fails in one way.
     step = 1 if IS_FULL else len(FAULTS)
     for failing in itertools.count(1 + (FAULTS.index(fault) + seed) % step, step):
