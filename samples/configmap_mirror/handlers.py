@@ -24,7 +24,7 @@ REQUEUE_DELAY = 60
 @opkit.startup()
 def configure(settings: opkit.Settings) -> None:
     # Also call the finalizer for a ConfigMap that loses the label, even if that happened while the operator was down.
-    settings.finalizers.on_leave = "finalize"
+    settings.finalizers.on_leave = opkit.OnLeave.FINALIZE
 
 
 # Owner references cannot cross namespaces, so a label leads from a changed or deleted copy to its original.
