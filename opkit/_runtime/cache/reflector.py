@@ -6,7 +6,7 @@ The watch resumes from the last resource version if it can, and relists otherwis
 
     listing      (no version)  -> watching when the list is complete; -> waiting when it fails
     watching     (a version)   -> watching when the server ends it cleanly; -> waiting when it fails
-    waiting      (a backoff)   -> watching from the last version, after a single failure
+    waiting      (a backoff)   -> watching from the last version, after a single failure or any number of 429s
                                -> listing, after several failures, or when the version is too old (410)
 """
 
@@ -109,6 +109,8 @@ class Reflector:
         self._nothing_seen = not is_continuation
         self._last_sign = clock.now()
         self._backoff = Backoff(settings.reconnect_backoff, random.random)
+        self._throttled = 0
+        """How many of the consecutive failures were 429 responses."""
         self._empty = 0
         self._just_listed = False
         self._pausing = False
@@ -252,11 +254,14 @@ class Reflector:
         self._is_broken = True
         pause = self._backoff.failed(lasted, at_least=error.retry_after)
         self._stats.failures[self._reason_of(error)] += 1
+        # A 429 says nothing about the version, and a list is the most expensive request for an overloaded server.
+        self._throttled = (self._throttled if self._backoff.failures > 1 else 0) + (error.status == 429)
+        failures = self._backoff.failures - self._throttled
         if error.status == 410:
             self._version = None
             if self._backoff.failures == 1:
                 return  # an expired version is normal: relist at once
-        elif self._backoff.failures >= _RELIST_AFTER or _is_version_too_new(error):
+        elif (failures >= _RELIST_AFTER and error.status != 429) or _is_version_too_new(error):
             self._version = None
         self._has_list_failed = self._is_list_incomplete
         self._report(error)

@@ -180,6 +180,13 @@ def test_repeated_failures_cause_a_relist(play):
     assert cluster.versions() == [None, "5", "5", None]
 
 
+@pytest.mark.rule("1.9")
+def test_a_throttled_watch_resumes_without_a_list(play):
+    busy = [ApiError.of(429, retry_after=2)]
+    cluster = play([*listing("5"), Lasts(100)], *[busy] * 5, [REFUSED], busy, [REFUSED], [*listing("9"), FOR_EVER])
+    assert cluster.versions() == [None, *["5"] * 8, None]
+
+
 @pytest.mark.rule("1.8")
 def test_backoff_grows_to_its_cap_and_retries_forever(play):
     cluster = play([REFUSED], until=3600)
