@@ -12,7 +12,7 @@ CHANGES = frozenset({Trigger.ADDED, Trigger.MODIFIED, Trigger.SECONDARY, Trigger
 """
 The reconcile triggers that come from external events.
 
-Such an event can cut a retry backoff short only once, whereas a manual trigger or a requeue always can.
+Such an event can start an immediate run only once per retry backoff, whereas a manual trigger or a requeue always can.
 """
 
 RESYNC_ONLY = frozenset({Trigger.RESYNC})
@@ -20,6 +20,10 @@ RESYNC_ONLY = frozenset({Trigger.RESYNC})
 The trigger set of a periodic resync. Nearly every object has a resync queued, so all share this instance to save
 memory.
 """
+
+# Seconds until a further change of a secondary object interrupts a backoff. It may be the fix, such as a corrected
+# Secret, but also an effect of the failed run.
+_SECONDARY_DELAY = 5.0
 
 _RETRY = Trigger.RETRY
 _FOLLOW_UPS = frozenset({Trigger.RETRY, Trigger.REQUEUE})
@@ -60,7 +64,7 @@ class Request:
     """
     overtaken: bool = False
     """
-    Whether an event has already cut the object's retry backoff short. Further events then wait for the scheduled retry.
+    Whether an event has already cut the object's retry backoff short. Further events then start no immediate run.
     """
     conflicts: int = 0
     """The number of consecutive reconciles of the object that failed with HTTP 409 (Conflict)."""
@@ -97,7 +101,8 @@ def merge(waiting: Request, arriving: Request) -> bool:
 
     The result has the earlier due time, the union of the triggers and the newest body. It keeps the attempt number,
     unless a change with a new generation resets it to 1. During a backoff, one change without a new generation may
-    cause an early reconcile; the attempt number and the time of the retry are kept.
+    cause an early reconcile, and further changes of secondary objects do so after 5 seconds; the attempt number and the
+    time of the retry are kept.
 
     A high-priority request that is due raises a low-priority one (see `Request.listed`), and the result is ordered by
     its due time. A manual trigger for later does not, and a list lowers a waiting retry or requeue.
@@ -194,12 +199,17 @@ def _merge_with_retry(waiting: Request, arriving: Request) -> None:
     """
     Merge two reconcile requests into `waiting`, when exactly one of them is a retry that waits for its backoff.
 
-    An external event may bring the retry forward once. A manual trigger or a requeue always does.
+    An external event may bring the retry forward once, and a change of a secondary object again after a delay. A manual
+    trigger or a requeue always does.
     """
     backoff, other = (waiting, arriving) if waiting.in_backoff else (arriving, waiting)
     retry_due = backoff.retry_due if backoff.retry_due is not None else backoff.due
     explicit = not other.is_change
-    due = min(backoff.due, other.due) if explicit or not backoff.overtaken else backoff.due
+    due = backoff.due
+    if explicit or not backoff.overtaken:
+        due = min(due, other.due)
+    elif Trigger.SECONDARY in other.triggers:
+        due = min(due, other.due + _SECONDARY_DELAY)
     overtaken = backoff.overtaken or (not explicit and due < retry_due)
     waiting.attempt = max(backoff.attempt, other.attempt)
     waiting.conflicts = max(backoff.conflicts, other.conflicts)

@@ -311,3 +311,43 @@ def test_an_empty_name_costs_a_worker_no_request(reader):
         group.add("apps", "a", spec={"refs": [""]})
         group.advance(10)
         assert seen(group) == []
+
+
+@pytest.fixture
+def needs_password(event_injector, registry):
+    """Return an injector whose only object is in a long backoff, until its Secret has a password."""
+    databases = ("example.com", "v1", "databases")
+    opkit.references("secrets", of=databases, registry=registry)(lambda spec: "login")
+
+    @opkit.reconcile(*databases, registry=registry)
+    async def reconcile(secondary):
+        if "password" not in secondary("secrets", "login").get("data", {}):
+            raise RuntimeError("no password")
+
+    op = event_injector(registry)
+    op.add("secrets", "login")
+    op.add("databases", "a", spec={})
+    op.advance(600)
+    return op
+
+
+@pytest.mark.rule("6.4")
+def test_the_fix_in_a_referenced_object_does_not_wait_for_the_backoff(needs_password):
+    op = needs_password
+    for key in ("pasword", "passwort", "password"):
+        calls = len(op.calls())
+        op.modify(("secrets", "login"), {"stringData": {key: "x"}})
+        op.advance(5.1)
+        assert len(op.calls()) == calls + 1
+    assert op.metric("opkit_objects_failing") == 0
+
+
+@pytest.mark.rule("6.4")
+def test_a_restless_referenced_object_causes_no_hot_loop(needs_password):
+    op = needs_password
+    before = op.calls()
+    for number in range(600):
+        op.modify(("secrets", "login"), {"stringData": {"counter": str(number)}})
+        op.advance(0.1)
+    assert 10 <= len(op.calls()) - len(before) <= 13
+    assert op.calls()[-1].attempt == before[-1].attempt + 1
