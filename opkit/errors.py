@@ -181,7 +181,7 @@ class ApiError(OpkitError):
 
     `status` is the HTTP status, or 0 if there was no response. `reason` (such as `NotFound`; may be empty), `message`
     and `details` come from the Kubernetes Status. `retry_after` is the delay in seconds that the server requested, if
-    any.
+    any. `str()` gives the status, the reason and the message on one line, with long quoted values shortened.
 
     ```python
     async def reconcile(name, cluster):
@@ -220,8 +220,12 @@ class ApiError(OpkitError):
         self.retry_after = retry_after
 
     def __str__(self) -> str:
-        what = f"{self.status} {self.reason}".strip()
-        return f"{what}: {self.message}" if self.message else what
+        what, message = f"{self.status} {self.reason}".strip(), str(self.message)
+        # A cause may quote a whole Pod template, which would push the other causes out of a condition or an Event.
+        for cause in causes if isinstance(causes := self.details.get("causes"), list) else ():
+            if isinstance(cause, Mapping) and len(text := str(cause.get("message"))) > _LONGEST_CAUSE:
+                message = message.replace(text, shortened(text, _LONGEST_CAUSE))
+        return f"{what}: {joined_lines(message)}" if self.message else what
 
     @staticmethod
     def of(
@@ -496,10 +500,19 @@ def _is_named(error: BaseException | None, name: str) -> bool:
 # The maximum stored length of an error message. Several are kept for each object.
 _LONGEST = 4096
 
+# The maximum length of each cause in the text of an `ApiError`.
+_LONGEST_CAUSE = 400
 
-def shortened(text: str) -> str:
-    """Truncate an error message to 4,096 characters, the most that opkit keeps in memory for it."""
-    return text if len(text) <= _LONGEST else f"{text[: _LONGEST - 1]}…"
+
+def shortened(text: str, longest: int = _LONGEST) -> str:
+    """Limit an error message to `longest` characters. It loses its middle, because the cause often comes last."""
+    end = (longest - 1) // 2
+    return text if len(text) <= longest else f"{text[: longest - 1 - end]}…{text[-end:]}"
+
+
+def joined_lines(text: str) -> str:
+    """Return a message on one line, so that it can't be mistaken for several log records."""
+    return " ".join(filter(None, map(str.strip, text.splitlines())))
 
 
 def describe(error: BaseException) -> str:

@@ -112,10 +112,13 @@ class PrefixFormatter(UserTracebackFormatter):
         if reference:
             namespace, name = reference.get("namespace"), reference.get("name")
             where = f"{namespace}/{name}" if namespace else str(name)
-            controller = getattr(record, "controller", None)
+            controller, message = getattr(record, "controller", None), record.getMessage()
+            # A controller has its handler's name by default, with which the result of a run begins.
+            if controller and not message.startswith((f"{controller} succeeded ", f"{controller} failed ")):
+                message = f"{controller}: {message}"
             # A copy, since other logging handlers get the same record.
             record = copy.copy(record)
-            record.msg = f"[{where}] {f'{controller}: ' if controller else ''}{record.getMessage()}"
+            record.msg = f"[{where}] {message}"
             record.args = ()
         return super().format(record)
 

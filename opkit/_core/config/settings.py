@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from opkit._core.reconcile.retry import Retry
+from opkit.errors import shortened
 
 
 class ReconcileStrategy(enum.StrEnum):
@@ -510,7 +511,7 @@ class PageSettings(Group):
         """Return an error message for an HTTP response, truncated or hidden."""
         if not self.messages:
             return "(hidden)"
-        return message if len(message) <= _LONGEST_SHOWN else f"{message[: _LONGEST_SHOWN - 1]}…"
+        return shortened(message, _LONGEST_SHOWN)
 
     def shown_polls(self, polls: Mapping[str, str]) -> dict[str, str]:
         """Truncate or hide the error messages in the statuses of poll handlers. A status of `ok` is kept."""

@@ -76,6 +76,9 @@ def outline(cls: type[Object]) -> Outline:
         properties[name] = made.schema
         found.notes += made.notes
         found.problems += made.problems
+        # A failed run must be able to store its condition before it knows the other fields.
+        if name == "status" and "conditions" in made.schema.get("properties", ()):
+            properties[name] = {key: value for key, value in made.schema.items() if key != "required"}
         # A new object has no status, so it can't be required.
         if "required" in made.schema and not part.has_default and name != "status":
             required.append(name)

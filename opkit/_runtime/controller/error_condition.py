@@ -21,7 +21,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.controller.failure_events import REASON, failure_key, normalize_message
 from opkit._runtime.controller.retry_policy import is_free_retry, logger
 from opkit._workqueue.requests import Request
-from opkit.errors import is_permanent, is_temporary
+from opkit.errors import ApiError, is_permanent, is_temporary, shortened
 
 REASON_INVALID = "InvalidSpec"
 
@@ -87,7 +87,7 @@ class ErrorCondition:
         self._resource = resource
         self.kept: dict[str, tuple[int, int]] = {}
         """By UID: hashes of the False condition that a failing handler set itself, and of that failure."""
-        self._is_pruned = False
+        self._is_pruned = self._is_rejected = False
         group.members.append(self)
         if type is not None:
             group.by_type.setdefault(type, []).append(self)
@@ -151,6 +151,22 @@ class ErrorCondition:
                 self.owner.name,
                 self.type,
                 self._resource.now.kind_name,
+                extra=subject.log_fields(),
+            )
+
+    def note_rejected(self, subject: Subject, error: ApiError) -> None:
+        """Warn once if the API server rejects the condition because the status lacks other fields."""
+        causes = error.details.get("causes") or ()
+        fields = [str(one.get("field")) for one in causes if one.get("reason") == "FieldValueRequired"]
+        if (missing := [one for one in fields if ".conditions" not in one]) and not self._is_rejected:
+            self._is_rejected = True
+            logger.warning(
+                "%s can't set its error_condition %s, because the CRD of %s requires %s. Make that optional in the "
+                "CRD, as `opkit generate` does for a typed resource, and apply the CRD.",
+                self.owner.name,
+                self.type,
+                self._resource.now.kind_name,
+                " and ".join(missing),
                 extra=subject.log_fields(),
             )
 
@@ -286,7 +302,7 @@ class ErrorEdit:
     def _with_error(self, conditions: list[Raw], type_: str, held: Raw | None, others: dict[str, str]) -> list[Raw]:
         report = self._report
         reason = REASON_INVALID if report.is_invalid or report.validation_error else REASON
-        message = _bounded(report.validation_error or report.why)
+        message = shortened(report.validation_error or report.why, _LONGEST_ERROR)
         if len(self._source.group.by_type[type_]) > 1:
             message = _lines({**others, self._source.owner.name: message})
         if held is not None and _is_error(held):
@@ -356,10 +372,6 @@ def _is_error(condition: Raw | None) -> bool:
 def _content(condition: Raw | None) -> int:
     """Return a hash of what a condition says, without its time and generation."""
     return hash(tuple(str((condition or {}).get(key) or "") for key in ("status", "reason", "message")))
-
-
-def _bounded(text: str) -> str:
-    return text if len(text) <= _LONGEST_ERROR else f"{text[: _LONGEST_ERROR - 1]}…"
 
 
 def _lines(errors: dict[str, str]) -> str:

@@ -12,8 +12,8 @@ from collections.abc import Callable
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.reconcile.report import Report
-from opkit._runtime.recorder.recorder import EventRecorder, event_action_of
-from opkit.errors import ApiError
+from opkit._runtime.recorder.recorder import EventRecorder, cut, event_action_of
+from opkit.errors import ApiError, shortened
 
 REASON = "ReconcileFailed"
 REASON_INVALID = "ValidationFailed"
@@ -51,7 +51,7 @@ class FailureEvents:
             self._events.post(
                 raw,
                 REASON_INVALID if report.is_invalid else REASON,
-                message,
+                _fitted(message),
                 "Warning",
                 action=event_action_of(handler),
                 is_ours=True,
@@ -68,6 +68,13 @@ class FailureEvents:
         """
         if uid in self._posted:
             self._posted[uid] = tuple(one for one in self._posted[uid] if one != key)
+
+
+def _fitted(message: str) -> str:
+    """Shorten a message to the size of an Event's, which is limited in bytes, and keep its end."""
+    while (length := len(cut(message))) < len(message):
+        message = shortened(message, length)
+    return message
 
 
 def _is_event(raw: Raw) -> bool:

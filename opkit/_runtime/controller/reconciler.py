@@ -16,6 +16,7 @@ from typing import Any, Protocol
 
 from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.conditions import are_changed, were_read
+from opkit._core.api.handler_errors import describe_failure
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Call, Outcome, Report, Subject, skipped
 from opkit._core.reconcile.results import Result, success
@@ -300,7 +301,7 @@ class Reconciler:
             report.timed_out = expired
         except BaseException as error:
             # No exception may stop the operator. Even SystemExit only fails this reconcile.
-            report = _failed(error, describe(error))
+            report = _failed(error, describe_failure(error))
         finally:
             if reason is None:  # a delete handler's object is gone, or no longer ours
                 self._results.keep(run, subject)

@@ -23,7 +23,7 @@ from opkit._runtime.writer.delivery import UNSENDABLE, ConditionsEdit, Delivery
 from opkit._runtime.writer.unsent import UnsentPatch, UnsentPatches
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
-from opkit.errors import ApiError, NotFound, describe, is_not_leading, is_permanent, is_temporary, shortened
+from opkit.errors import ApiError, Invalid, NotFound, describe, is_not_leading, is_permanent, is_temporary, shortened
 
 
 class Results:
@@ -89,7 +89,7 @@ class Results:
         self._unsent.release(report.subject)
         if report.outcome is Outcome.SUCCESS:
             if self.failing:
-                self._recovered(request.key)
+                self.clear_failure(request.key)
         elif report.outcome is Outcome.FAILURE:
             self.failing[request.key] = report.why = shortened(report.why)
             (self.invalid.add if report.is_invalid else self.invalid.discard)(request.key)
@@ -102,7 +102,8 @@ class Results:
             self._failures.post(request.key, report)
         return again if edit is None else edit.follow_up(again, now, low=request.listed)
 
-    def _recovered(self, uid: str) -> None:
+    def clear_failure(self, uid: str) -> None:
+        """Stop counting an object as failing."""
         self.invalid.discard(uid)
         if self.failing.pop(uid, None) is not None and self._failures is not None:
             self._failures.forget(uid)
@@ -127,7 +128,12 @@ class Results:
 
         async def send_status(fields: dict[str, Any]) -> None:
             assert self._errors is not None
-            lost = await self._send(subject, {"status": fields}, edit, fresh=edit.needs_read)
+            try:
+                lost = await self._send(subject, {"status": fields}, edit, fresh=edit.needs_read)
+            except Invalid as error:
+                if edit.has_error and not fields:
+                    self._errors.note_rejected(subject, error)
+                raise
             if edit.has_error and not {"status", "status.conditions"}.isdisjoint(lost):
                 self._errors.note_pruned(subject)
             else:
@@ -254,7 +260,7 @@ class Results:
     def forget(self, uid: str) -> None:
         """Forget a deleted object's last reconcile time and error."""
         self.last_run.pop(uid, None)
-        self._recovered(uid)
+        self.clear_failure(uid)
         if self._errors is not None:
             self._errors.forget(uid)
 

@@ -8,6 +8,7 @@ import pydantic
 import pytest
 
 import opkit
+from opkit._apiserver.writes.options import Options
 from tests.unit.runtime.controller.test_conditions import without_subresource
 from tests.unit.workqueue.backends.group import Group
 
@@ -103,7 +104,7 @@ def test_success_writes_nothing_and_leaves_a_foreign_false(start):
         (False, RuntimeError("boom"), BOOM),
         (True, RuntimeError("boom"), BOOM),
         (True, opkit.failure("no"), ("False", "ReconcileFailed", "no")),
-        (True, opkit.failure("x" * 50_000), ("False", "ReconcileFailed", "x" * 1023 + "…")),
+        (True, opkit.failure("x" * 50_000), ("False", "ReconcileFailed", "x" * 512 + "…" + "x" * 511)),
         (True, None, ("False", "ReconcileFailed", "took longer than 0.5 s")),
     ],
     ids=range(8),
@@ -425,3 +426,44 @@ def test_an_error_that_arrives_after_a_failover_is_cleared(webapps):
     op.watch("webapps").release()
     op.settle()
     assert said(op, web) is None
+
+
+class Counted(Status):
+    up_to_date: int
+
+
+@setting
+def test_a_required_status_field_does_not_prevent_the_condition(event_injector, registry):
+    seen = []
+
+    @opkit.resource(*WEBAPPS, registry=registry)
+    class WebApp(opkit.Object):
+        spec: Spec
+        status: Counted | None = None
+
+    @opkit.reconcile(WebApp, error_condition="Ready", registry=registry)
+    async def reconcile(webapp: WebApp, patch):
+        seen.append(webapp.status)
+        if webapp.spec.size == 1:
+            raise RuntimeError("boom")
+        patch.status = Counted(up_to_date=3)
+
+    op = event_injector(registry)
+    web = op.add(WebApp, "a", spec={})
+    op.drain()
+    assert said(op, web) == BOOM
+    change(op, web, size=3)
+    assert (seen[:2], said(op, web), op.get(web).status["up_to_date"]) == ([None, None], None, 3)
+
+
+@setting
+def test_a_crd_that_requires_a_status_field_is_reported_with_the_fix(start, caplog):
+    op, _ = start(spec={"broken": False})
+    status = {"type": "object", "required": ["phase"], "x-kubernetes-preserve-unknown-fields": True}
+    path = "/spec/versions/0/schema/openAPIV3Schema/properties"
+    fields = {"spec": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}, "status": status}
+    crds = op.store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
+    op.store.patch(crds, "webapps.example.com", None, [{"op": "add", "path": path, "value": fields}], "json", Options())
+    op.add("webapps", "new", spec={"broken": True})
+    op.advance(100)
+    assert caplog.text.count("requires status.phase. Make that optional in the CRD") == 1

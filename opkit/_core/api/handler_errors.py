@@ -1,0 +1,42 @@
+"""Describe a handler's exception on one line, without losing the cause of an API error that it holds or quotes."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+
+from opkit._core.api.secret_errors import redact_error
+from opkit.errors import ApiError, describe, joined_lines, shortened
+
+# A validation error names its kind, and so is known to quote no Secret.
+_ABOUT_ANOTHER_KIND = re.compile(r'(?!Secret )[A-Z][\w.-]* "[^"]*" is invalid')
+
+
+def describe_failure(error: BaseException) -> str:
+    """Return an exception's type and first line, with the whole message of any API error in it."""
+    with contextlib.suppress(Exception):  # a user-defined `__str__` may raise, and a response may not be JSON
+        text, cause = str(error), error.__cause__ or error.__context__
+        if (found := _library_error(error)) is not None:
+            text = str(found)
+        elif isinstance(cause, ApiError) and cause.message:
+            text = text.replace(cause.message, joined_lines(cause.message))
+        elif cause is not None and (found := _library_error(cause)) is not None:
+            text = text.replace(str(cause).strip(), str(found))
+        return shortened(f"{type(error).__name__}: {text.strip().splitlines()[0]}")
+    return describe(error)
+
+
+def _library_error(error: BaseException) -> ApiError | None:
+    """Return the response in an exception of a Kubernetes client, whose own text may begin with only a status code."""
+    library, fields = type(error).__module__.partition(".")[0], vars(error)
+    if library == "pykube" and "code" in fields:
+        found = ApiError.of(fields["code"], message=str(error))
+    elif library in ("kubernetes", "kubernetes_asyncio") and fields.get("body"):
+        found = ApiError.of_body(json.loads(fields["body"]), http_status=fields["status"])
+    else:
+        return None
+    # A client that the handler has made itself redacts nothing, and the request is unknown.
+    if not _ABOUT_ANOTHER_KIND.match(found.message):
+        redact_error(found, None)
+    return found
