@@ -110,6 +110,8 @@ def _controller_state(one: dict[str, Any], found: dict[str, Any]) -> str:
     match one["state"]:
         case "running":
             now = f"{one['controller']} is {doing} this object (attempt {one['attempt']})"
+        case _ if one.get("paused"):  # an older operator does not report it
+            now = f"{one['controller']} has paused this object, because when= ({one_line(one['paused_by'])}) is false"
         case "due":
             how = " at low priority" if one.get("priority") == "low" else ""  # an older operator reports none
             now = f"{one['controller']} has queued this object{how}, and is waiting for other reconciles to finish"

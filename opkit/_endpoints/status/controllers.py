@@ -40,6 +40,8 @@ class ObjectState(enum.StrEnum):
     """The object's next reconcile is scheduled for later, as a retry, a requeue or a resync."""
     FAILING = "failing"
     TERMINATING = "terminating"
+    PAUSED = "paused"
+    """The controller's `when=` condition is false for the object."""
 
 
 class ControllerSnapshot:
@@ -111,7 +113,7 @@ class ControllerSnapshot:
         """
         Return the UIDs of the objects that may be in this state, oldest first.
 
-        For `SCHEDULED` and `TERMINATING`, these are all objects, so the caller must filter them.
+        For `SCHEDULED`, `TERMINATING` and `PAUSED`, these are all objects, so the caller must filter them.
         """
         if state is ObjectState.RUNNING:
             return list(self.running)

@@ -163,11 +163,17 @@ def _matches(snapshot: ControllerSnapshot, query: Query, uid: str, raw: Raw) -> 
         return False
     if query.state is ObjectState.TERMINATING and not is_deleting(raw):
         return False
+    if query.state is ObjectState.PAUSED and not _paused_by(snapshot, uid, raw):
+        return False
     if query.state is ObjectState.SCHEDULED:
         request = snapshot.request(uid)
         if request is None or snapshot.state_of(request) is not ObjectState.SCHEDULED:
             return False
     return snapshot.controller.view.shows_all or snapshot.controller.view.matches(raw)
+
+
+def _paused_by(snapshot: ControllerSnapshot, uid: str, raw: Raw) -> str | None:
+    return snapshot.controller.paused_by(raw) if uid in snapshot.controller.store else None
 
 
 def _has_words(text: str, words: Sequence[str]) -> bool:
@@ -179,6 +185,7 @@ def row(snapshot: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[
     request, results, meta = snapshot.request(uid), snapshot.controller.results, metadata(raw)
     state = snapshot.state_of(request) if request is not None else None
     began = request.started if request is not None and state is ObjectState.RUNNING else results.last_run.get(uid)
+    paused_by = _paused_by(snapshot, uid, raw)
     return {
         "controller": snapshot.name,
         "resource": snapshot.served.resource.kind_name,
@@ -195,6 +202,8 @@ def row(snapshot: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[
         "failing": uid in results.failing,
         "message": results.failing.get(uid),
         "terminating": is_deleting(raw) or uid not in snapshot.controller.store,
+        "paused": paused_by is not None,
+        "paused_by": paused_by,
     }
 
 

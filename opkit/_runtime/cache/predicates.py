@@ -144,13 +144,15 @@ class PredicateChain:
             return _ACCEPTED
         if self._default_filters:
             wanted = self._required_finalizers(new) if self._conditional else self._always
-            if not self._accepts(new, old, wanted) and not self._starts_meeting_condition(new, old):
+            if not self._accepts(new, old, wanted) and not self.ends_pause(new, old):
                 return _BY_DEFAULT
         if filters.generic is None and filters.update is None:
             return _ACCEPTED
         if self._awaits_our_finalizers(new) and advances_deletion(new, old):
             return _ACCEPTED
-        return self._run_filters((filters.generic, (new,)), (filters.update, (new, old)))
+        # The update filter can't judge the end of a pause, because it does not see what happened during the pause.
+        update = None if filters.update is None or self.ends_pause(new, old) else filters.update
+        return self._run_filters((filters.generic, (new,)), (update, (new, old)))
 
     def _awaits_our_finalizers(self, raw: Raw) -> bool:
         """
@@ -168,7 +170,7 @@ class PredicateChain:
             return self._always
         return self._always + tuple(one.name for one in self._conditional if self.wants(one, raw))
 
-    def _starts_meeting_condition(self, new: Raw, old: Raw) -> bool:
+    def ends_pause(self, new: Raw, old: Raw) -> bool:
         """Return whether the controller's `when=` condition was false for the old body and is true for the new one."""
         return self._when is not None and not self.admits(old).accepted and self.admits(new).accepted
 

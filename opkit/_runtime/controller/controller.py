@@ -340,6 +340,8 @@ class Controller:
         if change.type is ChangeType.DELETED:
             # Clean up first and regardless of the filters, so that no state outlives the object.
             self._end(change)
+        elif self.results.failing:
+            self._clear_failure_if_paused(change.uid, change.body)
         if not result.accepted:
             if self._reports_refusals:
                 self._report_refusal(_WIRE[change.type], result.by, change.uid, change.body)
@@ -347,6 +349,14 @@ class Controller:
             self._accept(change)
         elif self._deletions is not None and not (change.precedes_takeover or self._is_selected_only_by_others(change)):
             self._deletions.add(change)
+
+    def paused_by(self, raw: Raw) -> str | None:
+        """Return the name of the `when=` condition that pauses an object, if any. A deletion can't be paused."""
+        return None if self.plan.when is None or is_deleting(raw) else self.predicates.admits(raw).by or None
+
+    def _clear_failure_if_paused(self, uid: str, raw: Raw) -> None:
+        if uid in self.results.failing and self.paused_by(raw):
+            self.results.clear_failure(uid)
 
     def _is_late_error(self, change: Change) -> bool:
         """Return whether a change brings a previous leader's error condition, after this process has succeeded."""
@@ -421,7 +431,7 @@ class Controller:
             triggers,
             generation=body["metadata"].get("generation"),
             body=body,
-            afresh=begins_deletion,
+            afresh=begins_deletion or (old is not None and self.predicates.ends_pause(body, old)),
             listed=self._can_wait(change),
         )
         # The conflict strategy or a closed queue may drop the request.
@@ -549,6 +559,8 @@ class Controller:
         if body is None:
             self.results.forget(request.key)
             return None
+        if self.results.failing:
+            self._clear_failure_if_paused(request.key, body)
         if report.refused_by:
             self._report_refusal(_reason_of(request), report.refused_by, request.key, body)
         if report.outcome is not Outcome.SKIPPED:

@@ -21,6 +21,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.handler_errors import describe_failure
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.backoff import TokenBucket, exponential
 from opkit._registry.plan.parts import Poll
@@ -251,6 +252,10 @@ class Poller:
             if key != _ALL and raw is None:
                 self._forget(key)
                 continue
+            if raw is not None and self._is_paused(raw):
+                schedule.failures, schedule.error = 0, None
+                self._schedule_next(key, schedule)
+                continue
             schedule.is_running = True
             schedule.allowance.take(now)
             task = self._runtime.loop.create_task(
@@ -301,7 +306,7 @@ class Poller:
 
     def _fail(self, key: str, schedule: _Schedule, raw: Raw | None, error: BaseException) -> None:
         schedule.failures += 1
-        described = describe(error)
+        described = describe_failure(error)
         is_new_error, schedule.error = described != schedule.error, described
         for uid in self._polled if key == _ALL else [key]:
             self._polled[uid].note_failure()
@@ -338,6 +343,8 @@ class Poller:
             if raw is None:
                 self._polled.pop(uid)
                 continue
+            if self._is_paused(raw):
+                continue
             meta = metadata(raw)
             self._take(uid, values.get((meta.get("namespace"), str(meta.get("name"))), _MISSING), begun)
 
@@ -361,6 +368,10 @@ class Poller:
             for controller in self._served.controllers:
                 if controller.schedule(uid, 0.0, Trigger.POLL, low=can_wait) and self._runtime.queue_client is not None:
                     self._polled[uid].note_queued()
+
+    def _is_paused(self, raw: Raw) -> bool:
+        """Return whether every controller that selects an object has paused it."""
+        return all(one.paused_by(raw) for one in self._served.controllers if one.wants(raw))
 
     def _body(self, uid: str) -> Raw | None:
         """

@@ -1,5 +1,7 @@
 """Test `when=`, a condition on the object that is checked before every reconcile."""
 
+import contextlib
+
 import pytest
 
 import opkit
@@ -243,3 +245,103 @@ def test_skipped_reconcile_causes_no_extra_poll(event_injector, registry, calls)
     op.modify(web, {"spec": {"paused": False}})
     op.advance(10)
     assert len(polled) == 1
+
+
+def has_no_mark(body):
+    return "paused" not in body.annotations
+
+
+def pause(op, web, is_paused=True):
+    op.modify(web, {"metadata": {"annotations": {"paused": "yes" if is_paused else None}}})
+    op.drain()
+
+
+@pytest.mark.rule("2.9")
+@pytest.mark.parametrize("default_filters", [True, False])
+def test_the_end_of_a_pause_passes_the_update_filter(event_injector, registry, default_filters):
+    seen = []
+    options = {"on_update": lambda new, old: new.spec["n"] != old.spec["n"], "default_filters": default_filters}
+
+    @opkit.reconcile(*PRIMARY, when=has_no_mark, registry=registry, **options)
+    async def reconcile(spec):
+        seen.append(spec["n"])
+
+    op = event_injector(registry)
+    web = op.add("webs", "a", spec={"n": 1})
+    op.drain()
+    pause(op, web)
+    op.modify(web, {"spec": {"n": 2}})
+    op.drain()
+    pause(op, web, False)
+    op.modify(web, {"spec": {"other": 1}})
+    op.drain()
+    assert seen == [1, 2]
+
+
+@pytest.mark.rule("2.9", "2.19")
+@pytest.mark.parametrize("error", [RuntimeError, opkit.PermanentError])
+@pytest.mark.parametrize("during_a_run", [False, True])
+def test_a_pause_ends_the_failure_and_its_backoff(event_injector, registry, error, during_a_run):
+    @opkit.reconcile(*PRIMARY, when=has_no_mark, registry=registry)
+    async def reconcile():
+        raise error("outage")
+
+    op = event_injector(registry)
+    web = op.add("webs", "a", spec={})
+    op.advance(600)
+    assert op.metric("opkit_objects_failing") == 1
+    with op.hold("reconcile") if during_a_run else contextlib.nullcontext():
+        if during_a_run:
+            op.trigger(web)
+            op.advance(0.1)
+        op.modify(web, {"metadata": {"annotations": {"paused": "yes"}}})
+        op.advance(0.1)
+    op.drain()
+    assert op.metric("opkit_objects_failing") == 0
+    calls = len(op.calls())
+    pause(op, web, False)
+    assert [call.attempt for call in op.calls()[calls:]] == [1]
+
+
+@pytest.mark.rule("2.19")
+def test_the_finalizer_of_a_paused_object_counts_as_failing(event_injector, registry):
+    opkit.reconcile(*PRIMARY, when=has_no_mark, registry=registry)(lambda: None)
+
+    @opkit.finalizer(*PRIMARY, registry=registry)
+    async def clean_up():
+        raise RuntimeError("outage")
+
+    op = event_injector(registry)
+    web = op.add("webs", "a", spec={})
+    op.drain()
+    pause(op, web)
+    op.delete(web)
+    op.advance(10)
+    assert op.metric("opkit_objects_failing") == 1
+
+
+@pytest.mark.rule("2.19")
+@pytest.mark.parametrize("has_active_controller", [False, True])
+def test_an_object_is_not_polled_while_all_its_controllers_pause_it(event_injector, registry, has_active_controller):
+    polled, outside = [], {"size": 1}
+
+    @opkit.reconcile(*PRIMARY, when=has_no_mark, registry=registry)
+    async def reconcile(): ...
+
+    if has_active_controller:
+        opkit.reconcile(*PRIMARY, controller="other", registry=registry)(lambda: None)
+
+    @opkit.poll(of=PRIMARY, interval=60, each=True, registry=registry)
+    async def observe(name):
+        polled.append(name)
+        return outside["size"]
+
+    op = event_injector(registry)
+    web = op.add("webs", "a", spec={}, annotations={"paused": "yes"})
+    op.advance(600)
+    assert bool(polled) == has_active_controller
+    pause(op, web, False)
+    op.advance(10)
+    outside["size"] = 2
+    op.advance(60)
+    assert [call.trigger for call in op.calls("reconcile")] == [{"MODIFIED"}, {"POLL"}]

@@ -46,7 +46,7 @@ function standing(found) {
   if (found.elsewhere === "") return h("p", { class: "now" }, "Not assigned to any replica.");
   return found.controllers.map((row) => h("div", { class: "now", "data-key": row.controller },
     h("h3", null, row.controller, " ", row.failing && tag("bad", "failing"), row.terminating && tag("warn", "being deleted"),
-      isStuck(row) && tag("warn", "much longer than usual")),
+      row.paused && tag("none", "paused"), isStuck(row) && tag("warn", "much longer than usual")),
     h("p", null, now(row, found)),
     row.failing && h("p", null, "The last run failed: ", h("span", { class: "message" }, row.message))));
 }
@@ -54,6 +54,7 @@ function standing(found) {
 function now(row, found) {
   const because = row.because && `, because ${row.because}`, attempt = row.attempt > 1 && ` (attempt ${row.attempt})`;
   if (row.state === "running") return ["Running for ", timed(row.since, duration(since(row.since))), attempt, because, "."];
+  if (row.paused) return `Paused, because when= (${row.paused_by}) is false.`;
   if (row.state === "due") return ["Queued, waiting for other runs to finish", attempt, because, "."];
   if (row.state === "scheduled") return ["Next run ", h("b", null, until(row)), attempt, because, "."];
   if (found.deleted && found.undeclared_finalizers.length) return "The deletion waits for an undeclared finalizer.";

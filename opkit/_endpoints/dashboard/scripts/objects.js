@@ -30,7 +30,7 @@ const objectsPage = {
 
 function states(row) {
   return [row.failing && [tag("bad", "failing"), " "], row.terminating && [tag("warn", "being deleted"), " "],
-    row.state === "running" ? tag("busy", "running") : tag("none", row.state ?? "idle")];
+    row.state === "running" ? tag("busy", "running") : tag("none", row.paused ? "paused" : row.state ?? "idle")];
 }
 
 function showMore() {
@@ -38,7 +38,7 @@ function showMore() {
   refresh();
 }
 
-const STATES = ["running", "due", "scheduled", "failing", "terminating"];
+const STATES = ["running", "due", "scheduled", "failing", "terminating", "paused"];
 
 function filters(query) {
   const choose = (event) => {

@@ -34,6 +34,7 @@ function objectsLink(text, query) {
 /** Describe when an object runs next. */
 function nextRun(row) {
   if (row.state === "running") return "running";
+  if (row.paused) return "after the pause";
   if (row.state === "due") return "queued";
   if (row.due_in != null) return until(row);
   return leads() ? "on change" : "–";

@@ -3,6 +3,7 @@
 import pytest
 
 import opkit
+from opkit._cli.explain import _controller_state
 from opkit._endpoints.status.objects import Query
 from tests.unit.endpoints.status.conftest import WIDGETS
 
@@ -29,6 +30,23 @@ def test_objects_can_be_filtered_by_state_name_and_controller(seen):
     assert names(look, state="failing") == ["bad"]
     assert names(look, q="ault/goo") == names(look, q=" GOOD  default ") == ["good"]
     assert names(look, controller="others") == []
+
+
+@pytest.mark.rule("2.19")
+def test_a_paused_object_is_shown_as_paused(seen):
+    def is_active(body):
+        return not body.spec.get("paused")
+
+    registry = opkit.Registry()
+    opkit.reconcile(*WIDGETS, when=is_active, registry=registry)(nothing)
+    look = seen(registry)
+    look.op.add("widgets", "active", spec={})
+    look.op.add("widgets", "resting", spec={"paused": True})
+    look.op.drain()
+    assert names(look, state="paused") == ["resting"]
+    rows = look.ask("objects", Query())["objects"]
+    assert [(one["paused"], one["paused_by"]) for one in rows] == [(False, None), (True, "is_active")]
+    assert "paused this object, because when= (is_active) is false" in _controller_state(rows[1], {"deleted": None})
 
 
 def test_row_of_a_failing_object_has_its_message_and_next_attempt(seen):
@@ -99,7 +117,8 @@ def test_invalid_cursor_starts_at_the_first_page(after):
     [
         (
             {"state": "sleeping"},
-            "the query parameter state must be one of running, due, scheduled, failing, terminating, not 'sleeping'",
+            "the query parameter state must be one of running, due, scheduled, failing, terminating, paused, "
+            "not 'sleeping'",
         ),
         ({"limit": "0"}, "the query parameter limit must be a number from 1 to 1000, not '0'"),
         ({"limit": "x"}, "the query parameter limit must be a number from 1 to 1000, not 'x'"),
