@@ -139,12 +139,12 @@ def written(type_: Any, value: Any) -> Any:
     return _normalize_output(found, one.dump_python(value, by_alias=True, warnings=False))
 
 
-def given(type_: Any, value: Any) -> dict[str, Any]:
-    """Return the explicitly set fields of a model as JSON, even if they equal their defaults."""
+def given(type_: Any, value: Any, only: set[str] | None = None) -> dict[str, Any]:
+    """Return the explicitly set fields of a model, or those in `only`, as JSON, even if they equal their defaults."""
     if not isinstance(value, pydantic.BaseModel):
         return {}  # only pydantic models track which fields were set
     found: dict[str, Any] = adapter(type_).dump_python(
-        value, mode="json", by_alias=True, exclude_unset=True, warnings=False
+        value, mode="json", by_alias=True, exclude_unset=True, include=only, warnings=False
     )
     return found
 

@@ -28,12 +28,12 @@ def read_status(type_: Any, raw: Raw) -> Any:
     Returns `None` if the type has required fields and none of its fields has been written yet. Raises `InvalidObject`
     if the status can't be read at all, as when it is not a map.
     """
-    # Imported lazily, like `salvage`, because it imports pydantic.
-    from opkit._core.crd import models
+    # Imported lazily, like `salvage`, because they import pydantic.
+    from opkit._core.crd import assignments, models
 
     stored = raw.get("status") or {}
     try:
-        return models.read(type_, stored, "status")
+        return assignments.track(models.read(type_, stored, "status"))
     except models.ModelValidationError as error:
         invalid = error
 
@@ -50,7 +50,7 @@ def read_status(type_: Any, raw: Raw) -> Any:
     if not (is_new and found.is_unwritten):
         advice = "Its valid fields are kept, but the next write may remove the others unless the model accepts them"
         _warn(raw, paths, advice)
-    return None if found.is_unwritten else found.model
+    return None if found.is_unwritten else assignments.track(found.model)
 
 
 def forget_warnings() -> None:

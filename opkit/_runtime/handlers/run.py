@@ -323,11 +323,17 @@ class RunLogger(logging.LoggerAdapter[logging.Logger]):
         return msg, kwargs
 
 
+def _patch(run: Run) -> Patch:
+    patch = Patch(stored=run.raw)
+    patch._own_writes = run.own_writes
+    return patch
+
+
 _MAKERS: Makers = {
     **OBJECT_MAKERS,
     "retry": lambda run: run.attempt - 1,
     "logger": RunLogger,
-    "patch": lambda run: Patch(stored=run.raw),
+    "patch": _patch,
     "stopping": lambda run: Stopping(),
     "calls": lambda run: Calls(),
     "memo": lambda run: run.tools.memo(run),

@@ -5,13 +5,15 @@ from __future__ import annotations
 import dataclasses
 import threading
 import types
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Protocol, TypeVar, overload
 
 from opkit._core.api.body import Body, clone, map_at
+from opkit._core.api.patches import with_written_fields
 from opkit._core.api.placeholder import dump_as_dict
 from opkit._core.api.watch import Watch
 from opkit._core.crd.objects import Object, is_model
+from opkit._runtime.writer.own_writes import OwnWrite, as_known
 
 Typed = TypeVar("Typed", bound=Object)
 
@@ -88,6 +90,7 @@ class Patch(dict[str, Any]):
         """Create a patch from the same arguments as a dict. `stored` is the current body of the object to patch."""
         super().__init__(*args, **kwargs)
         self._stored = stored
+        self._own_writes: Sequence[OwnWrite] = ()
         self._models: dict[str, tuple[Any, dict[str, Any], dict[str, Any]]] = {}
         """
         For `spec` and `status`: the model assigned to it, the model's changes at that time, and its dict in the patch.
@@ -144,11 +147,16 @@ class Patch(dict[str, Any]):
             self[part] = branch
 
     def _changes(self, part: str, model: Any) -> dict[str, Any]:
-        # Imported late, because it loads pydantic.
+        # Imported late, because they load pydantic.
+        from opkit._core.crd.assignments import assigned
         from opkit._core.crd.changes import changes
 
+        stored = self._stored.get(part)
+        if part == "status" and self._own_writes and (fields := assigned(model)):
+            # Only these fields may undo the run's own writes, of which the rest of the model knows nothing.
+            stored = with_written_fields(stored, fields, as_known(dict(self._stored), self._own_writes).get(part))
         # The server fills in the defaults of a spec, except those that are meant to stay absent.
-        return changes(self._stored.get(part), model, defaults=part == "status")
+        return changes(stored, model, defaults=part == "status")
 
     def _follow_models(self) -> None:
         """
