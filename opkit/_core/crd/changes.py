@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import collections
 import contextlib
 from collections.abc import Hashable
 from typing import Any
@@ -130,6 +131,10 @@ def _replacement_value(value: Any, stored: Any, schema: Schema) -> Any:
         keys, items = schema.get(LIST_KEYS, []), schema.get("items", {})
         has_twins = keys and isinstance(stored, list)
         twins = {_identity(one, keys): one for one in stored if isinstance(one, dict)} if has_twins else {}
+        for side in (stored, value) if has_twins else ():
+            # Built-in kinds allow duplicate keys, which identify no item.
+            uses = collections.Counter(_identity(one, keys) for one in side)
+            twins = {key: one for key, one in twins.items() if uses[key] < 2}
         return [_replacement_value(one, twins.get(_identity(one, keys)) if keys else None, items) for one in value]
     return value
 

@@ -107,6 +107,19 @@ def test_assigning_a_status_keeps_existing_conditions():
     assert changes({}, Ready(conditions=[opkit.Condition(**one)])) == {"ready": 0, "conditions": [one]}
 
 
+def test_items_with_the_same_key_do_not_exchange_unknown_fields():
+    class Mount(BaseModel):
+        name: str
+        path: str
+
+    class Container(BaseModel):
+        mounts: Annotated[list[Mount], schema.list_map("name")]
+
+    stored = {"mounts": [{"name": "data", "path": f"/{one}", "subPath": one} for one in ("html", "private")]}
+    patch = changes(stored, Container(mounts=[Mount(name="data", path="/html")]))
+    assert patch["mounts"][0].get("subPath") != "private"
+
+
 def test_naive_datetime_is_rejected():
     with pytest.raises(ValueError, match="has no time zone: use"):
         changes({}, Status(since=datetime.datetime(2030, 1, 1)))
