@@ -138,7 +138,7 @@ class SimulatedCluster:
         subresource: str | None = None,
     ) -> Raw:
         def request(endpoint: Endpoint, sent: Raw) -> Raw:
-            options = dataclasses.replace(_options(manager, subresource), dry_run=dry_run)
+            options = _options(manager, subresource, dry_run)
             if subresource:
                 return self.store.create_subresource(endpoint, name or "", namespace, sent, options)
             return endpoint.decode(self.store.create(endpoint, _with_type_meta(endpoint, sent), namespace, options))
@@ -179,9 +179,10 @@ class SimulatedCluster:
         type: PatchType = "merge",
         subresource: str | None = None,
         manager: str | None = None,
+        dry_run: bool = False,
     ) -> Raw:
         def request(endpoint: Endpoint, sent: Any) -> Raw:
-            options = _options(manager, subresource)
+            options = _options(manager, subresource, dry_run)
             place = (
                 namespace if resource.namespaced else None
             )  # as in a URL, the namespace of a cluster-scoped object is ignored
@@ -384,8 +385,8 @@ class SimulatedCluster:
         return self.store.endpoint(resource.group, resource.version, resource.plural)
 
 
-def _options(manager: str | None, subresource: str | None = None) -> Options:
-    return Options(manager=manager or _MANAGER, subresource=subresource or "")
+def _options(manager: str | None, subresource: str | None = None, dry_run: bool = False) -> Options:
+    return Options(manager=manager or _MANAGER, subresource=subresource or "", dry_run=dry_run)
 
 
 def _selection(namespace: str | None, labels: str | None, fields: str | None) -> Selection:

@@ -141,7 +141,7 @@ class RemoteCluster(Connection):
         subresource: str | None = None,
     ) -> Raw:
         """Create an object, or post `body` to the `subresource` of the object `name`."""
-        params = {**(_field_manager_params(manager) or {}), **({"dryRun": "All"} if dry_run else {})}
+        params = _write_params(manager, dry_run)
         path = resource.path(namespace, name, subresource) if subresource else resource.path(namespace)
         # Not retried: a lost response would turn into AlreadyExists.
         return await self.json("POST", path, payload=body, params=params, backoffs=_NO_RETRIES)
@@ -181,12 +181,13 @@ class RemoteCluster(Connection):
         type: PatchType = "merge",
         subresource: str | None = None,
         manager: str | None = None,
+        dry_run: bool = False,
     ) -> Raw:
         return await self.json(
             "PATCH",
             resource.path(namespace, name, subresource),
             payload=patch,
-            params=_field_manager_params(manager),
+            params=_write_params(manager, dry_run),
             media_type=_MEDIA_TYPES[type],
         )
 
@@ -199,9 +200,7 @@ class RemoteCluster(Connection):
         *,
         manager: str | None = None,
     ) -> Raw:
-        return await self.json(
-            "PUT", resource.path(namespace, name), payload=body, params=_field_manager_params(manager)
-        )
+        return await self.json("PUT", resource.path(namespace, name), payload=body, params=_write_params(manager))
 
     async def delete(
         self,
@@ -400,8 +399,8 @@ def _is_decoded(item: Raw) -> bool:
     return reason is None
 
 
-def _field_manager_params(manager: str | None) -> dict[str, str] | None:
-    return {"fieldManager": manager} if manager else None
+def _write_params(manager: str | None, dry_run: bool = False) -> dict[str, str]:
+    return ({"fieldManager": manager} if manager else {}) | ({"dryRun": "All"} if dry_run else {})
 
 
 def _log_params(options: LogOptions) -> dict[str, str]:

@@ -40,7 +40,7 @@ class ManagerEntry:
             "manager": self.manager,
             "operation": self.operation,
             "apiVersion": self.api_version,
-            "time": self.time,
+            **({"time": self.time} if self.time else {}),  # a client may write an entry without one
             "fieldsType": "FieldsV1",
             "fieldsV1": fieldsets.to_json(self.fields),
         }

@@ -215,6 +215,7 @@ class ClusterApi(Protocol):
         type: PatchType = "merge",
         subresource: str | None = None,
         manager: str | None = None,
+        dry_run: bool = False,
     ) -> Raw: ...
 
     async def replace(

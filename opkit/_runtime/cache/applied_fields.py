@@ -36,8 +36,6 @@ class AppliedFields:
         self._dictionary = b""
         self.stale: set[str] = set()
         """The children that this process may have changed with a write whose result is not in the cache."""
-        self.outcomes: dict[str, dict[str, bytes]] = {}
-        """By UID and field manager: a digest of the last apply and its result, if the server rewrote a value."""
 
     def put(self, uid: str, managed_fields: Any) -> None:
         """Replace the entries of a child with the relevant ones in its `metadata.managedFields`."""
@@ -66,7 +64,6 @@ class AppliedFields:
         """Drop all data about a child that has left the cache."""
         self._compressed.pop(uid, None)
         self.stale.discard(uid)
-        self.outcomes.pop(uid, None)
 
     def __len__(self) -> int:
-        return len(self._compressed) + len(self.stale) + len(self.outcomes)
+        return len(self._compressed) + len(self.stale)

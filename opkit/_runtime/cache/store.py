@@ -264,18 +264,6 @@ class Store:
     def _named(self, name: str | None, namespace: str | None) -> list[_Name]:
         return [(namespace, name)] if name else [key for key in self._uids if namespace in (None, key[0])]
 
-    def outcome(self, uid: str, manager: str) -> bytes | None:
-        """Return the digest that `remember_outcome` has stored for an object and a field manager."""
-        return self._applied.outcomes.get(uid, {}).get(manager)
-
-    def remember_outcome(self, uid: str, manager: str, digest: bytes | None) -> None:
-        """Store the digest of a field manager's last apply for as long as the object is cached. `None` removes it."""
-        outcomes = self._applied.outcomes
-        if digest is not None and (uid in self._seen or uid in self._created):
-            outcomes.setdefault(uid, {})[manager] = digest
-        elif uid in outcomes:
-            outcomes[uid].pop(manager, None)
-
     def is_buffering_events(self, name: str, namespace: str | None) -> bool:
         """
         Return whether watch events of an object are buffered, because this operator's write to it awaits its response.
@@ -578,8 +566,7 @@ class Store:
     def _remember_creation(self, uid: str, version: str, origin: Origin | None) -> None:
         self._created[uid] = (version, origin)
         while len(self._created) > 10_000:  # bounded, because objects outside the selector have no echo
-            del self._created[oldest := next(iter(self._created))]
-            self._applied.forget(oldest)
+            del self._created[next(iter(self._created))]
 
 
 def _common_origin(own: _OwnWrites) -> Origin | None:

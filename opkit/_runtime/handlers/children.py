@@ -23,11 +23,12 @@ from opkit._core.api.children import (
 )
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.freshness import UNKNOWN
-from opkit._runtime.handlers.manifests import manifest_of
+from opkit._runtime.handlers.definitions import Definitions
+from opkit._runtime.handlers.manifests import list_of, manifest_of
 from opkit._runtime.handlers.pruning import Parent, Pruner
 from opkit._runtime.writer.adoption import DATA_KINDS, Decision, Owner, controller_of, has_reference, has_same_name
 from opkit._runtime.writer.writer import Writer
-from opkit.errors import AlreadyExists
+from opkit.errors import AlreadyExists, ApiError
 
 _Key = tuple[tuple[str, str], str | None, str]
 """The identity of a child in all API versions: its group and plural, its namespace and its name."""
@@ -39,11 +40,15 @@ Synced = dict[str, set[_Key]]
 class ManifestWriter(Protocol):
     """Define the steps of `cluster.apply` and `cluster.create` that `cluster.sync` reuses."""
 
-    async def _complete(self, prepared: Raw, owner: Raw) -> Resource: ...
+    async def _complete(self, prepared: Raw, owner: Raw, target: Resource | None = None) -> Resource: ...
+
+    async def _resolve_kind(self, manifest: Raw) -> Resource: ...
 
     def _owner(self, prepared: Raw, body: Raw, adopt: bool | None) -> Owner | None: ...
 
-    async def _send_apply(self, target: Resource, prepared: Raw, owner: Owner | None, *, force: bool) -> Body: ...
+    async def _send_apply(
+        self, target: Resource, prepared: Raw, owner: Owner | None, *, force: bool, is_complete: bool
+    ) -> Body: ...
 
     async def _send_create(self, target: Resource, prepared: Raw) -> Body: ...
 
@@ -75,6 +80,30 @@ def as_list(children: Iterable[Any]) -> list[Any]:
     return list(children)
 
 
+def _unpack(body: Any, manifests: list[tuple[Raw, bool]], is_create_only: bool = False) -> Any:
+    """Append the manifests of one argument, each with whether it is create-only. Return it with their indexes."""
+    if isinstance(body, CreateOnly):
+        body, is_create_only = body.body, True
+    if body is None:
+        return None
+    if isinstance(body, (list, tuple, bool, str)):
+        raise TypeError(
+            f"cluster.sync(): each child must be a body or None, not a {type(body).__name__}; unpack a nested list "
+            "with *, and write `body if condition else None` for an optional child"
+        )
+    if (found := list_of(body)) is not None:
+        return {**found, "items": [_unpack(one, manifests, is_create_only) for one in found["items"]]}
+    manifests.append((manifest_of(body, "sync", overwrites=not is_create_only), is_create_only))
+    return len(manifests) - 1
+
+
+def _pack(layout: Any, stored: Sequence[Body]) -> Body | None:
+    """Replace the indexes in a result of `_unpack` with the stored bodies."""
+    if isinstance(layout, dict):
+        return Body({**layout, "items": [_pack(one, stored) for one in layout["items"]]})
+    return None if layout is None else stored[layout]
+
+
 class ChildSync:
     """Serve one `cluster.sync` call."""
 
@@ -83,6 +112,7 @@ class ChildSync:
         self._cluster = cluster
         self._writer = writer
         self._synced = synced
+        self._listed_crds, self._earlier_crds = Definitions(), Definitions()
 
     async def sync(self, bodies: Sequence[Any], group: str | None, adopt: bool | None) -> list[Body | None]:
         """Validate all bodies, write them in order, and then prune the group's other children."""
@@ -97,8 +127,11 @@ class ChildSync:
                 "would delete each other's children; rename one with controller="
             )
         label = group_label_value(name)
-        entries = [None if body is None else await self._prepare(body, label, adopt) for body in bodies]
-        children = [child for child in entries if child is not None]
+        manifests: list[tuple[Raw, bool]] = []
+        layout = [_unpack(body, manifests) for body in bodies]
+        for manifest, _ in manifests:
+            self._listed_crds.add(manifest)
+        children = [await self._prepare(*one, label, adopt) for one in manifests]
         pruner = Pruner(self._parent, self._writer, label, lambda kind, raw: self._is_listed(_key_of(kind, raw)))
         # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
         may_prune = self._parent.is_reconciling or group is not None or not bodies
@@ -107,25 +140,17 @@ class ChildSync:
         for child in children:
             await self._reject_foreign(child)
         self._reserve(name, children)
-        stored = [None if child is None else await self._write(child) for child in entries]
+        stored = [await self._write(child) for child in children]
         if may_prune:
             await pruner.prune()
-        return stored
+        return [_pack(one, stored) for one in layout]
 
-    async def _prepare(self, body: Any, label: str, adopt: bool | None) -> _Child:
-        is_create_only = isinstance(body, CreateOnly)
-        body = body.body if is_create_only else body
-        if isinstance(body, (list, tuple, bool, str)):
-            raise TypeError(
-                f"cluster.sync(): each child must be a body or None, not a {type(body).__name__}; unpack a nested list "
-                "with *, and write `body if condition else None` for an optional child"
-            )
-        manifest = manifest_of(body, "sync", overwrites=not is_create_only)
+    async def _prepare(self, manifest: Raw, is_create_only: bool, label: str, adopt: bool | None) -> _Child:
         meta = manifest["metadata"]
         if not isinstance(labels := meta.get("labels") or {}, dict):
             raise TypeError(f"cluster.sync(): metadata.labels must be a dict, not a {type(labels).__name__}")
         meta["labels"] = {**labels, GROUP_LABEL: label}
-        resource = await self._cluster._complete(manifest, self._parent.raw)
+        resource = await self._cluster._complete(manifest, self._parent.raw, await self._resource_of(manifest))
         owner = self._cluster._owner(manifest, self._parent.raw, adopt)
         assert owner is not None
         child = _Child(resource, manifest, is_create_only, _key_of(resource, manifest), owner)
@@ -133,6 +158,18 @@ class ChildSync:
             raise ValueError(f"cluster.sync(): {child} is the handled object, which can't own itself")
         self._check_watched(child)
         return child
+
+    async def _resource_of(self, manifest: Raw) -> Resource:
+        """Return the resource of a child. One that an earlier child defines need not be served yet."""
+        self._earlier_crds.add(manifest)
+        if (defined := self._earlier_crds.of(manifest)) is not None:
+            return defined
+        try:
+            return await self._cluster._resolve_kind(manifest)
+        except ApiError as error:
+            if error.status not in (400, 404) or self._listed_crds.of(manifest) is None:
+                raise
+        raise ValueError(f"cluster.sync(): {manifest['kind']} {reference(manifest)} precedes its CRD; list that first")
 
     def _check_watched(self, child: _Child) -> None:
         """Raise `ValueError` unless a watch in `owns=` covers a child. Without one, it could never be pruned."""
@@ -202,12 +239,16 @@ class ChildSync:
         return any(key in keys for keys in self._synced.values())
 
     async def _write(self, child: _Child) -> Body:
+        if self._earlier_crds.of(child.manifest) is not None:
+            child.resource = await self._cluster._resolve_kind(child.manifest)
         self._add_installation(child)
         self._add_origin(child)
         if child.is_create_only:
             stored = await self._create_once(child)
         else:
-            stored = await self._cluster._send_apply(child.resource, child.manifest, child.owner, force=True)
+            stored = await self._cluster._send_apply(
+                child.resource, child.manifest, child.owner, force=True, is_complete=True
+            )
         self._parent.pruning.note_synced(self._parent.raw, stored)
         return stored
 

@@ -29,6 +29,7 @@ from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.handlers import subresources
 from opkit._runtime.handlers.children import ChildSync, Synced, as_list
+from opkit._runtime.handlers.definitions import Definitions
 from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_eviction, manifest_of
 from opkit._runtime.handlers.pruning import Parent
 from opkit._runtime.handlers.run import Calls
@@ -125,6 +126,9 @@ class Cluster:
         self._owned_caches = owned_caches
         self._may_skip = may_skip
         self._synced: Synced = {}
+        self._definitions = Definitions()
+        self._created: set[tuple[str, str | None, str | None]] = set()
+        """The objects that this handler call has created, by kind, namespace and name."""
         self._seen: dict[tuple[str, str | None, str], float] = {}
         """
         The resource versions of the watched objects that this handler call has read, by kind, namespace and name.
@@ -361,6 +365,8 @@ class Cluster:
 
     async def _send_create(self, target: Resource, prepared: Raw, *, has_owner: bool = False) -> Body:
         namespace = metadata(prepared).get("namespace")
+        self._definitions.add(prepared)
+        self._created.add((target.kind_name, namespace, metadata(prepared).get("name")))
         with _convert_unknown_path_error():
             return Body.of(
                 await self._writer.create(
@@ -424,6 +430,9 @@ class Cluster:
         this object and `group` wrote, and that are no longer listed, are **deleted**. The label `opkit/group` records
         the group, which defaults to the controller's name.
 
+        A `List`, or a typed list such as a `ConfigMapList`, stands for its items, and gives a list of the same kind. A
+        CRD may be followed by objects of its kind. Another manager's field is removed if it makes a body invalid.
+
         An existing object without a controller is adopted, and so deleted like any child. The exceptions are a
         create-only child, Namespace, PersistentVolumeClaim, PersistentVolume or CRD that this operator did not create
         for this object, or whose owner reference a user has removed. `adopt=True` adopts those too, and
@@ -467,9 +476,19 @@ class Cluster:
         return await self._send_apply(target, prepared, known, force=force, manager=manager)
 
     async def _send_apply(
-        self, target: Resource, prepared: Raw, owner: Owner | None, *, force: bool, manager: str | None = None
+        self,
+        target: Resource,
+        prepared: Raw,
+        owner: Owner | None,
+        *,
+        force: bool,
+        manager: str | None = None,
+        is_complete: bool = False,
     ) -> Body:
         meta = metadata(prepared)
+        self._definitions.add(prepared)
+        # What this very call has created is not obsolete: it holds initial values, such as the number of replicas.
+        is_complete = is_complete and (target.kind_name, meta.get("namespace"), meta["name"]) not in self._created
         if (handled := self._handled_body_if_named(target, meta["name"], meta.get("namespace"))) is not None:
             # With the UID, the server rejects the apply if the object was recreated.
             meta.setdefault("uid", identity(handled))
@@ -477,7 +496,9 @@ class Cluster:
         own = Body.of if self._writer.watches(target) else Body.taking
         if target.kind_key == ("", "secrets"):
             encode_string_data(prepared)
-        claim = ApplyOwnership(owner, identity(self._handled.raw) if self._handled and not manager else None)
+        claim = ApplyOwnership(
+            owner, identity(self._handled.raw) if self._handled and not manager else None, is_complete
+        )
         manager = manager or self._manager
         with _convert_unknown_path_error(), _unmask_own_conflict(prepared):
             return own(
@@ -755,9 +776,13 @@ class Cluster:
             meta["namespace"] = namespace
         return namespace
 
-    async def _complete(self, prepared: Raw, owner: AnyBody | None) -> Resource:
+    async def _resolve_kind(self, manifest: Raw) -> Resource:
+        selector = _selector_of_kind(manifest["apiVersion"], manifest["kind"])
+        return await self._definitions.resolve(manifest, functools.partial(self._server.resolve, selector))
+
+    async def _complete(self, prepared: Raw, owner: AnyBody | None, target: Resource | None = None) -> Resource:
         """Add the namespace and the owner to a manifest, and return its resource."""
-        target = await self._server.resolve(_selector_of_kind(prepared["apiVersion"], prepared["kind"]))
+        target = target or await self._resolve_kind(prepared)
         self._place(target, prepared["metadata"])
         if owner is not None:
             add_owner(prepared, body_of(owner))

@@ -48,6 +48,8 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
     meta = manifest["metadata"] = manifest.get("metadata") or {}
     if not isinstance(meta, dict):
         raise TypeError(f"cluster.{verb}(): metadata must be a dict, not a {type(meta).__name__}")
+    if _is_list(manifest):
+        raise ValueError(f"cluster.{verb}() takes one object, not a {manifest['kind']}; pass each of its items")
     if is_eviction(manifest) and verb != "create":
         raise ValueError(f"cluster.{verb}(): an Eviction can only be created; use cluster.create()")
     if verb != "create" or is_eviction(manifest):
@@ -60,6 +62,27 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
     if verb in ("create", "apply", "sync") and installation_of(manifest) is not None:
         del meta["labels"][INSTALLATION_LABEL]
     return manifest
+
+
+def list_of(body: Any) -> Raw | None:
+    """Return a `List` or a typed list as a dict whose items have an API version and a kind; otherwise `None`."""
+    if is_library_object(body) and hasattr(body, "items"):
+        body = {"kind": "List", **as_json(body), "items": body.items}
+    if not (isinstance(body, Mapping) and _is_list(body)):
+        return None
+    if not isinstance(items := body.get("items") or [], list | tuple):
+        raise TypeError(f"cluster.sync(): the items of a {body['kind']} must be a list, not a {type(items).__name__}")
+    # The API server omits both from the items of a built-in kind.
+    kind = body["kind"].removesuffix("List")
+    implied = {"apiVersion": body.get("apiVersion"), "kind": kind} if kind else {}
+    return {**body, "items": [{**implied, **one} if type(one) is dict else one for one in items]}
+
+
+def _is_list(manifest: Mapping[str, Any]) -> bool:
+    """Return whether a manifest is a list. A custom kind may end in `List` too, but its objects have names."""
+    kind, meta = manifest.get("kind"), manifest.get("metadata")
+    is_named = isinstance(meta, Mapping) and (meta.get("name") or meta.get("generateName"))
+    return kind == "List" or (isinstance(kind, str) and kind.endswith("List") and "items" in manifest and not is_named)
 
 
 def is_eviction(manifest: Raw) -> bool:

@@ -11,7 +11,6 @@ The merge rules, defaults and normal forms of a kind are those of the simulated 
 from __future__ import annotations
 
 import functools
-import hashlib
 import json
 from collections.abc import Callable
 from typing import Any
@@ -20,13 +19,12 @@ from opkit._apiserver.builtins import decoding, types
 from opkit._apiserver.errors import DecodeError
 from opkit._apiserver.merging.field_rules import MergeRules, SchemaRules, type_rules
 from opkit._apiserver.schemas.structure import SchemaNode
-from opkit._core.api.body import Raw, serialize
+from opkit._core.api.body import Raw
 from opkit._core.api.patches import same
 from opkit._core.api.resource import Resource
 
 _MISSING: Any = object()
 _LEAF: Raw = {}
-_UNOWNED: Raw = {}
 _SCALARS = (str, int, bool)
 
 # Malformed data from a handler, a schema or the cache must lead to a request, which the server then judges.
@@ -70,15 +68,6 @@ class KindModel:
             return not dropped and _matches(own, others, sent, stored, live, self._rules)
         except _MALFORMED:
             return False
-
-    def digest(self, manifest: Raw, live: Raw, own: Raw, others: list[Raw]) -> bytes | None:
-        """Return a digest of a manifest and all that its apply depends on, or `None` if it is not repeatable."""
-        try:
-            sent = _ownable(self.resource, manifest, live, own)
-            state = json.dumps([own, _extract(own, others, sent, live)], sort_keys=True)
-            return hashlib.sha256(serialize(manifest) + state.encode()).digest()
-        except _MALFORMED:
-            return None
 
 
 def _normalize_custom(schema: Raw, manifest: Raw, dropped: list[str]) -> Raw:
@@ -179,22 +168,3 @@ def _parse_items(steps: tuple[str, ...]) -> tuple[tuple[str, ...], dict[Any, str
         return (), {value: step for step, value in items.items()}
     (names,) = {tuple(key) for key in items.values()}  # raises if an item lacks an optional key
     return names, {tuple(key.values()): step for step, key in items.items()}
-
-
-def _extract(own: Raw, others: list[Raw], sent: Any, live: Any) -> Any:
-    """Return the parts of a live value that correspond to `sent`, each with whether another manager shares it."""
-    if not own.keys() - {"."}:
-        is_merged = not sent and isinstance(live, (dict, list))
-        if own is not _UNOWNED and others and not is_merged and not same(sent, live):
-            raise ValueError("the next apply would take this rewritten field from its other owners")
-        return live, bool(others)
-    if type(sent) is dict and type(live) is dict:
-        return {
-            name: (name in live, _extract(own.get(step, _UNOWNED), _below(others, step), value, live.get(name)))
-            for name, value in sent.items()
-            for step in ["f:" + name]
-        }
-    found = _owned_items(own, live) if type(sent) is list else None
-    if found is None or len(found) != len(sent):
-        return live, others
-    return [_extract(own[step], _below(others, step), one, item) for (step, item), one in zip(found, sent, strict=True)]

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata
+from opkit._runtime.writer.field_sets import union
 
 # The API server's limit.
 _MAX_LENGTH = 128
@@ -49,8 +50,13 @@ def managers_of_owner(raw: Raw, uid: str) -> set[str]:
 
 def is_last_writer(raw: Raw, manager: str | None) -> bool:
     """Return whether a field manager certainly changed an object last. Writes within one second can't be ordered."""
-    newest = max((entry.get("time") or "" for entry in _entries(raw)), default="")
-    return {entry.get("manager") for entry in _entries(raw) if (entry.get("time") or "") == newest} == {manager}
+    newest = max((entry.get("time") or "" for entry in entries_of(raw)), default="")
+    return {entry.get("manager") for entry in entries_of(raw) if (entry.get("time") or "") == newest} == {manager}
+
+
+def may_be_former(name: str, operator: str, current: Collection[str]) -> bool:
+    """Return whether a field manager has the operator's name, but is none of its `current` ones."""
+    return name not in current and (name == operator or name.startswith(f"{operator}/"))
 
 
 def former_managers(live: Raw, desired: Raw, owner: str, operator: str, current: Collection[str]) -> dict[str, bool]:
@@ -61,28 +67,48 @@ def former_managers(live: Raw, desired: Raw, owner: str, operator: str, current:
     The operator's name alone proves nothing, because all operators have the same default name. A former manager must
     also have set the owner reference to the UID `owner`, and have applied some of the same fields.
     """
-    names = {
-        name
-        for name in managers_of_owner(live, owner)
-        if name not in current and (name == operator or name.startswith(f"{operator}/"))
-    }
+    names = {name for name in managers_of_owner(live, owner) if may_be_former(name, operator, current)}
     applied = {
-        one["manager"]: _significant(one.get("fieldsV1") or {}) for one in _entries(live) if _is_apply(one, names)
+        one["manager"]: _significant(one.get("fieldsV1") or {}) for one in entries_of(live) if _is_apply(one, names)
     }
     return {name: _overlaps(fields, desired) for name, fields in applied.items() if fields}
 
 
 def transferred(live: Raw, former: Collection[str], manager: str) -> list[Raw]:
     """Return an object's `managedFields`, with the applied fields of `former` moved to `manager`."""
-    moved = [entry for entry in _entries(live) if _is_apply(entry, {*former, manager})]
+    moved = [entry for entry in entries_of(live) if _is_apply(entry, {*former, manager})]
     fields: Raw = {}
     for entry in moved:
-        fields = _union(fields, entry.get("fieldsV1") or {}) if fields else entry.get("fieldsV1") or {}
-    kept = [entry for entry in _entries(live) if entry not in moved]
+        fields = union(fields, entry.get("fieldsV1") or {})
+    kept = [entry for entry in entries_of(live) if entry not in moved]
     return [*kept, {**moved[-1], "manager": manager, "fieldsV1": fields}]
 
 
-def _entries(raw: Raw) -> Iterator[Raw]:
+def applied_by(live: Raw, manager: str) -> Raw | None:
+    """Return the fields that a manager has applied to an object, or `None` if it has no such entry."""
+    return next((one.get("fieldsV1") or {} for one in entries_of(live) if _is_apply(one, [manager])), None)
+
+
+def with_applied(entries: list[Raw], manager: str, api_version: str, fields: Raw) -> list[Raw]:
+    """Return `managedFields` in which a manager has also applied these fields, and which have no empty entry."""
+    if not any(_is_apply(one, [manager]) for one in entries):
+        entries = [*entries, {"manager": manager, "operation": "Apply", "apiVersion": api_version}]
+    found = [
+        {**one, "fieldsType": "FieldsV1", "fieldsV1": union(one.get("fieldsV1") or {}, fields)}
+        if _is_apply(one, [manager])
+        else one
+        for one in entries
+    ]
+    return [one for one in found if one.get("fieldsV1")]
+
+
+def is_about_same_fields(fields: Raw, manifest: Raw) -> bool:
+    """Return whether a manifest sets some of a manager's fields, other than those that unrelated managers share."""
+    return _overlaps(_significant(fields), manifest)
+
+
+def entries_of(raw: Raw) -> Iterator[Raw]:
+    """Yield the entries of an object's `managedFields`."""
     return (entry for entry in metadata(raw).get("managedFields") or () if isinstance(entry, dict))
 
 
@@ -93,7 +119,7 @@ def _is_apply(entry: Raw, names: Collection[str]) -> bool:
 def _managers_of(raw: Raw, field: str, item: str) -> set[str]:
     return {
         entry.get("manager", "")
-        for entry in _entries(raw)
+        for entry in entries_of(raw)
         if item in (entry.get("fieldsV1") or {}).get("f:metadata", {}).get(field, ())
     }
 
@@ -134,9 +160,3 @@ def _overlaps(fields: Raw, value: Any) -> bool:
                 if isinstance(item, dict) and key.items() <= (key | item).items() and _overlaps(rest, item):
                     return True
     return False
-
-
-def _union(one: Raw, other: Raw) -> Raw:
-    if bool(one) != bool(other):
-        return {".": {}, **one, **other}  # an empty node stands for the field itself
-    return {**one, **other} | {step: _union(one[step], other[step]) for step in one.keys() & other.keys()}

@@ -14,7 +14,7 @@ import logging
 from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from opkit._core.api.body import Raw, identity, is_deleting, metadata
+from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.applied_fields import relevant_entries
@@ -78,7 +78,7 @@ class OwnedCache:
 
 @dataclasses.dataclass(eq=False, slots=True)
 class CachedApply:
-    """Compare one apply with the cached child, and remember its outcome if the comparison can't predict it."""
+    """Compare one apply with the cached child."""
 
     resource: Resource
     manifest: Raw
@@ -89,14 +89,14 @@ class CachedApply:
     may_skip: bool
     seen: float
     """The newest resource version of the child that the run has read; infinite if the run found it deleted."""
-    _owned_before: Raw | None = None
+    entries: list[Raw] | None = None
+    """The child's `managedFields`, if `unchanged_child` has found them cached with an apply of this manager."""
 
     async def unchanged_child(self, has_former_manager: Callable[[list[Raw]], bool]) -> Raw | None:
         """Return the cached child if the apply would change nothing, and `None` if it must be sent."""
         if (found := self._find(has_former_manager)) is None:
             return None
         cache, child, fields = found
-        self._owned_before = fields.own
         if not self.may_skip or "resourceVersion" in metadata(self.manifest):  # the server checks preconditions
             return None
         if self._is_no_op(cache, child, fields):
@@ -112,18 +112,6 @@ class CachedApply:
         fields = self._fields(relevant_entries(metadata(response).get("managedFields")))
         return fields is not None and any(self._is_no_op(cache, response, fields) for cache in self.caches)
 
-    def remember(self, response: Raw, managed_fields: object, *, is_new: bool) -> None:
-        """Record the outcome of the sent apply if the server or a webhook has rewritten a value."""
-        if (fields := self._fields(relevant_entries(managed_fields))) is None:
-            return
-        # With a map's last field, the server removes the map itself. Only the next apply adds it back as an empty one.
-        is_final = is_new or fields.own == self._owned_before or not _has_empty_value(self.manifest)
-        for cache in self.caches:
-            model, digest = cache.model(self.resource), None
-            if is_final and not model.is_no_op(self.manifest, response, *fields):
-                digest = model.digest(self.manifest, response, *fields)
-            cache.store.remember_outcome(identity(response), self.manager, digest)
-
     def _find(self, has_former_manager: Callable[[list[Raw]], bool]) -> tuple[OwnedCache, Raw, _Fields] | None:
         """Return the cache, the body and the managed fields of the child, if they can be trusted."""
         meta = metadata(self.manifest)
@@ -138,6 +126,7 @@ class CachedApply:
             )
             if is_current and not is_deleting(child) and self.owner in cache.owners(child):
                 fields = self._fields(entries)
+                self.entries = entries if fields is not None else None
                 if fields is not None and not (fields.others and has_former_manager(entries)):
                     return cache, child, fields
         return None
@@ -151,10 +140,7 @@ class CachedApply:
         return None
 
     def _is_no_op(self, cache: OwnedCache, child: Raw, fields: _Fields) -> bool:
-        model, outcome = cache.model(self.resource), cache.store.outcome(identity(child), self.manager)
-        if outcome is not None and outcome == model.digest(self.manifest, child, *fields):
-            return True
-        return model.is_no_op(self.manifest, child, *fields)
+        return cache.model(self.resource).is_no_op(self.manifest, child, *fields)
 
 
 def _model(resource: Resource, schema: Raw | None = None) -> KindModel:
@@ -162,10 +148,3 @@ def _model(resource: Resource, schema: Raw | None = None) -> KindModel:
     from opkit._runtime.writer.apply_comparison import KindModel
 
     return KindModel(resource, schema)
-
-
-def _has_empty_value(value: object) -> bool:
-    """Return whether a manifest contains a null, an empty map or an empty list."""
-    if isinstance(value, (dict, list)):
-        return not value or any(map(_has_empty_value, value.values() if isinstance(value, dict) else value))
-    return value is None

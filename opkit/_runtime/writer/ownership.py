@@ -1,9 +1,9 @@
 """
-Create and apply child objects without taking them from another owner, and adopt the fields of renamed field managers.
+Create and apply child objects without taking them from another owner.
 
 All objects of a controller share one field manager, so the server would let an apply replace a child's owner reference.
-Each apply with an owner therefore carries a precondition, and the child is read only if that fails. See rules 7.15 and
-7.16 in docs/reference/guarantees.md.
+Each apply with an owner therefore carries a precondition, and the child is read only if that fails. See rule 7.15 in
+docs/reference/guarantees.md.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ import asyncio
 import collections
 import dataclasses
 import functools
-import logging
 from collections.abc import Callable, Iterable, Sequence
 
 from opkit._client.transport.retries import is_version_on_create, own_conflict
@@ -31,21 +30,18 @@ from opkit._runtime.writer.adoption import (
     has_same_name,
     without_owner,
 )
-from opkit._runtime.writer.field_managers import field_manager, former_managers, transferred
+from opkit._runtime.writer.collisions import may_be_collision
+from opkit._runtime.writer.field_managers import applied_by
+from opkit._runtime.writer.takeover import Applier, Takeover
 from opkit.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound
-
-logger = logging.getLogger("opkit.objects")
 
 # An apply ignores the resource version when it creates the object, and conflicts if one exists.
 _IF_ABSENT = {"resourceVersion": "1"}
 
-_ATTEMPTS = 6
+_ATTEMPTS = 8
 
 # Forgetting an uncached child costs two more requests at its next apply.
 _MAX_REMEMBERED = 50_000
-
-# Seconds. A manager that returns after a takeover is still running, and must not be fought in a loop.
-_TAKEOVER_INTERVAL = 300.0
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -58,6 +54,8 @@ class ApplyOwnership:
     """
     The UID of the object being reconciled; `None` if there is none, or if the handler chose its own field manager.
     """
+    is_complete: bool = False
+    """Whether the manifest stands for the whole child, as in `cluster.sync`, and so replaces what created it."""
 
     def may_stay_unowned(self, resource: Resource, cached: Sequence[Raw]) -> bool:
         """Return whether a cached child lacks its owner reference, and may not get it."""
@@ -77,10 +75,6 @@ class ApplyPlan:
     """The stored child, if it was read."""
 
 
-def _is_controlled(raw: Raw, uid: str | None) -> bool:
-    return (controller := controller_of(raw)) is not None and controller.get("uid") == uid
-
-
 def _is_field_conflict(error: ApiError) -> bool:
     return any(cause.get("reason") == "FieldManagerConflict" for cause in error.details.get("causes") or ())
 
@@ -92,10 +86,8 @@ class ChildWriter:
         self, cluster: ClusterApi, operator: str = "", controllers: Iterable[str] = (), installation: str | None = None
     ) -> None:
         self.adoption = Adoption(operator, installation)
+        self.takeover = Takeover(cluster, operator, controllers)
         self._cluster = cluster
-        self._operator = operator
-        self._current = {field_manager(operator, name) for name in controllers}
-        self._reported: set[str] = set()
         self._creating = asyncio.Lock()
         self._applied: collections.OrderedDict[str, tuple[Raw, str]] = collections.OrderedDict()
         """By URL path: the precondition for each applied child object that is not cached, and its owner's UID."""
@@ -104,10 +96,6 @@ class ChildWriter:
         The children (by URL path) and field managers for which an apply with `force` has succeeded.
 
         The first such apply is tried without `force`, which would erase the evidence of a renamed field manager.
-        """
-        self._taken: collections.OrderedDict[tuple[str, str], float] = collections.OrderedDict()
-        """
-        By child UID and field manager: when the manager last adopted the child's fields from an earlier name of itself.
         """
 
     async def create(self, resource: Resource, body: Raw, namespace: str | None, *, manager: str | None) -> Raw:
@@ -134,17 +122,29 @@ class ChildWriter:
         force: bool,
         fence: Callable[[], None],
         plan: ApplyPlan | None = None,
+        entries: list[Raw] | None = None,
     ) -> Raw:
         """
         Server-side apply a child object. Raises `AlreadyOwned` if another object controls it.
 
-        `fence` is called before each write, and raises if this replica is no longer the leader.
+        `fence` is called before each write, and raises if this replica is no longer the leader. `entries` are the
+        child's cached `managedFields`, if they show an earlier apply of this manager.
         """
         meta = metadata(body)
         path = resource.path(meta.get("namespace"), meta["name"])
-        plan = plan or self._plan_from_cache(path, body, claim, cached) or await self.plan(resource, body, claim, fence)
         # Force takes the conflicting fields from a former manager, and with them the evidence that it is ours.
         defers_force = force and claim.handled is not None and (path, manager) not in self._forced
+        applier = Applier(resource, body, manager, claim.handled, claim.is_complete, fence)
+        # After the apply, nothing shows which of a creator's fields the handler has dropped.
+        if entries is not None:
+            needs_read = self.takeover.has_creator(applier, entries)
+        else:
+            needs_read = bool(cached) and claim.is_complete and defers_force
+        if plan is None and not needs_read:
+            plan = self._plan_from_cache(path, body, claim, cached)
+        plan = plan or await self.plan(resource, body, claim, fence)
+        if plan.live is not None and await self.takeover.from_predecessors(applier, plan.live):
+            plan = await self.plan(resource, body, claim, fence)
         for tries_left in reversed(range(_ATTEMPTS)):
             fence()
             try:
@@ -161,14 +161,21 @@ class ChildWriter:
                     is_expected = needs_force or (plan.precondition is _IF_ABSENT and error.status == 409)
                     raise failure if is_expected else error from None
                 tried, plan = plan, await self._plan_for(resource, body, live, claim)
-                is_taken = live is not None and await self._take_over(resource, live, body, claim, manager, fence)
+                is_taken = live is not None and await self.takeover.from_predecessors(applier, live)
                 is_rejected = not tries_left and (error.status == 422 or _is_field_conflict(error))
                 if needs_force and not is_taken:
                     defers_force = False
+                elif live is not None and not is_taken and tries_left and may_be_collision(error):
+                    is_ours = claim.owner is not None or applied_by(live, manager) is not None
+                    may_remove = force and is_ours and plan.decision is not Decision.FOREIGN
+                    await self.takeover.of_collisions(applier, live, error, may_remove=may_remove)
+                    is_taken = True
                 elif is_rejected or (plan.precondition == tried.precondition and not is_taken):
                     raise
+                if is_taken:
+                    plan = await self.plan(resource, body, claim, fence)
                 continue
-            if not await self._take_over(resource, response, body, claim, manager, fence):
+            if not await self.takeover.from_predecessors(applier, response):
                 self._remember(path, response, claim.owner if not cached else None)
                 if force and claim.handled is not None:
                     self._remember_forced(path, manager)
@@ -179,17 +186,6 @@ class ChildWriter:
     async def plan(self, resource: Resource, body: Raw, claim: ApplyOwnership, fence: Callable[[], None]) -> ApplyPlan:
         """Read a child, and plan its apply. Raises `AlreadyOwned`, or another `ApiError`."""
         return await self._plan_for(resource, body, await self._read(resource, body, fence), claim)
-
-    def has_former_manager(self, body: Raw, claim: ApplyOwnership, entries: list[Raw]) -> bool:
-        """Return whether an apply would take over fields from a former field manager in these `managedFields`."""
-        if claim.handled is None:
-            return False
-        live = {"metadata": {"managedFields": entries}}
-        return any(former_managers(live, body, claim.handled, self._operator, self._current).values())
-
-    def note_manager(self, manager: str) -> None:
-        """Record that a field manager is in use, so that it is not mistaken for a former one."""
-        self._current.add(manager)
 
     async def _send(
         self, resource: Resource, plan: ApplyPlan, manager: str, force: bool, fence: Callable[[], None]
@@ -244,60 +240,13 @@ class ChildWriter:
     async def _plan_for(self, resource: Resource, body: Raw, live: Raw | None, claim: ApplyOwnership) -> ApplyPlan:
         """Plan the apply of a child that was just read. Raises `AlreadyOwned`, or another `ApiError`."""
         if claim.owner is None:
-            return ApplyPlan(body, {})
+            return ApplyPlan(body, {}, live=live)
         if live is None:
             return ApplyPlan(body, _IF_ABSENT)
         decision = await self.adoption.decide(resource, live, claim.owner)
         if decision in (Decision.OMIT, Decision.FOREIGN):
             body = without_owner(body, claim.owner, decision)
         return ApplyPlan(body, _pinned(live), decision, live)
-
-    async def _take_over(
-        self, resource: Resource, live: Raw, body: Raw, claim: ApplyOwnership, manager: str, fence: Callable[[], None]
-    ) -> bool:
-        """
-        Move a child's fields to `manager` from field managers that are earlier names of it, as after a handler's
-        rename.
-
-        Return whether the apply must be sent again.
-        """
-        if claim.handled is None or not _is_controlled(live, claim.handled):
-            return False
-        candidates = former_managers(live, body, claim.handled, self._operator, self._current)
-        former = [name for name, is_ours in candidates.items() if is_ours]
-        for name in sorted(candidates.keys() - former - self._reported):
-            self._reported.add(name)
-            logger.warning(
-                "%s %s: the fields of the field manager %s are kept, because it may belong to another operator. If it "
-                "is a former name of %s, remove its obsolete fields with kubectl edit.",
-                live.get("kind"),
-                reference(live),
-                name,
-                manager,
-            )
-        if not former:
-            return False
-        meta, now = metadata(live), asyncio.get_running_loop().time()
-        what = (live.get("kind"), reference(live), ", ".join(former))
-        while self._taken and now - next(iter(self._taken.values())) > _TAKEOVER_INTERVAL:
-            self._taken.popitem(last=False)
-        if (meta["uid"], manager) in self._taken:
-            logger.warning(
-                "%s %s: the field manager %s is still in use. If it belongs to another operator, give each operator "
-                "its own settings.name.",
-                *what,
-            )
-            return False
-        entries = transferred(live, former, manager)
-        patch = {"metadata": {"resourceVersion": meta.get("resourceVersion"), "managedFields": entries}}
-        fence()
-        try:
-            await self._cluster.patch(resource, meta["name"], meta.get("namespace"), patch, manager=manager)
-        except (Conflict, NotFound):
-            return True
-        self._taken[meta["uid"], manager] = now
-        logger.info("%s %s: moved the fields of the former field manager %s to %s.", *what, manager)
-        return True
 
     async def _read(self, resource: Resource, body: Raw, fence: Callable[[], None]) -> Raw | None:
         """Return the current state of a child, or `None` if it does not exist."""

@@ -397,9 +397,9 @@ class Writer:
         another object controls the existing one.
         """
         write = Write("apply", resource, name, namespace, None, body)
-        self._ownership.note_manager(manager)
+        self._ownership.takeover.note_manager(manager)
         if comparison is not None and claim is not None:
-            has_former_manager = functools.partial(self._ownership.has_former_manager, body, claim)
+            has_former_manager = functools.partial(self._ownership.takeover.has_former_manager, body, claim.handled)
             if (child := await comparison.unchanged_child(has_former_manager)) is not None:
                 self._skips.setdefault((resource, namespace, name), {})[manager] = comparison
                 return self._skip_apply(write, child, origin)
@@ -418,20 +418,9 @@ class Writer:
                 if live is not None and dataclasses.replace(comparison, manifest=plan.body).holds_for(live):
                     return self._skip_apply(write, live, origin)
             options: Raw = {"manager": manager, "force": force, "fence": fence, "plan": plan}
+            options["entries"] = comparison.entries if comparison is not None else None
             request = functools.partial(self._ownership.apply, resource, body, claim, cached, **options)
-        if comparison is None:
-            return await self._send(write, request, watched, origin, manager, created=created)
-        managed_fields: object = None
-
-        async def send() -> Raw:
-            nonlocal managed_fields
-            response = await request()
-            managed_fields = metadata(response).get("managedFields")  # the caches remove them from the response
-            return response
-
-        response = await self._send(write, send, watched, origin, manager, created=created)
-        comparison.remember(response, managed_fields, is_new=created)
-        return response
+        return await self._send(write, request, watched, origin, manager, created=created)
 
     def _skip_apply(self, write: Write, child: Raw, origin: Origin | None) -> Raw:
         self._lead.check(self._epoch)

@@ -8,8 +8,10 @@ import random
 import weakref
 
 import pytest
+from kubernetes import client
 
 import opkit
+from opkit.testing._crds import permissive_crd
 from tests.support.sizes import seeds
 from tests.unit.workqueue.backends.group import Group, settings
 
@@ -694,3 +696,64 @@ async def reconcile(spec, cluster):
         "kept": "renamed",
         **left,
     }
+
+
+@pytest.fixture
+def sync_of(event_injector, registry):
+    """Return a function that syncs these children for an App, and returns the injector and the results."""
+
+    def start(*children, owns=("configmaps",), primary=APPS):
+        results = []
+
+        @opkit.reconcile(*primary, owns=list(owns), registry=registry)
+        async def reconcile(spec, cluster):
+            results.append(await cluster.sync([] if spec.get("empty") else children))
+
+        op = event_injector(registry)
+        op.add(primary[-1], "a", spec={})
+        op.drain()
+        return op, results
+
+    return start
+
+
+@pytest.mark.rule("13.22")
+def test_the_items_of_lists_are_synced_and_pruned(sync_of):
+    typed = {"apiVersion": "v1", "kind": "ConfigMapList", "items": [{"metadata": {"name": "b"}}, config("c")]}
+    nested = {"apiVersion": "v1", "kind": "List", "items": [config("a"), None, typed]}
+    model = client.V1ConfigMapList(items=[client.V1ConfigMap(metadata=client.V1ObjectMeta(name="d"))])
+    empty = {"apiVersion": "v1", "kind": "List", "metadata": {}, "items": None}
+    op, ((first, second, third, last),) = sync_of(nested, opkit.create_only(model), empty, config("e"))
+    assert writes(op) == [("apply", "a"), ("apply", "b"), ("apply", "c"), ("create", "d"), ("apply", "e")]
+    assert (first["items"][0].name, first["items"][1], first["items"][2]["items"][0].name) == ("a", None, "b")
+    assert (second["items"][0].name, third["items"], last.name) == ("d", [], "e")
+    op.modify(("apps", "a"), {"spec": {"empty": True}})
+    op.drain()
+    assert names(op) == []
+
+
+@pytest.mark.rule("13.22")
+def test_a_named_object_is_no_list(sync_of):
+    allowed = {"apiVersion": "example.com/v1", "kind": "AllowList", "metadata": {"name": "a"}, "items": ["x"]}
+    op, _ = sync_of(allowed, owns=[("example.com", "v1", "allowlists")])
+    assert op.get("allowlists", "a")["items"] == ["x"]
+
+
+def test_apply_says_to_pass_the_items_of_a_list(event_injector, registry):
+    @opkit.reconcile(*APPS, registry=registry)
+    async def reconcile(cluster):
+        await cluster.apply({"apiVersion": "v1", "kind": "ConfigMapList", "items": [config("a")]})
+
+    op = event_injector(registry)
+    op.add("apps", "a", spec={})
+    op.drain()
+    assert "not a ConfigMapList; pass each of its items" in str(error_of(op))
+
+
+@pytest.mark.rule("13.22")
+def test_a_crd_may_be_followed_by_its_objects(sync_of):
+    part = {"apiVersion": "example.com/v1", "kind": "Part", "metadata": {"name": "p", "namespace": "a"}}
+    owns = ["customresourcedefinitions", ("example.com", "v1", "parts")]
+    op, _ = sync_of(permissive_crd("parts", "Part", "example.com"), part, owns=owns, primary=("v1", "namespaces"))
+    assert [call.error for call in op.calls() if call.name == "a" and call.error] == []
+    assert op.get("parts", "p", "a").metadata["ownerReferences"][0]["name"] == "a"

@@ -257,7 +257,7 @@ def part_versions():
 
 @pytest.mark.rule("7.25", "7.27")
 @pytest.mark.parametrize("has_schema", [True, False])
-def test_a_custom_child_is_compared_by_its_schema_or_else_sent_once(scene, monkeypatch, has_schema):
+def test_a_custom_child_is_compared_by_its_schema_or_else_sent(scene, monkeypatch, has_schema):
     async def forbidden(self, resource):
         raise opkit.ApiError("forbidden", status=403)
 
@@ -269,7 +269,7 @@ def test_a_custom_child_is_compared_by_its_schema_or_else_sent_once(scene, monke
     scene.desired = {"apiVersion": "example.com/v1", "kind": "Part", "metadata": {"name": "c"}, "spec": spec}
     scene.desired["metadata"]["annotations"] = {}
     op.drain()
-    assert (scene.applies(), scene.applies(op.restart), scene.applies()) == (1, 0 if has_schema else 1, 0)
+    assert (scene.applies(), scene.applies(op.restart), scene.applies()) == ((1, 0, 0) if has_schema else (1, 1, 1))
     spec["selector"] = {}
     assert scene.applies() == 1 and op.get("parts", "c").spec["selector"] == {}
 
@@ -564,29 +564,21 @@ def test_an_injected_fault_reaches_an_apply_of_a_replica(registry, replicas):
 
 
 @pytest.mark.rule("7.27")
-def test_an_apply_that_a_webhook_rewrites_is_sent_once_per_process(scene, webhook):
+def test_an_apply_that_a_webhook_rewrites_is_sent_until_it_no_longer_does(scene, webhook, monkeypatch):
+    def image():
+        return op.get("deployments", "c").spec["template"]["spec"]["containers"][0]["image"]
+
     op = scene.start(deployment(resources={}))
-    child = ("deployments", "c")
-    assert (scene.applies(), scene.applies(op.restart), scene.applies()) == (0, 1, 0)
-    assert scene.applies(lambda: op.modify(child, {"spec": {"replicas": 3}})) == 0
-    scene.desired = deployment(resources={}, image="web:2")
-    assert (scene.applies(), scene.applies()) == (1, 0)
-    drift = {"spec": {"template": {"spec": {"containers": [{"name": "web", "image": "other"}]}}}}
-    assert scene.applies(lambda: op.modify(child, drift)) == 1
-    assert op.get(*child).spec["template"]["spec"]["containers"][0]["image"] == "mirror/web:2"
+    assert (scene.applies(), scene.applies(), image(), len(op.calls())) == (1, 1, "mirror/web:1", 3)
+    monkeypatch.undo()
+    assert (scene.applies(), scene.applies(), image()) == (1, 0, "web:1")
 
 
-@pytest.mark.rule("7.27")
-def test_a_resync_keeps_the_outcome(scene, webhook):
-    op = scene.start(deployment(resources={}), resync=100)
-    assert (scene.applies(lambda: op.advance(115)), scene.applies()) == (1, 0)
-
-
-@pytest.mark.rule("7.27")
-def test_a_deleted_child_leaves_no_data_behind(scene, webhook):
+@pytest.mark.rule("7.25")
+def test_a_deleted_child_leaves_no_data_behind(scene):
     op = scene.start(deployment())
     store = op._process.operator._internals.resource("deployments").stores
-    assert [one.statistics().applied_fields for one in store.values()] == [2]
+    assert [one.statistics().applied_fields for one in store.values()] == [1]
     op.delete(APP)
     op.drain()
     assert [one.statistics().applied_fields for one in store.values()] == [0]

@@ -1,0 +1,58 @@
+"""
+Take a child's fields from the field manager that created it, so that an apply can remove them (guarantee 7.32).
+
+A create leaves an `Update` entry in `managedFields`. It shares the fields of later applies, even under the same name,
+and the server removes no field that still has an owner.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from opkit._core.api.body import Raw
+from opkit._runtime.writer import field_sets
+from opkit._runtime.writer.field_managers import applied_by, entries_of, is_about_same_fields, with_applied
+
+# The server names a manager after the User-Agent, so these stand for a kopf operator's requests.
+_PYTHON_CLIENTS = frozenset({"kopf", "OpenAPI-Generator", "Swagger-Codegen", "pykube-ng", "kr8s", "python-httpx"})
+
+# Maps of independent keys, such as a generated password. Unlike defaults, those must outlive the keys around them.
+_INDEPENDENT = ("f:metadata", "f:data", "f:binaryData")
+
+
+def without_creators(
+    live: Raw, manifest: Raw, manager: str, owner: str | None, is_ours: Callable[[str], bool], *, inherits: bool
+) -> list[Raw] | None:
+    """
+    Return a child's `managedFields` in which its creators share nothing with `manager`, or `None` if that holds now.
+
+    `owner` is the UID of the handled object, and `is_ours` tells the operator's own field managers. With `inherits`,
+    the first apply gets the creator's other fields too, and so removes those that the manifest lacks.
+    """
+    own, entries, inherited, is_changed = applied_by(live, manager), list[Raw](), Raw(), False
+    for entry in entries_of(live):
+        fields, name = entry.get("fieldsV1") or {}, entry.get("manager") or ""
+        if entry.get("operation") == "Update" and not entry.get("subresource"):
+            is_known = is_ours(name) or name in _PYTHON_CLIENTS
+            is_creator = _has_owner(fields, owner) and is_about_same_fields(fields, manifest)
+            if inherits and own is None and is_known and is_creator:
+                content = _content(fields)
+                inherited, fields = field_sets.union(inherited, content), field_sets.difference(fields, content)
+            elif own is not None and (is_known or is_creator) and field_sets.overlaps(fields, own):
+                # The creator also owns the defaults, which would keep a dropped probe or container half alive.
+                fields = field_sets.difference({step: fields[step] for step in _INDEPENDENT if step in fields}, own)
+            if fields != (entry.get("fieldsV1") or {}):
+                entry, is_changed = {**entry, "fieldsV1": fields}, True
+        entries.append(entry)
+    return with_applied(entries, manager, manifest["apiVersion"], inherited) if is_changed else None
+
+
+def _has_owner(fields: Raw, uid: str | None) -> bool:
+    return f'k:{{"uid":"{uid}"}}' in fields.get("f:metadata", {}).get("f:ownerReferences", ())
+
+
+def _content(fields: Raw) -> Raw:
+    """Return the fields that a manifest describes. Finalizers and owners may come from other code of the creator."""
+    meta = {step: one for step, one in fields.get("f:metadata", {}).items() if step in ("f:labels", "f:annotations")}
+    content = {step: one for step, one in fields.items() if step not in ("f:metadata", "f:status")}
+    return {**content, "f:metadata": meta} if meta else content

@@ -1,0 +1,165 @@
+"""
+Edit a child's `managedFields`, so that the next apply removes fields that it otherwise could not.
+
+These are the fields of a renamed controller, of the child's creator, and of a manual edit that collides with the
+manifest. The apply then removes them and writes the manifest in one step, so the child is never invalid or incomplete.
+See rules 7.16, 7.32 and 7.33 in docs/reference/guarantees.md.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import dataclasses
+import logging
+from collections.abc import Callable, Iterable
+
+from opkit._client.transport.retries import is_transient
+from opkit._core.api.body import Raw, metadata, reference
+from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import Resource
+from opkit._runtime.writer.adoption import DATA_KINDS, controller_of
+from opkit._runtime.writer.collisions import Collisions
+from opkit._runtime.writer.creators import without_creators
+from opkit._runtime.writer.field_managers import field_manager, former_managers, may_be_former, transferred
+from opkit.errors import ApiError, Conflict, NotFound
+
+logger = logging.getLogger("opkit.objects")
+
+# Seconds. A manager that returns after a takeover is still running, and must not be fought in a loop.
+_TAKEOVER_INTERVAL = 300.0
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Applier:
+    """Describe who applies which manifest."""
+
+    resource: Resource
+    body: Raw
+    manager: str
+    handled: str | None
+    """The UID of the object being reconciled, unless the handler chose its own field manager."""
+    is_complete: bool
+    """Whether the manifest stands for the whole child."""
+    fence: Callable[[], None]
+    """A function to call before each write. It raises if this replica is no longer the leader."""
+
+    def controls(self, live: Raw) -> bool:
+        """Return whether the reconciled object is a child's controller."""
+        return self.handled is not None and (controller_of(live) or {}).get("uid") == self.handled
+
+
+class Takeover:
+    """Move the fields of children from other field managers to the operator's."""
+
+    def __init__(self, cluster: ClusterApi, operator: str, controllers: Iterable[str]) -> None:
+        self._cluster = cluster
+        self._operator = operator
+        self._current = {field_manager(operator, name) for name in controllers}
+        self._reported: set[str] = set()
+        self._taken: collections.OrderedDict[tuple[str, str], float] = collections.OrderedDict()
+        """By child UID and field manager: when the manager last took the child's fields from an earlier name."""
+
+    def note_manager(self, manager: str) -> None:
+        """Record that a field manager is in use, so that it is not mistaken for a former one."""
+        self._current.add(manager)
+
+    def has_former_manager(self, body: Raw, handled: str | None, entries: list[Raw]) -> bool:
+        """Return whether an apply would take over fields from a former field manager in these `managedFields`."""
+        live = {"metadata": {"managedFields": entries}}
+        return handled is not None and any(former_managers(live, body, handled, self._operator, self._current).values())
+
+    def has_creator(self, applier: Applier, entries: list[Raw]) -> bool:
+        """Return whether the creator of a child shares fields with the applier in these `managedFields`."""
+        return self._without_creators(applier, {"metadata": {"managedFields": entries}}) is not None
+
+    async def from_predecessors(self, applier: Applier, live: Raw) -> bool:
+        """Take a child's fields from former managers and creators. Return whether it has changed since it was read."""
+        if await self._from_former_managers(applier, live):
+            return True
+        if (entries := self._without_creators(applier, live)) is None:
+            return False
+        if await self._write(applier, live, entries):
+            what = (live.get("kind"), reference(live), applier.manager)
+            logger.info("%s %s: %s has taken over from the field manager that created it.", *what)
+        return True
+
+    async def of_collisions(self, applier: Applier, live: Raw, error: ApiError, *, may_remove: bool) -> None:
+        """Take the fields that make an apply invalid. If there are none, raise its error with any likely culprits."""
+        meta, collisions = metadata(live), Collisions(live, applier.body, applier.manager)
+
+        async def dry_run(content: Raw) -> ApiError | None:
+            patch = [{"op": "add", "path": f"/{key}", "value": value} for key, value in content.items()]
+            options: Raw = {"type": "json", "manager": applier.manager, "dry_run": True}
+            applier.fence()
+            try:
+                await self._cluster.patch(applier.resource, meta["name"], meta.get("namespace"), patch, **options)
+            except ApiError as failure:
+                if is_transient(failure):
+                    raise
+                return failure
+            return None
+
+        if not may_remove or not (paths := await collisions.find(dry_run)):
+            raise collisions.explained(error) from None
+        if await self._write(applier, live, collisions.transferred(paths)):
+            what = (live.get("kind"), reference(live), collisions.describe(paths))
+            logger.warning("%s %s: removing %s, which can't be combined with the handler's fields.", *what)
+
+    def _without_creators(self, applier: Applier, live: Raw) -> list[Raw] | None:
+        def is_ours(name: str) -> bool:
+            is_former = applier.handled is not None and may_be_former(name, self._operator, self._current)
+            return is_former or name == applier.manager
+
+        # In these kinds, a field that was never applied may be a generated password, or immutable.
+        has_data = applier.resource.kind_key in DATA_KINDS or applier.resource.kind_key == ("", "secrets")
+        inherits = applier.is_complete and not has_data and applier.controls(live)
+        return without_creators(live, applier.body, applier.manager, applier.handled, is_ours, inherits=inherits)
+
+    async def _from_former_managers(self, applier: Applier, live: Raw) -> bool:
+        """Take a child's fields from earlier names of the manager. Return whether it has changed since it was read."""
+        if applier.handled is None or not applier.controls(live):
+            return False
+        manager = applier.manager
+        candidates = former_managers(live, applier.body, applier.handled, self._operator, self._current)
+        former = [name for name, is_ours in candidates.items() if is_ours]
+        for name in sorted(candidates.keys() - former - self._reported):
+            self._reported.add(name)
+            logger.warning(
+                "%s %s: the fields of the field manager %s are kept, because it may belong to another operator. If it "
+                "is a former name of %s, remove its obsolete fields with kubectl edit.",
+                live.get("kind"),
+                reference(live),
+                name,
+                manager,
+            )
+        if not former:
+            return False
+        meta, now = metadata(live), asyncio.get_running_loop().time()
+        what = (live.get("kind"), reference(live), ", ".join(former))
+        while self._taken and now - next(iter(self._taken.values())) > _TAKEOVER_INTERVAL:
+            self._taken.popitem(last=False)
+        if (meta["uid"], manager) in self._taken:
+            logger.warning(
+                "%s %s: the field manager %s is still in use. If it belongs to another operator, give each operator "
+                "its own settings.name.",
+                *what,
+            )
+            return False
+        if await self._write(applier, live, transferred(live, former, manager)):
+            self._taken[meta["uid"], manager] = now
+            logger.info("%s %s: moved the fields of the former field manager %s to %s.", *what, manager)
+        return True
+
+    async def _write(self, applier: Applier, live: Raw, entries: list[Raw]) -> bool:
+        """Replace a child's `managedFields`. Return `False` if the child has changed since it was read."""
+        meta = metadata(live)
+        patch = {"metadata": {"resourceVersion": meta.get("resourceVersion"), "managedFields": entries}}
+        applier.fence()
+        try:
+            await self._cluster.patch(
+                applier.resource, meta["name"], meta.get("namespace"), patch, manager=applier.manager
+            )
+        except (Conflict, NotFound):
+            return False
+        return True

@@ -1,0 +1,157 @@
+"""Test that a manual edit is reverted even if the server rejects its combination with the handler's fields."""
+
+import logging
+
+import pytest
+from pydantic import BaseModel
+
+import opkit
+from opkit._apiserver.writes.options import Options
+from tests.support.drift_cases import CASES, MAIN, OWNS, POD, budget, content, deployment, drop, manifest, put
+
+APPS = ("example.com", "v1", "apps")
+APP = ("apps", "a")
+
+pytestmark = pytest.mark.rule("7.33")
+
+
+class Scene:
+    """Run a controller that writes `child`, by default with `cluster.sync`."""
+
+    def __init__(self, registry, event_injector):
+        self._registry, self._event_injector = registry, event_injector
+
+    def start(self, child, write=lambda cluster, child, body: cluster.sync([child]), owns=OWNS):
+        self.child = child
+
+        @opkit.reconcile(*APPS, owns=owns, error_condition="Ready", registry=self._registry)
+        async def reconcile(body, cluster):
+            await write(cluster, self.child, body)
+
+        self.op = self._event_injector(self._registry)
+        self.op.add(*APP)
+        self.op.drain()
+        return self.op
+
+    def edit(self, operations):
+        store = self.op.store
+        store.patch(store.endpoint_of(self.child), "web", "default", operations, "json", Options("kubectl-edit"))
+
+    def change(self, child):
+        self.child = child
+        self.op.trigger(APP)
+        self.op.drain()
+
+    def stored(self):
+        return content(self.op.get(f"{self.child['kind'].lower()}s", "web"))
+
+    def errors(self):
+        return [str(call.error) for call in self.op.calls() if call.error]
+
+
+@pytest.fixture
+def scene(registry, event_injector):
+    return Scene(registry, event_injector)
+
+
+@pytest.mark.parametrize("case", CASES.values(), ids=CASES)
+def test_a_colliding_edit_is_reverted_and_an_unrelated_one_is_kept(scene, case, caplog):
+    op = scene.start(case.child)
+    scene.edit(case.unrelated)
+    op.settle()
+    before = scene.stored()
+    scene.edit(case.edit)
+    op.settle()
+    assert (scene.errors(), scene.stored()) == ([], before)
+    (warning,) = [one.getMessage() for one in caplog.records if one.levelno >= logging.WARNING]
+    assert '(set by "kubectl-edit")' in warning
+    op.check_idempotent(APP)
+
+
+@pytest.mark.opkit_faults
+def test_an_edit_is_reverted_whatever_fails(scene):
+    case = CASES["port"]
+    op = scene.start(case.child)
+    op.settle()
+    ports = [{"name": "http", "port": 81}, {"name": "metrics", "port": 9090}]
+    op.modify(("services", "web"), {"spec": {"ports": ports}})
+    op.settle()
+    assert sorted(one["port"] for one in scene.stored()["spec"]["ports"]) == [80, 9090]
+
+
+@pytest.mark.parametrize("owns", [[opkit.watch("deployments.apps", metadata_only=True)], OWNS], ids=["metadata", "all"])
+def test_a_default_that_collides_with_a_new_manifest_is_removed(scene, owns):
+    scene.start(deployment(), owns=owns)
+    scene.change(deployment({"strategy": {"type": "Recreate"}}))
+    assert (scene.errors(), scene.stored()["spec"]["strategy"]) == ([], {"type": "Recreate"})
+
+
+def test_a_rule_of_a_crd_is_a_collision_too(scene, registry):
+    @opkit.schema.rule("!(has(self.url) && (has(self.host) || has(self.port)))")
+    class Spec(BaseModel):
+        url: str | None = None
+        host: str | None = None
+        port: int | None = None
+        note: str | None = None
+
+    @opkit.resource("example.com", "v1", "links", registry=registry)
+    class Link(opkit.Object):
+        spec: Spec
+
+    op = scene.start(manifest("example.com/v1", "Link", spec={"url": "a"}), owns=[Link])
+    scene.edit([put("/spec", {"host": "b", "port": 1, "note": "mine"})])
+    op.settle()
+    assert (scene.errors(), scene.stored()["spec"]) == ([], {"url": "a", "note": "mine"})
+
+
+def test_a_sidecar_is_named_and_kept_if_it_needs_a_dropped_volume(scene):
+    op = scene.start(deployment(pod={"volumes": [{"name": "data", "emptyDir": {}}]}))
+    mounts = [{"name": "data", "mountPath": "/data"}]
+    scene.edit([put(f"{POD}/containers/-", {"name": "proxy", "image": "proxy:1", "volumeMounts": mounts})])
+    op.settle()
+    before = scene.stored()
+    scene.change(deployment({"minReadySeconds": 1}))
+    (condition,) = op.get(APP).status["conditions"]
+    assert '.spec.template.spec.containers[name="proxy"] (set by "kubectl-edit")' in condition["message"]
+    assert "Not found" in condition["message"] and "kubectl edit" in condition["message"]
+    assert scene.stored() == before
+
+
+@pytest.mark.parametrize("wrong", [deployment(image=""), deployment({"replicas": -1})], ids=["image", "replicas"])
+def test_an_invalid_manifest_costs_no_foreign_field(scene, wrong):
+    op = scene.start(deployment())
+    scene.edit([*CASES["value"].unrelated[:3], put(f"{MAIN}/workingDir", "/srv")])
+    op.settle()
+    before = scene.stored()
+    scene.change(wrong)
+    assert "422 Invalid" in scene.errors()[0]
+    scene.change(deployment())
+    assert scene.stored() == before
+
+
+def test_the_data_of_others_is_not_removed_to_make_room(scene):
+    op = scene.start(manifest("v1", "ConfigMap", data={"ours": "1"}))
+    scene.edit([put("/data/theirs", "x" * 600_000)])
+    op.settle()
+    scene.change(manifest("v1", "ConfigMap", data={"ours": "x" * 600_000}))
+    assert "Too long" in scene.errors()[0] and "theirs" in scene.stored()["data"]
+
+
+def test_an_apply_without_force_only_names_the_field(scene):
+    op = scene.start(budget(minAvailable=1), lambda cluster, child, body: cluster.apply(child, owner=body))
+    scene.edit(CASES["budget"].edit)
+    op.drain()
+    assert '.spec.maxUnavailable (set by "kubectl-edit")' in scene.errors()[0]
+    assert scene.stored()["spec"]["maxUnavailable"] == 1
+
+
+@pytest.mark.parametrize("was_applied", [True, False])
+def test_a_forced_apply_without_an_owner_repairs_only_what_it_has_written(scene, was_applied):
+    op = scene.start(manifest("v1", "ConfigMap"), lambda cluster, child, body: cluster.apply(child, force=True))
+    if was_applied:
+        scene.change(budget(minAvailable=1))
+        scene.edit([drop("/spec/minAvailable"), put("/spec/maxUnavailable", 1)])
+    else:
+        op.add("poddisruptionbudgets.policy", "web", spec=budget(maxUnavailable=1)["spec"])
+    scene.change(budget(minAvailable=1))
+    assert ("maxUnavailable" not in scene.stored()["spec"]) == (not scene.errors()) == was_applied
