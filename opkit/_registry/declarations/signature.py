@@ -141,6 +141,16 @@ def typed_argument(
     if isinstance(wanted, type) and issubclass(wanted, Object):
         if cls is not None and wanted is not cls:
             raise AnnotationError(f"annotated with {wanted.__name__}, but is called for objects of {cls.__name__}")
+        if wanted is Object:
+            raise AnnotationError(
+                "annotated with opkit.Object, which names no resource: use a subclass that is decorated with "
+                "@opkit.resource(...), or opkit.Body for a dict"
+            )
+        if not vars(wanted).get("__opkit_resource__"):
+            raise AnnotationError(
+                f"annotated with {wanted.__name__}, which names no resource: decorate the class with "
+                "@opkit.resource(...), or use opkit.Body for a dict"
+            )
         found = TypedArgument(parameter, "", wanted, wanted, is_lenient, has_none)
     elif (part := _part(parameter, cls)) is not None and (cls is not None or is_model(wanted)):
         if cls is not None and not _matches_field(wanted, cls, part):
@@ -408,7 +418,7 @@ def read_signature(
 
 
 def filter_problems(part: FunctionFilter) -> list[str]:
-    """Return the problems with a filter function's signature."""
+    """Return the problems with a filter function's signature, and log a warning for an annotation without effect."""
     function, name = part.function, part.name
     call = {FilterKind.UPDATE: "(new, old)", FilterKind.DELETE: "(body) or (body, final_state_unknown)"}.get(
         part.kind, "(body)"
@@ -420,6 +430,15 @@ def filter_problems(part: FunctionFilter) -> list[str]:
         signature = inspect.signature(function)
     except (TypeError, ValueError):
         return []  # a builtin without a signature; errors appear when it is called
+    for parameter in signature.parameters.values():
+        wanted, _ = _without_none(evaluated(parameter.annotation, [*_layers(function)][-1], {}))
+        if isinstance(wanted, type) and issubclass(wanted, Object):
+            logger.warning(
+                "The filter %s has the parameter %r annotated with %s, but filters receive a dict; use opkit.Body",
+                name,
+                parameter.name,
+                wanted.__name__,
+            )
     counts = {FilterKind.UPDATE: (2,), FilterKind.DELETE: (1, 2)}.get(part.kind, (1,))
     if any(_binds(signature, count) for count in counts):
         return []

@@ -207,3 +207,60 @@ def test_an_opkit_handler_that_takes_a_kopf_index_is_rejected(write, opkit_comma
     result = opkit_command("check", "handlers.py")
     assert result.exit_code == 1
     assert "web() takes webapp, which is a kopf index" in result.stdout
+
+
+UNDECORATED = """
+import typing
+import opkit
+WEBAPPS = ("example.com", "v1", "webapps")
+
+@opkit.resource(*WEBAPPS)
+class WebApp(opkit.Object): ...
+class Child(WebApp): ...
+class Bare(opkit.Object): ...
+
+@opkit.reconcile(*WEBAPPS)
+def web(): ...
+
+def handler(webapp: %s): ...
+opkit.%s
+"""
+
+
+@pytest.mark.parametrize(
+    "annotation", ["Bare", "Child | None", "opkit.Object", "'opkit.Object | None'", "typing.Optional[Bare] = None"]
+)
+@pytest.mark.parametrize(
+    "declaration",
+    [
+        "reconcile(*WEBAPPS)(handler)",
+        "reconcile('pods', on_invalid=handler)(web)",
+        "delete(*WEBAPPS)(handler)",
+        "finalizer(*WEBAPPS)(handler)",
+        "secondary('pods', of=WEBAPPS)(handler)",
+        "references('secrets', of=WEBAPPS)(handler)",
+        "poll(of=WEBAPPS, interval=1, each=True)(handler)",
+        "validate(*WEBAPPS)(handler)",
+        "mutate(*WEBAPPS)(handler)",
+        "convert('example.com', 'shops', from_='v1', to='v2')(handler)",
+    ],
+)
+def test_annotation_with_an_undecorated_class_is_a_problem(write, opkit_command, declaration, annotation):
+    write(handlers=UNDECORATED % (annotation, declaration))
+    result = opkit_command("check")
+    assert result.exit_code == 1
+    assert re.search(r"handlers.py:\d+: handler\(\) has the parameter 'webapp' .*@opkit.resource", result.stdout)
+
+
+@pytest.mark.parametrize("command", ["run", "generate"])
+def test_other_commands_report_an_undecorated_class(write, opkit_command, command):
+    write(handlers=UNDECORATED % ("Bare", "validate(*WEBAPPS)(handler)"))
+    result = opkit_command(command, "handlers.py")
+    assert (result.exit_code, "annotated with Bare, which names no resource" in result.stderr) == (1, True)
+
+
+@pytest.mark.parametrize("declaration", ["filter.add(*WEBAPPS)(handler)", "validate('pods', when=handler)(web)"])
+def test_filter_that_expects_a_typed_object_gets_a_warning(write, opkit_command, caplog, declaration):
+    write(handlers=UNDECORATED % ("Bare | None", declaration))
+    assert opkit_command("check").exit_code == 0
+    assert "annotated with Bare, but filters receive a dict" in caplog.text
