@@ -120,6 +120,12 @@ def _user(source: AdmissionSource) -> UserInfo:
     return UserInfo(user.get("username") or "", user.get("uid") or "", groups, clone(user.get("extra") or {}))
 
 
+def _dry_run(source: AdmissionSource) -> bool:
+    # `kubectl drain --dry-run=server` says so only in the Eviction, which the request's `dryRun` does not reflect.
+    options = source.raw.get("deleteOptions") if source.request.get("subResource") == "eviction" else None
+    return bool(source.request.get("dryRun") or (isinstance(options, dict) and options.get("dryRun")))
+
+
 def _old(source: AdmissionSource) -> Body | None:
     raw = source.request.get("oldObject")
     return Body.of(clone(raw)) if raw is not None else None
@@ -137,7 +143,7 @@ AdmissionSource.makers = {
     **WebhookSource.makers,
     "old": _old,
     "user": _user,
-    "dry_run": lambda source: bool(source.request.get("dryRun")),
+    "dry_run": _dry_run,
     "subresource": lambda source: source.request.get("subResource") or None,
     "warn": lambda source: source.add_warning,
     "patch": lambda source: Patch(stored=source.raw),

@@ -291,6 +291,16 @@ class Cases:
         api.post(f"{PODS}/{name}/eviction", eviction).ok()
         assert api.get(f"{PODS}/{name}").status == 404
 
+    def test_eviction_is_a_dry_run_by_its_query_or_by_its_delete_options(self, api):
+        name = api.post(PODS, pod("plain")).ok()["metadata"]["name"]
+        path, meta = f"{PODS}/{name}/eviction", {"name": name, "labels": {"drain": ""}}
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": meta}
+        assert api.post(path, eviction, dryRun="All").warnings == ["dry_run is True"]
+        assert api.post(path, {**eviction, "deleteOptions": {"dryRun": ["All"]}}).warnings == ["dry_run is True"]
+        assert api.get(f"{PODS}/{name}").status == 200
+        assert api.post(path, {**eviction, "deleteOptions": {"dryRun": []}}).warnings == ["dry_run is False"]
+        assert api.get(f"{PODS}/{name}").status == 404
+
     def test_reads_are_converted_and_not_defaulted(self, api):
         label = unique("group")
         bodies = sorted((thing(label, replicas=3) for _ in range(2)), key=path_of)

@@ -107,6 +107,12 @@ def always():
     raise opkit.Denied("never")
 
 
+@mutate("drain-mutate", "v1", "pods", subresource="eviction", label_selector="drain")
+@validate("drain", "v1", "pods", subresource="eviction", dry_run_safe=False)
+def drain(dry_run, warn):
+    warn(f"dry_run is {dry_run}")
+
+
 @validate("slow", timeout=1)
 @validate("slow-ignore", timeout=1, on_failure="ignore")
 async def slow():
