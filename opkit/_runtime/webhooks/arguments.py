@@ -85,6 +85,11 @@ class AdmissionSource(WebhookSource):
 
     def typed_json(self) -> Raw:
         """Serialize the parts of the new object that the handler has received as models."""
+        found: Raw = as_json(self.typed_parts(), nulls=True)
+        return found
+
+    def typed_parts(self) -> dict[str, Any]:
+        """Return the models that the handler has received, by their top-level field in the new object."""
         values = self.__dict__.get("typed") or {}
         parts: dict[str, Any] = {}
         for one in self.handler.typed:
@@ -92,8 +97,7 @@ class AdmissionSource(WebhookSource):
                 parts |= (
                     {one.part: value} if one.part else {name: getattr(value, name) for name in value.__opkit_parts__}
                 )
-        found: Raw = as_json(parts, nulls=True)
-        return found
+        return parts
 
     def add_warning(self, message: str) -> None:
         """Add a warning on one line, because the API server drops those with control characters."""

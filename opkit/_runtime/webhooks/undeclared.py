@@ -7,78 +7,83 @@ their other fields would be deleted.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 from opkit._core.api.patches import same
+from opkit._runtime.webhooks.item_matching import OldItem, leaves, match_items, name_of, undeclared_fields
+from opkit._runtime.webhooks.item_models import ItemModels
 
 
-def with_undeclared(patch: Any, raw: Any, declared: Any, path: str = "") -> Any:
+def with_undeclared(patch: Any, raw: Any, declared: Any, models: ItemModels, path: str = "") -> Any:
     """
     Return a merge patch whose list items have the undeclared fields of the items that they replace.
 
-    `declared` is `raw` as the handler's models serialize it. Raises `ValueError` if an item can't be identified.
+    `declared` is `raw` as the handler's models serialized it before the call. Raises `ValueError` if an item can't be
+    identified.
     """
     if not _all_are(dict, patch, raw, declared):
-        return _restored(patch, raw, declared, path)
+        return _restored(patch, raw, declared, models, path)
     return {
-        key: with_undeclared(value, raw.get(key), declared.get(key), f"{path}.{key}".lstrip("."))
+        key: with_undeclared(value, raw.get(key), declared.get(key), models, f"{path}.{key}".lstrip("."))
         for key, value in patch.items()
     }
 
 
-def _restored(new: Any, raw: Any, declared: Any, path: str) -> Any:
+def _restored(new: Any, raw: Any, declared: Any, models: ItemModels, path: str) -> Any:
     """Return a value that replaces `raw` as a whole, with the undeclared fields of `raw`."""
     if _all_are(dict, new, raw, declared):
         undeclared = {key: value for key, value in raw.items() if key not in declared}
         if undeclared.keys() & new.keys():  # the handler built it from the untyped object
             return new
-        inner = {key: _restored(one, raw.get(key), declared.get(key), f"{path}.{key}") for key, one in new.items()}
-        return undeclared | inner
-    if _all_are(list, new, raw, declared) and _has_undeclared(raw, declared):
-        return _restored_items(new, raw, declared, path)
+        return undeclared | {
+            key: _restored(one, raw.get(key), declared.get(key), models, f"{path}.{key}") for key, one in new.items()
+        }
+    if _all_are(list, new, raw, declared) and undeclared_fields(raw, declared):
+        return _restored_items(new, raw, declared, models, path)
     return new
 
 
-def _restored_items(new: list[Any], raw: list[Any], declared: list[Any], path: str) -> list[Any]:
-    # A validator may have sorted or filtered the list.
-    names = zip(map(_name, raw), map(_name, declared), strict=False)
-    is_aligned = len(raw) == len(declared) and all(None in pair or same(*pair) for pair in names)
-    old = dict(enumerate(zip(raw, declared, strict=True))) if is_aligned else {}
-    result: dict[int, Any] = {}
-    for is_match in (_is_unchanged, _has_name_of):
-        for index, item in enumerate(new):
-            found = (number for number, pair in old.items() if is_match(item, *pair))
-            if index not in result and (number := next(found, None)) is not None:
-                result[index] = _restored(item, *old.pop(number), f"{path}[{index}]")
-    left = (item for index, item in enumerate(new) if index not in result)
+def _restored_items(new: list[Any], raw: list[Any], declared: list[Any], models: ItemModels, path: str) -> list[Any]:
+    is_aligned = _is_aligned(raw, declared)
+    pairs = zip(raw, declared, strict=True) if is_aligned else ()
+    old = [OldItem(stored, item, models.current(item)) for stored, item in pairs]
+    matches = match_items(new, old)
+    lost = [one for one in old if one.undeclared and one not in matches.values()]
     fields = {key for item in declared if isinstance(item, dict) for key in item}
-    # An item with other fields was built from the untyped object.
-    has_unmatched = any(isinstance(item, dict) and item.keys() <= fields for item in left)
-    if has_unmatched and (not is_aligned or any(_has_undeclared(*pair) for pair in old.values())):
+    left = (item for index, item in enumerate(new) if index not in matches)
+    if (lost or not is_aligned) and any(_may_be_model(item, fields, lost) for item in left):
         raise ValueError(
-            f"the patch would delete fields from the items of {path} that their model does not declare, because a "
-            "changed item is recognized only by its name; declare the fields, allow extra fields in the model, or "
-            "copy the items from the untyped object"
+            f"the patch could mix up or delete fields from the items of {path} that their model does not declare, "
+            "because it is ambiguous which item each one replaces; edit the items in place, declare the fields, allow "
+            "extra fields in the model, or copy the items from the untyped object"
         )
-    return [result.get(index, item) for index, item in enumerate(new)]
+    return [
+        _restored(item, one.raw, one.declared, models, f"{path}[{index}]") if (one := matches.get(index)) else item
+        for index, item in enumerate(new)
+    ]
 
 
-def _is_unchanged(item: Any, raw: Any, declared: Any) -> bool:
-    return same(item, declared) or same(item, raw)
+def _is_aligned(raw: list[Any], declared: list[Any]) -> bool:
+    """Return whether each model has the position of its stored item. A validator may have sorted or filtered them."""
+    names = zip(map(name_of, raw), map(name_of, declared), strict=False)
+    if len(raw) != len(declared) or not all(None in pair or same(*pair) for pair in names):
+        return False
+    if len({repr(name_of(item)) for item in declared} - {repr(None)}) == len(declared):
+        return True
+    # A value that one item has lost and another has gained was moved, not normalized.
+    pairs = [(leaves(stored).items(), leaves(item).items()) for stored, item in zip(raw, declared, strict=True)]
+    lost = {leaf for before, after in pairs for leaf in before - after}
+    return not any(lost & (after - before) for before, after in pairs)
 
 
-def _has_name_of(item: Any, raw: Any, declared: Any) -> bool:
-    return _name(item) is not None and same(_name(item), _name(declared))
-
-
-def _name(item: Any) -> Any:
-    return item.get("name") if isinstance(item, dict) else None
-
-
-def _has_undeclared(raw: Any, declared: Any) -> bool:
-    if _all_are(dict, raw, declared):
-        return any(key not in declared or _has_undeclared(value, declared[key]) for key, value in raw.items())
-    return _all_are(list, raw, declared) and any(map(_has_undeclared, raw, declared))
+def _may_be_model(item: Any, fields: set[str], lost: list[OldItem]) -> bool:
+    """Return whether an unidentified item may come from a model, and not from the untyped object."""
+    if not isinstance(item, Mapping):
+        return isinstance(item, list)
+    namesakes = [one for one in lost if one.name is not None and same(one.name, name_of(item))]
+    is_untyped = any(key in one.raw and key not in fields for one in namesakes for key in item)
+    return item.keys() <= fields or (bool(namesakes) and not is_untyped)
 
 
 def _all_are(type_: type, *values: Any) -> bool:

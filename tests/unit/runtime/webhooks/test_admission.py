@@ -168,9 +168,9 @@ def test_list_items_keep_fields_that_their_model_lacks(start, change):
 
 
 @pytest.mark.rule("23.4")
-def test_changed_item_without_a_name_fails_instead_of_losing_fields(start):
+def test_replaced_item_without_a_name_fails_instead_of_losing_fields(start):
     def change_port(spec, patch):
-        spec.containers[0].ports[0].containerPort = 81
+        spec.containers[0].ports[0] = Port(containerPort=81)
         patch.spec = spec
 
     mutate_pods_once(change_port)
