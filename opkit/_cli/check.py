@@ -9,9 +9,15 @@ from typing import Any
 import click
 
 from opkit._cli.failure import report_errors, with_relative_paths
+from opkit._cli.install_options import known_kinds
+from opkit._cli.manifests import never_called
+from opkit._cli.manifests.image import BuildContext
 from opkit._cli.output import echo
 from opkit._registry.loader import LoadError, checked_plan, load
+from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.printing import short_path
+from opkit._registry.plan.webhook_namespaces import excluded_note, installed_in
 from opkit.errors import Problem, RegistrationError
 
 
@@ -32,7 +38,8 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bo
     Validate the handlers in PATHS (default: handlers.py) without a cluster.
 
     Print each resource with its controllers, handlers and options, or every problem with its file and line. The exit
-    status is 1 if there are problems, and 2 if a file does not exist.
+    status is 1 if there are problems, and 2 if a file does not exist. A handler that can never be called gets a note,
+    which does not change the status.
 
     Example: opkit check handlers.py
     """
@@ -45,7 +52,9 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bo
             if form == "json" and not error.is_usage and not debug:
                 return _print_problems([error.problem], form)
             raise
-    notes = list(_kopf_notes(plan))
+        source = BuildContext.of(paths or (() if modules else (str(default_handlers_file()),)), modules)
+        kinds = known_kinds(plan, source)
+    notes = [*never_called.notes(plan, kinds), *_namespace_notes(plan), *_kopf_notes(plan)]
     if form == "json":
         echo(json.dumps({"plan": plan.as_dict(), "problems": [], "notes": notes}, indent=2))
     else:
@@ -53,6 +62,13 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bo
         for note in notes:
             echo(f"Note: {note}", err=True)
     return 0
+
+
+def _namespace_notes(plan: Plan) -> Iterator[str]:
+    """Yield a note for each webhook that asks for namespaces that an installation does not have by default."""
+    for webhook in plan.webhooks:
+        if note := excluded_note(webhook, installed_in()):
+            yield f"{short_path(webhook.handler.file)}:{webhook.handler.line}: without -n, {note}"
 
 
 def _kopf_notes(plan: Plan) -> Iterator[str]:

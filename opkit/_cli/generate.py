@@ -12,9 +12,10 @@ import click
 
 from opkit._cli.failure import Failure
 from opkit._cli.install_options import installation_options, known_kinds, opkit_source_option
-from opkit._cli.manifests import folder, kopf_needs, webhook_notes
+from opkit._cli.manifests import escalation, folder, kopf_needs, never_called, webhook_changes, webhook_notes
 from opkit._cli.manifests.image import BuildContext, Image, missing_extra_notes
 from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.kinds import Kinds
 from opkit._cli.manifests.manifests import Manifests, Part
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.manifests.rules import missing_rule_messages, rules_for, scope_warnings
@@ -107,10 +108,12 @@ def generate(
         )
     usage = Usage.read(observed) if observed is not None else None
     kinds = known_kinds(plan, source)
+    _print_lines(never_called.notes(plan, kinds))
     rules = rules_for(plan, installation, usage, kinds)
     if part in (Part.RBAC, Part.ALL):
         _print_lines(scope_warnings(kinds, installation))
         _print_lines(kopf_needs.notes(plan, kinds, installation))
+        _print_lines(escalation.notes(plan, kinds, rules))
     is_missing = False
     if usage is not None:
         # The rule for the certificate's Secret must not hide that a handler reads other Secrets.
@@ -118,11 +121,9 @@ def generate(
         is_missing = _print_lines(missing_rule_messages(usage, of_handlers))
     manifests = Manifests(plan, installation, rules, kinds)
     _print_lines(_plural_warnings(manifests))
-    if part in (Part.CRD, Part.OPERATOR, Part.ALL):
-        _print_lines(webhook_notes.crd_notes(plan, kinds, installation))
-    if part in (Part.OPERATOR, Part.ALL):
-        _print_lines(webhook_notes.notes(plan, kinds, installation))
-    if not check and out in (None, "-"):
+    is_printed = not check and out in (None, "-")
+    _print_webhook_notes(plan, kinds, installation, manifests, part, None if is_printed else Path(out or _FOLDER))
+    if is_printed:
         if part is Part.ALL:
             _print_lines(missing_extra_notes(source, installation))
         _print(manifests, part, form, monitored=monitored)
@@ -158,6 +159,21 @@ def generate(
         _write_image(source, image, source.folder, force=force)
         _print_lines(missing_extra_notes(source, installation))
     return 0
+
+
+def _print_webhook_notes(
+    plan: Plan, kinds: Kinds, installation: Installation, manifests: Manifests, part: Part, previous: Path | None
+) -> None:
+    """Print the notes about the webhooks, and about their changes since the manifests in the directory `previous`."""
+    if part in (Part.CRD, Part.OPERATOR, Part.ALL):
+        _print_lines(webhook_notes.crd_notes(plan, kinds, installation))
+        removed = list(webhook_notes.leftover_conversion_notes(plan, kinds, installation))
+        removed += webhook_changes.removed_conversions(previous, plan) if previous is not None else ()
+        _print_lines(dict.fromkeys(removed))
+    if part in (Part.OPERATOR, Part.ALL):
+        _print_lines(webhook_notes.notes(plan, kinds, installation))
+        if previous is not None:
+            _print_lines(webhook_changes.narrowed_webhooks(previous, manifests.configurations))
 
 
 def _refuse_to_replace(paths: Sequence[Path]) -> None:

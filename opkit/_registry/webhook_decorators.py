@@ -22,6 +22,7 @@ def validate(
     when: BodyFilter | None = None,
     label_selector: str | Mapping[str, Any] | None = None,
     namespace_selector: str | Mapping[str, Any] | None = None,
+    all_namespaces: bool = False,
     match: Iterable[str] = (),
     dry_run_safe: bool = True,
     registry: Registry | None = None,
@@ -40,9 +41,10 @@ def validate(
     - `timeout`: how long the API server waits, in whole seconds from 1 to 30. The function gets 90 % of that.
     - `when`: a condition on the object, `(body)`. If it is false, the write is allowed without a call.
     - `label_selector`: the objects for which the API server calls the webhook. On an update, either the old or the
-      new object must match.
-    - `namespace_selector`: the labels of the namespaces in which it does (default: those after `-n`; without `-n` or
-      with a pattern, all but the operator's own namespace and kube-system).
+      new object must match. A request to `scale`, `eviction`, `binding` or `token` lacks the object's labels.
+    - `namespace_selector`: the labels of the namespaces in which it does. It narrows the installation's namespaces:
+      those after `-n`, or without `-n` or with a pattern, all but the operator's own namespace and kube-system.
+    - `all_namespaces`: also apply outside the installation's namespaces, including kube-system and the operator's own.
     - `match`: CEL expressions that must all be true for the API server to call the webhook (Kubernetes 1.28).
     - `dry_run_safe`: `False` declares that the function has side effects, which it skips if `dry_run` is true.
     - `registry`: the registry to use.
@@ -68,6 +70,7 @@ def mutate(
     when: BodyFilter | None = None,
     label_selector: str | Mapping[str, Any] | None = None,
     namespace_selector: str | Mapping[str, Any] | None = None,
+    all_namespaces: bool = False,
     match: Iterable[str] = (),
     dry_run_safe: bool = True,
     again: bool = False,
@@ -80,8 +83,8 @@ def mutate(
     raise `opkit.Denied`.
 
     - `operations`: `"create"`, `"update"` or both.
-    - `subresource`, `name`, `on_failure`, `timeout`, `when`, `label_selector`, `namespace_selector`, `match`,
-      `dry_run_safe`: as for `opkit.validate`.
+    - `subresource`, `name`, `on_failure`, `timeout`, `when`, `label_selector`, `namespace_selector`,
+      `all_namespaces`, `match`, `dry_run_safe`: as for `opkit.validate`.
     - `again`: call the function once more if a later webhook changes the object (`reinvocationPolicy: IfNeeded`).
     - `registry`: the registry to use.
 

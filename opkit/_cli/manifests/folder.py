@@ -44,6 +44,11 @@ def foreign_files(folder: Path, files: Iterable[str]) -> list[Path]:
     return [folder / name for name in files if not (_read(folder / name) or MARK).startswith(MARK)]
 
 
+def generated_crds(folder: Path) -> list[Path]:
+    """Return the CRD files that opkit has generated in `folder`."""
+    return _stale_files(folder, {}, Part.CRD)
+
+
 def released_crds(folder: Path, names: Iterable[str]) -> dict[str, str]:
     """Return the generated files of these CRDs without opkit's comment, which makes them the user's, by file name."""
     paths = (folder / DEFINITIONS / f"{name}.yaml" for name in names)

@@ -18,7 +18,7 @@ from opkit._core.files.crd_files import Warn, find_crds
 
 # The built-in resources that the simulated server lacks, by group. `signers` and the subjects of impersonation are not
 # served, but are authorized like resources.
-_MORE_CLUSTER_SCOPED = {
+MORE_CLUSTER_SCOPED = {
     "": "componentstatuses groups users",
     "admissionregistration.k8s.io": "mutatingadmissionpolicies mutatingadmissionpolicybindings "
     "validatingadmissionpolicies validatingadmissionpolicybindings",
@@ -36,7 +36,7 @@ _MORE_CLUSTER_SCOPED = {
     "storage.k8s.io": "csidrivers csinodes volumeattachments volumeattributesclasses",
     "storagemigration.k8s.io": "storageversionmigrations",
 }
-_MORE_NAMESPACED = {
+MORE_NAMESPACED = {
     "": "bindings",
     "authorization.k8s.io": "localsubjectaccessreviews",
     "certificates.k8s.io": "podcertificaterequests",
@@ -70,6 +70,11 @@ class RbacKind:
         """Return whether the resource is part of Kubernetes."""
         return self.is_known and self.definition is None
 
+    @property
+    def has_namespace_labels(self) -> bool:
+        """Return whether a webhook's namespace selector applies to the resource."""
+        return self.namespaced or (self.group, self.plural) == ("", "namespaces")
+
     def __str__(self) -> str:
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
@@ -86,12 +91,22 @@ class Kinds:
         self.assumed: dict[RbacKind, None] = {}
         """The resources that were not found and are assumed to be namespaced. The dict is an ordered set."""
 
+    @property
+    def custom(self) -> list[RbacKind]:
+        """Return the resources that have a class or a CRD file, each with the definition that takes precedence."""
+        found = {str(kind): kind for kind in reversed(self._known) if kind.definition is not None}
+        return list(reversed(found.values()))
+
+    def get(self, selector: ResourceSelector) -> RbacKind | None:
+        """Return the resource that a handler's selector names if it is known, without assuming anything."""
+        found = next((kind for kind in self._known if kind.matches(selector)), None)
+        return found or (_listed(selector.group, selector.name) if selector.group is not None else None)
+
     def find(self, selector: ResourceSelector) -> RbacKind:
         """
         Return the resource that a handler's selector names. Raises `ValueError` if its group or plural is unknown.
         """
-        found = next((kind for kind in self._known if kind.matches(selector)), None)
-        if found is not None:
+        if (found := self.get(selector)) is not None:
             return found
         if selector.group is None:
             raise ValueError(
@@ -112,12 +127,18 @@ class Kinds:
         for kind in self._known:
             if (kind.group, kind.plural) == (group, plural):
                 return kind
-        for table, namespaced in ((_MORE_CLUSTER_SCOPED, False), (_MORE_NAMESPACED, True)):
-            if plural in table.get(group, "").split():
-                return RbacKind(group, plural, namespaced)
+        if (listed := _listed(group, plural)) is not None:
+            return listed
         kind = RbacKind(group, plural, is_known=False, is_external=True)
         self.assumed[kind] = None
         return kind
+
+
+def _listed(group: str, plural: str) -> RbacKind | None:
+    for table, namespaced in ((MORE_CLUSTER_SCOPED, False), (MORE_NAMESPACED, True)):
+        if plural in table.get(group, "").split():
+            return RbacKind(group, plural, namespaced)
+    return None
 
 
 def _builtin() -> Iterator[RbacKind]:

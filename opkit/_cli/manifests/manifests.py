@@ -57,7 +57,7 @@ class Manifests:
         self, plan: Plan, installation: Installation, rules: dict[RoleScope, list[Rule]], kinds: Kinds
     ) -> None:
         """Prepare the manifests. Raises `RegistrationError` for a webhook whose resource can't be determined."""
-        self._configurations = webhooks.configurations(plan, installation, kinds)
+        self.configurations = webhooks.configurations(plan, installation, kinds)
         self.definitions: Sequence[Raw] = webhooks.definitions(plan, installation)
         self.undefined = _resources_without_crd(plan, kinds)
         """The custom resources whose CRDs the user must provide."""
@@ -78,9 +78,9 @@ class Manifests:
             found[RBAC] = [account(installation), *roles(installation, self._rules)]
         if part is Part.MONITORING or (part is Part.ALL and monitored):
             found[MONITORING] = list(monitoring(installation))
-        if part in (Part.OPERATOR, Part.ALL) and self._configurations:
+        if part in (Part.OPERATOR, Part.ALL) and self.configurations:
             # Last, so that the webhooks can't reject the objects that they need to start.
-            found[WEBHOOKS] = self._configurations
+            found[WEBHOOKS] = self.configurations
         return found
 
     def in_order(self, part: Part, *, monitored: bool) -> list[Raw]:

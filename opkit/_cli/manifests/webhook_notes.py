@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import textwrap
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from opkit._cli.manifests import builtin_api
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._cli.manifests.serialization import as_yaml
 from opkit._cli.manifests.webhooks import crd_patch
+from opkit._core.api.body import Raw
+from opkit._core.api.selector import LabelSelector, Requirement
 from opkit._registry.plan.parts import AdmissionWebhook
 from opkit._registry.plan.plan import Plan
-from opkit._registry.plan.webhook_manifests import NAMESPACE_LABEL
+from opkit._registry.plan.webhook_namespaces import (
+    NAMESPACE_LABEL,
+    accepted_values,
+    effective_selector,
+    excluded_note,
+    installed_in,
+)
 
 
 def crd_notes(plan: Plan, kinds: Kinds, installation: Installation) -> Iterator[str]:
@@ -28,12 +38,39 @@ def crd_notes(plan: Plan, kinds: Kinds, installation: Installation) -> Iterator[
             )
 
 
+def leftover_conversion_notes(plan: Plan, kinds: Kinds, installation: Installation) -> Iterator[str]:
+    """Yield a line for each CRD file that calls the operator for conversions that its handlers no longer have."""
+    converted = {one.name for one in plan.conversions}
+    for kind in kinds.custom:
+        service = conversion_service(kind.definition or {})
+        if str(kind) not in converted and service == (installation.namespace, installation.webhook_name):
+            yield conversion_removal_note(str(kind))
+
+
+def conversion_service(crd: Raw) -> tuple[str, str] | None:
+    """Return the namespace and the name of the Service of an opkit conversion webhook, if a CRD has one."""
+    with contextlib.suppress(KeyError, TypeError):
+        service = crd["spec"]["conversion"]["webhook"]["clientConfig"]["service"]
+        if service["path"] == f"/convert/{crd['spec']['names']['plural']}.{crd['spec']['group']}":
+            return service["namespace"], service["name"]
+    return None
+
+
+def conversion_removal_note(name: str) -> str:
+    """Return the steps that remove the conversion webhook from a CRD."""
+    # Applying the CRD would keep what another field manager has written, such as the caBundle.
+    patch = {"spec": {"conversion": {"strategy": "None", "webhook": None}}}
+    return (
+        f"the CRD {name} has a conversion webhook that the operator no longer serves; its file must not have "
+        "spec.conversion, and all objects must be stored in the version that remains; then, before you update the "
+        f"operator, run: kubectl patch crd {name} --type merge -p '{json.dumps(patch)}'"
+    )
+
+
 def notes(plan: Plan, kinds: Kinds, installation: Installation) -> Iterator[str]:
     """Yield a line for each way in which the webhooks can block a cluster, or apply to other requests than intended."""
     webhooks = {one: kinds.find(one.resource) for one in plan.webhooks}
     for one, kind in webhooks.items():
-        if kind.definition is not None and one.resource.version not in (None, *kind.versions):
-            yield f"{one.name} is never called unless the installed CRD {kind} serves {one.resource.version}"
         if one.on_failure == "fail" and kind.is_builtin:
             yield _outage_note(one, kind, installation)
     if installation.replicas == 1 and (plan.conversions or any(one.on_failure == "fail" for one in webhooks)):
@@ -42,11 +79,32 @@ def notes(plan: Plan, kinds: Kinds, installation: Installation) -> Iterator[str]
             f"the Deployment has one replica, so {blocked} fail whenever it restarts or is updated; "
             "pass --leader-election single for two replicas"
         )
-    by_name = {one: kind for one, kind in webhooks.items() if one.namespace_selector is None and _is_selected(kind)}
+    yield from _namespace_notes(
+        {one: kind for one, kind in webhooks.items() if kind.has_namespace_labels}, installation
+    )
+    if names := [one.name for one in webhooks if one.match]:
+        yield (
+            f"match= needs Kubernetes 1.28; older versions reject the configuration, or call {', '.join(names)} for "
+            "all requests; when= works with all versions"
+        )
+
+
+def _namespace_notes(webhooks: Mapping[AdmissionWebhook, RbacKind], installation: Installation) -> Iterator[str]:
+    for one, kind in webhooks.items():
+        if one.all_namespaces:
+            yield from _widening_note(one, installation)
+        elif note := excluded_note(one, _installed(installation)):
+            yield note
+        elif not kind.namespaced and installation.listed_namespaces:
+            yield (
+                f"{one.name} is called only for the Namespaces after -n; to check the others, including new ones, "
+                "pass all_namespaces=True"
+            )
+    by_name = {one: kind for one, kind in webhooks.items() if not one.all_namespaces}
     if by_name and installation.has_patterns:
         yield (
             "a webhook configuration can't select namespaces by a pattern, so the webhooks apply in all but "
-            f"kube-system and {installation.namespace}; narrow them with namespace_selector="
+            f"kube-system and {installation.namespace}, unless their namespace_selector= excludes them"
         )
     if by_name and installation.listed_namespaces:
         yield _label_note("the webhooks are not called", *installation.listed_namespaces)
@@ -54,11 +112,24 @@ def notes(plan: Plan, kinds: Kinds, installation: Installation) -> Iterator[str]
         yield _label_note(
             "the webhooks can block their own pods and kube-system", installation.namespace, "kube-system"
         )
-    if names := [one.name for one in webhooks if one.match]:
-        yield (
-            f"match= needs Kubernetes 1.28; older versions reject the configuration, or call {', '.join(names)} for "
-            "all requests; when= works with all versions"
+
+
+def _widening_note(webhook: AdmissionWebhook, installation: Installation) -> Iterator[str]:
+    """Yield a line about the namespaces that `all_namespaces=True` adds, if there are any."""
+    selector, listed = webhook.namespace_selector or LabelSelector(), installation.listed_namespaces
+    critical = dict.fromkeys(("kube-system", installation.namespace))
+    names = accepted_values(selector, NAMESPACE_LABEL, LabelSelector((installed_in(critical),)))
+    effects = []
+    if reached := [one for one in critical if one in names]:
+        condition = ", if the labels match" if any(one.key != NAMESPACE_LABEL for one in selector.requirements) else ""
+        effects.append(f"is also called in {' and '.join(reached)}{condition}, where a failure can block recovery")
+    if listed and names.difference(listed):
+        effects.append(
+            f"is called outside {', '.join(listed)}, where the operator has no Roles, so that its reads get 403; "
+            "omit -n, or declare them with opkit.rbac(..., namespace=...)"
         )
+    if effects:
+        yield f"{webhook.name} has all_namespaces=True, so it {', and '.join(effects)}"
 
 
 def _outage_note(webhook: AdmissionWebhook, kind: RbacKind, installation: Installation) -> str:
@@ -67,23 +138,22 @@ def _outage_note(webhook: AdmissionWebhook, kind: RbacKind, installation: Instal
         f'{webhook.name} has on_failure="fail", so while the operator is down, requests to '
         f"{' or '.join(webhook.operations)} {resource} fail, which can stop the cluster"
     )
-    if _is_selected(kind) and _may_apply_in_own_namespace(webhook, installation):
+    selector = effective_selector(webhook, _installed(installation))
+    if kind.has_namespace_labels and selector.matches({NAMESPACE_LABEL: installation.namespace}):
         return (
             f"{start}; this includes its own namespace {installation.namespace}, so it may be unable to start again: "
             'exclude that with namespace_selector=, or use on_failure="ignore"'
         )
-    return f'{start}; narrow it with label_selector= or namespace_selector=, or use on_failure="ignore"'
+    options = {
+        "label_selector=": builtin_api.has_labels(kind.plural, webhook.subresource),
+        "namespace_selector=": kind.has_namespace_labels,
+    }
+    usable = " or ".join(option for option, works in options.items() if works) or "match="
+    return f'{start}; narrow it with {usable}, or use on_failure="ignore"'
 
 
-def _may_apply_in_own_namespace(webhook: AdmissionWebhook, installation: Installation) -> bool:
-    if webhook.namespace_selector is None:
-        return installation.namespace in installation.listed_namespaces
-    return webhook.namespace_selector.matches({NAMESPACE_LABEL: installation.namespace})
-
-
-def _is_selected(kind: RbacKind) -> bool:
-    """Return whether a webhook's namespace selector applies to a resource."""
-    return kind.namespaced or (kind.group, kind.plural) == ("", "namespaces")
+def _installed(installation: Installation) -> Requirement:
+    return installed_in(installation.listed_namespaces, installation.namespace)
 
 
 def _label_note(effect: str, *namespaces: str) -> str:

@@ -10,7 +10,7 @@ from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._core.api.body import Raw
 from opkit._core.api.namespace_patterns import matches
 from opkit._core.config.settings import LeaderElectionMode, ShutdownSettings
-from opkit._registry.plan.webhook_manifests import NAMESPACE_LABEL
+from opkit._registry.plan.webhook_namespaces import NAMESPACE_LABEL
 
 HEALTH_PORT, METRICS_PORT, WEBHOOK_PORT = 8081, 8080, 9443
 

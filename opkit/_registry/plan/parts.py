@@ -253,10 +253,11 @@ class AdmissionWebhook:
     when: Filter | None = None
     label_selector: LabelSelector | None = None
     namespace_selector: LabelSelector | None = None
-    """The namespaces in which the webhook applies. `None` selects the default ones, and an empty selector all."""
+    """The namespaces in which the webhook applies, among the installation's or, with `all_namespaces`, among all."""
     match: tuple[str, ...] = ()
     dry_run_safe: bool = True
     again: bool = False
+    all_namespaces: bool = False
 
     @property
     def path(self) -> str:

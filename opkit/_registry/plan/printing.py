@@ -141,9 +141,13 @@ def _admission_lines(webhook: AdmissionWebhook) -> Iterator[str]:
     yield _row("handler", _handler(webhook.handler))
     subresource = f", subresource {webhook.subresource}" if webhook.subresource else ""
     yield _row("requests", f"{', '.join(webhook.operations)} of {webhook.resource}{subresource}")
-    for what, value in (("labels", webhook.label_selector), ("namespaces", webhook.namespace_selector)):
-        if value is not None:
-            yield _row(what, str(value) or "all")
+    if webhook.label_selector is not None:
+        yield _row("labels", str(webhook.label_selector) or "all")
+    if webhook.namespace_selector or webhook.all_namespaces:
+        among = "all in the cluster" if webhook.all_namespaces else "those of the installation"
+        yield _row(
+            "namespaces", f"{webhook.namespace_selector}, among {among}" if webhook.namespace_selector else among
+        )
     yield from (_row("match", one) for one in webhook.match)
     if webhook.when is not None:
         yield _row("when", str(webhook.when))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Collection
 
 from opkit._core.api import namespace_patterns
@@ -9,16 +10,22 @@ from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
 from opkit._registry.plan import webhook_manifests
 from opkit._registry.plan.parts import AdmissionWebhook, Parts
+from opkit._registry.plan.webhook_namespaces import excluded_note, installed_in
+
+logger = logging.getLogger("opkit.webhooks")
 
 
 def registration(plan: Parts, namespaces: Collection[str] = ()) -> Raw:
     """
-    Return the registration that `opkit._apiserver.webhooks` describes.
+    Return the registration that `opkit._apiserver.webhooks` describes, and warn of namespaces that it leaves out.
 
     `namespaces` are the names and patterns that the operator watches, or empty for all namespaces.
     """
     # As in generated manifests, where a label selector can't express a pattern.
     listed = namespaces if namespace_patterns.exact(namespaces) == set(namespaces) else ()
+    for one in plan.webhooks:
+        if note := excluded_note(one, installed_in(listed)):
+            logger.warning("The webhook %s.", note)
     configurations = webhook_manifests.configurations(
         plan, "opkit", _unresolved, lambda path: {"url": path}, namespaces=listed
     )

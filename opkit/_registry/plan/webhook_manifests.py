@@ -8,11 +8,10 @@ from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
 from opkit._core.api.selector import LabelSelector, Requirement
 from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook, Parts
+from opkit._registry.plan.webhook_namespaces import effective_selector, installed_in
 
 API_VERSION = "admissionregistration.k8s.io/v1"
 KINDS = {"mutate": "MutatingWebhookConfiguration", "validate": "ValidatingWebhookConfiguration"}
-
-NAMESPACE_LABEL = "kubernetes.io/metadata.name"
 
 _OPERATORS = {"in": "In", "notin": "NotIn", "exists": "Exists", "!": "DoesNotExist"}
 
@@ -32,18 +31,12 @@ def configurations(
     """
     Return the mutating and the validating webhook configuration, or only those that have webhooks.
 
-    Webhooks without a `namespace_selector` apply in `namespaces`. If there are none, they apply everywhere except in
-    kube-system and `own_namespace`, so that an outage of the operator can't keep it or the cluster from recovering.
+    `namespaces` and `own_namespace` describe the installation, as for `installed_in`.
     """
-    excluded = {"kube-system", own_namespace or "kube-system"}
-    default = Requirement.of(NAMESPACE_LABEL, "in" if namespaces else "notin", sorted(namespaces or excluded))
+    installed = installed_in(namespaces, own_namespace)
     found = []
     for kind in KINDS:
-        webhooks = [
-            _webhook(one, resolve(one), client_config, LabelSelector((default,)))
-            for one in plan.webhooks
-            if one.kind == kind
-        ]
+        webhooks = [_webhook(one, resolve(one), client_config, installed) for one in plan.webhooks if one.kind == kind]
         if webhooks:
             found.append(
                 {"apiVersion": API_VERSION, "kind": KINDS[kind], "metadata": {"name": name}, "webhooks": webhooks}
@@ -57,7 +50,7 @@ def conversion(webhook: ConversionWebhook, client_config: ClientConfig) -> Raw:
     return {"strategy": "Webhook", "webhook": settings}
 
 
-def _webhook(one: AdmissionWebhook, resource: Resource, client_config: ClientConfig, default: LabelSelector) -> Raw:
+def _webhook(one: AdmissionWebhook, resource: Resource, client_config: ClientConfig, installed: Requirement) -> Raw:
     rule = {
         "apiGroups": [resource.group],
         "apiVersions": [resource.version],
@@ -75,7 +68,7 @@ def _webhook(one: AdmissionWebhook, resource: Resource, client_config: ClientCon
         "timeoutSeconds": one.timeout,
         "sideEffects": "None" if one.dry_run_safe else "NoneOnDryRun",
     }
-    if namespaces := (default if one.namespace_selector is None else one.namespace_selector):
+    if namespaces := effective_selector(one, installed):
         found["namespaceSelector"] = _selector(namespaces)
     if one.label_selector:
         found["objectSelector"] = _selector(one.label_selector)

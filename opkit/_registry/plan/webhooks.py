@@ -174,6 +174,7 @@ _OPTIONS: Mapping[str, Callable[[Any], Any]] = {
     "timeout": _timeout,
     "label_selector": functools.partial(_selector, what="label_selector"),
     "namespace_selector": functools.partial(_selector, what="namespace_selector"),
+    "all_namespaces": functools.partial(options.flag, what="all_namespaces"),
     "match": _match,
     "dry_run_safe": functools.partial(options.flag, what="dry_run_safe"),
     "again": functools.partial(options.flag, what="again"),

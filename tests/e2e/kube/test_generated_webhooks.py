@@ -1,6 +1,8 @@
 """Test the generated manifests of operators with webhooks on a real server, which has no Service routing."""
 
 import json
+import re
+import shlex
 import shutil
 
 import click.testing
@@ -12,10 +14,11 @@ from opkit._cli.manifests.workload import WEBHOOK_PORT
 from opkit.testing._crds import permissive_crd
 from opkit.testing._kube import KubeServer
 from opkit.testing._ports import free_port
+from tests.support import ROOT
 from tests.support.client import Api, eventually
 
 from .audit import Audit, refused
-from .installation import SAMPLES, Installed, Site, generate
+from .installation import SAMPLES, Installed, Site, at_work, generate
 
 pytestmark = pytest.mark.full
 
@@ -169,3 +172,62 @@ def test_server_accepts_the_manifests_as_they_are(site, mode, tmp_path):
     generate(project, *options, "--out", tmp_path / "config")
     site.kubectl("diff", "-k", tmp_path / "config")
     site.kubectl("delete", "-k", tmp_path / "config", "--wait=false")
+
+
+SHOP = """
+import opkit
+
+@opkit.resource("GROUP", "v1", "shops")
+class Shop(opkit.Object):
+    spec: dict[str, int]
+
+@opkit.reconcile(Shop)
+def reconcile(): ...
+"""
+
+OLD_SHOP = """
+@opkit.resource("GROUP", "v1alpha1", "shops", kind="Shop", storage=False)
+class OldShop(opkit.Object):
+    spec: dict[str, int]
+
+@opkit.convert("GROUP", "shops", from_="v1alpha1", to="v1")
+def up(body): return {**body, "spec": {"replicas": body.spec["size"]}}
+
+@opkit.convert("GROUP", "shops", from_="v1", to="v1alpha1")
+def down(body): return {**body, "spec": {"size": body.spec["replicas"]}}
+"""
+
+
+@pytest.mark.parametrize("mode", [(), ("--server-side",)])
+def test_steps_in_the_guide_remove_a_conversion_webhook(site, api, tmp_path, mode):
+    name = f"removal{len(mode)}"
+    crd, shops = f"shops.{name}.test", f"/apis/{name}.test/%s/namespaces/default/shops"
+    guide = (ROOT / "docs/operations/deploying.md").read_text().partition("### Removing a conversion webhook")[2]
+    migrate, forget, remove = re.findall(r"`kubectl ((?:get|patch) [^`]*)`", guide.partition("\n## ")[0])
+    (project := tmp_path / "project").mkdir()
+
+    def manifests(handlers):
+        (project / "handlers.py").write_text(handlers.replace("GROUP", f"{name}.test"))
+        return on_loopback(generate(project, "--name", name))
+
+    def run(command):
+        text = None
+        for step in command.replace("CRD", crd).split(" | kubectl "):
+            text = site.kubectl(*shlex.split(step), text=text)
+
+    site.kubectl("apply", *mode, "-f", "-", text=manifests(SHOP.replace('"v1"', '"v1alpha1"')))
+    body = {"apiVersion": f"{name}.test/v1alpha1", "kind": "Shop", "metadata": {"name": "a"}, "spec": {"size": 3}}
+    eventually(lambda: api.post(shops % "v1alpha1", body).status == 201)
+    text = manifests(SHOP + OLD_SHOP)
+    site.kubectl("apply", *mode, "-f", "-", text=text)
+    deployment = next(one for one in yaml.safe_load_all(text) if one["kind"] == "Deployment")
+    with at_work(deployment, project, site.account(f"{name}-system", name, tmp_path), tmp_path / "log"):
+        eventually(lambda: api.get(f"{shops % 'v1'}/a").status == 200, 60)
+        text = manifests(SHOP)
+        site.kubectl("apply", *mode, "--dry-run=server", "-f", "-", text=text, status=1)
+        for command in (migrate, forget, remove):
+            run(command)
+        site.kubectl("apply", *mode, "-f", "-", text=text)
+    eventually(lambda: (api.get(shops % "v1alpha1").status, api.get(shops % "v1").status) == (404, 200))
+    assert [one["spec"] for one in api.get(shops % "v1").ok(200)["items"]] == [{"replicas": 3}]
+    assert json.loads(site.kubectl("get", "crd", crd, "-o", "json"))["spec"]["conversion"] == {"strategy": "None"}

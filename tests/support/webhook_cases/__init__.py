@@ -238,6 +238,11 @@ class Cases:
         assert api.post(things(namespace=name), thing()).refused(403)["message"] == denial("strict", "never")
         api.post(things(namespace="kube-system"), thing("deny", note="no")).ok()
 
+    def test_only_all_namespaces_extends_a_webhook_to_kube_system(self, api):
+        api.post(things(), thing("opt-out")).refused(403)
+        api.post(things(namespace="kube-system"), thing("opt-out")).ok()
+        api.post(things(namespace="kube-system"), thing("everywhere")).refused(403)
+
     def test_namespace_is_selected_by_its_own_labels(self, api):
         api.post(NAMESPACES, {"metadata": {"name": unique("a"), "labels": {"namespace": ""}}}).ok()
         labels = {"namespace": "", "refused": ""}

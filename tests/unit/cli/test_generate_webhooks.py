@@ -224,7 +224,12 @@ def test_webhooks_apply_in_the_watched_namespaces(generate, options, operator, v
         (CLASSES + validate("Shop"), (), "stop the cluster", False),
         (validate(), (), "unable to start again", False),
         (validate(), ("--namespace", "a", "-n", "a"), "unable to start again", True),
-        (validate('"pods", namespace_selector=""'), (), "unable to start again", True),
+        (validate('"pods", all_namespaces=True'), (), "unable to start again", True),
+        (validate('"pods", namespace_selector="!skip"'), (), "unable to start again", False),
+        (validate(), (), "narrow it with label_selector= or namespace_selector=,", True),
+        (validate('"deployments", subresource="scale"'), (), "label_selector", False),
+        (validate('"pods", subresource="eviction"'), (), "label_selector", False),
+        (validate('"nodes"'), (), "namespace_selector", False),
         (validate('"pods", namespace_selector="checked"'), (), "unable to start again", False),
         (RECONCILE + validate(), (), "--leader-election single for two replicas", True),
         (RECONCILE + CLASSES + CONVERT, (), "reads and writes that need conversion fail", True),
@@ -240,7 +245,7 @@ def test_notes(generate, handlers, options, note, is_printed):
 
 def test_version_that_a_crd_file_does_not_serve_is_noted(generate, folder):
     crd_file(folder)
-    assert "unless the installed CRD shops.example.com serves v2" in generate(validate('"shops.v2.example.com"')).stderr
+    assert "as its file defines it, does not serve v2" in generate(validate('"shops.v2.example.com"')).stderr
 
 
 @pytest.mark.parametrize("options", [(), CERT_MANAGER])
@@ -276,6 +281,110 @@ def test_removing_conversion_is_a_breaking_change(generate):
     generate(CLASSES + CONVERT, "crd", "--out", "config")
     result = generate(CLASSES + RECONCILE, "crd", "--out", "config", status=1)
     assert "shops.example.com: its versions are no longer converted" in result.stderr
+
+
+REMOVAL = """kubectl patch crd shops.example.com --type merge -p '{"spec": {"conversion": {"strategy": "None", """
+
+
+def test_removal_of_a_generated_conversion_webhook_is_explained_once(generate):
+    assert REMOVAL not in generate(CLASSES + CONVERT, "--out", "config").stderr
+    assert REMOVAL not in generate(CLASSES + CONVERT, "--check").stderr
+    handlers = CLASSES.partition("...")[2] + "@opkit.reconcile(Shop)\ndef shop(): ...\n"
+    assert generate(handlers, "--check", status=1).stderr.count(REMOVAL) == 1
+    assert generate(handlers, "--out", "config", "--allow-breaking").stderr.count(REMOVAL) == 1
+    assert REMOVAL not in generate(handlers, "--out", "config").stderr
+
+
+def test_crd_file_that_still_calls_removed_conversion_functions_is_noted(generate, folder):
+    (generated,) = objects(generate(CLASSES + CONVERT, "crd"), "CustomResourceDefinition")
+    crd_file(folder, patch={"spec": {"conversion": generated["spec"]["conversion"]}})
+    assert REMOVAL in generate(RECONCILE, "--name", "shop-operator").stderr
+    assert REMOVAL not in generate(RECONCILE, "--name", "other").stderr
+
+
+NAME = "kubernetes.io/metadata.name"
+
+
+def selecting(selector, resource='"pods"', more=""):
+    return validate(f'{resource}, on_failure="ignore", namespace_selector="{selector}"{more}')
+
+
+@pytest.mark.rule("23.19")
+@pytest.mark.parametrize(
+    ("options", "more", "installed"),
+    [
+        ((), "", [{"key": NAME, "operator": "NotIn", "values": ["kube-system", "pod-operator-system"]}]),
+        (("-n", "a-*"), "", [{"key": NAME, "operator": "NotIn", "values": ["kube-system", "pod-operator-system"]}]),
+        (("-n", "a,b"), "", [{"key": NAME, "operator": "In", "values": ["a", "b"]}]),
+        (("-n", "a,b"), ", all_namespaces=True", []),
+    ],
+)
+def test_namespace_selector_narrows_the_namespaces_of_the_installation(generate, options, more, installed):
+    found = webhook(generate(selecting("!skip", more=more), *options))["namespaceSelector"]["matchExpressions"]
+    assert found == [*installed, {"key": "skip", "operator": "DoesNotExist"}]
+
+
+WIDE = ", all_namespaces=True"
+
+
+@pytest.mark.parametrize(
+    ("handlers", "options", "note", "is_printed"),
+    [
+        (selecting(f"{NAME}=kube-system"), (), "is never called, because namespace_selector", True),
+        (selecting(f"{NAME}=pod-operator-system"), (), "pass all_namespaces=True", True),
+        (selecting(f"{NAME}=kube-system"), ("-n", "kube-system"), "all_namespaces", False),
+        (selecting(f"{NAME}!=a"), ("-n", "a"), "is never called", True),
+        (selecting(f"{NAME} in (a,b,c)"), ("-n", "a"), "is not called in b, c, because", True),
+        (selecting(""), (), "is not called in all namespaces", True),
+        (selecting(f"{NAME}!=b,checked"), ("-n", "a"), "all_namespaces", False),
+        (selecting("checked"), ("-n", "a"), "on Kubernetes 1.20, the webhooks are not called", True),
+        (selecting("checked"), ("-n", "a-*"), "can't select namespaces by a pattern", True),
+        (selecting("checked", '"namespaces"'), ("-n", "a"), "only for the Namespaces after -n", True),
+        (selecting("", more=WIDE), (), "also called in kube-system and pod-operator-system, where", True),
+        (selecting("checked", more=WIDE), (), "pod-operator-system, if the labels match", True),
+        (selecting("", more=WIDE), (), "no Roles", False),
+        (selecting("", more=WIDE), ("-n", "a"), "outside a, where the operator has no Roles", True),
+        (selecting(f"{NAME}=b", more=WIDE), ("-n", "a"), "kube-system", False),
+        (validate(f'"nodes"{WIDE}'), ("-n", "a"), "all_namespaces", False),
+    ],
+)
+def test_notes_about_namespaces(generate, handlers, options, note, is_printed):
+    assert (note in generate(handlers, *options).stderr) == is_printed
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "options", "where"),
+    [
+        (selecting("!skip", more=WIDE), selecting("!skip"), (), "kube-system, pod-operator-system"),
+        (selecting("", more=WIDE), validate(), ("-n", "a"), "the others"),
+        (selecting("!skip", more=WIDE), selecting("!skip").replace("check", "renamed"), ("-n", "a"), "the others"),
+        (validate(), selecting("checked"), (), "the others"),
+        (selecting("tier in (a,b)"), selecting("tier=a"), (), "the others"),
+        (selecting(f"{NAME} in (a,b)"), validate(), ("-n", "a"), "b"),
+        (selecting("", '"namespaces"', WIDE), validate('"namespaces"'), (), "kube-system, pod-operator-system"),
+        (selecting("tier=a"), selecting("tier"), (), None),
+        (selecting(f"{NAME}=a", more=WIDE), selecting(f"{NAME}=a"), (), None),
+        (validate(), selecting("", more=WIDE), (), None),
+        (selecting("", '"nodes"', WIDE), validate('"nodes"'), ("-n", "a"), None),
+    ],
+)
+def test_regeneration_reports_a_webhook_that_loses_namespaces(generate, before, after, options, where):
+    command = ("operator", "--name", "pod-operator", "--out", "config")
+    generate(before, *command)
+    for result in (generate(after, *command, *options, "--check", status=1), generate(after, *command, *options)):
+        assert ("fewer namespaces" in result.stderr) == (where is not None)
+        assert where is None or f"no longer enforced in {where};" in result.stderr
+    assert "fewer namespaces" not in generate(after, *command, *options).stderr
+
+
+def test_damaged_previous_configuration_is_replaced(generate, folder):
+    generate(validate(), "operator", "--out", "config")
+    file = folder / "config/webhooks.yaml"
+    text = file.read_text()
+    for damage in ("<<<<<<< ours\n: [", "---\nwebhooks: [1]\n"):
+        file.write_text(text + damage)
+        generate(validate(), "operator", "--out", "config")
+        assert file.read_text() == text
 
 
 def test_image_gets_the_extra_that_auto_needs(generate):

@@ -399,6 +399,36 @@ def test_default_namespaces(on, event_injector, watched, checked):
     assert seen == checked
 
 
+@pytest.mark.parametrize(
+    ("watched", "all_namespaces", "checked"),
+    [
+        ((), False, ["default", "team-a"]),
+        (("team-*",), False, ["default", "team-a"]),
+        (("default", "team-b"), False, ["default"]),
+        (("default",), True, ["default", "kube-system", "team-a"]),
+    ],
+)
+@pytest.mark.rule("23.19")
+def test_namespace_selector_only_narrows(on, event_injector, watched, all_namespaces, checked):
+    seen = []
+
+    @on.validate(*V1, namespace_selector="kubernetes.io/metadata.name!=team-b", all_namespaces=all_namespaces)
+    async def note(namespace, cluster):
+        await cluster.list("configmaps")
+        seen.append(namespace)
+
+    op = event_injector(on.registry, namespaces=watched)
+    for namespace in ("default", "kube-system", "team-a", "team-b"):
+        op.add("webapps", "shop", namespace)
+    assert seen == checked
+
+
+def test_selector_outside_the_watched_namespaces_is_logged(on, event_injector, caplog):
+    limit_replicas(on, namespace_selector="kubernetes.io/metadata.name=kube-system")
+    event_injector(on.registry)
+    assert "is never called" in caplog.text and "pass all_namespaces=True" in caplog.text
+
+
 def test_match_condition_that_cannot_be_simulated_is_an_error(on, event_injector):
     limit_replicas(on, on_failure="ignore", match=["authorizer.group('').resource('pods').check('get').allowed()"])
     with pytest.raises(opkit.ApiError, match="simulated API server cannot evaluate the match condition"):

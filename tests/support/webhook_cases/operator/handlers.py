@@ -98,6 +98,8 @@ def check_scale(body):
 
 
 @validate("strict", label_selector=None, namespace_selector="strict")
+@validate("opt-out", namespace_selector="!unchecked")
+@validate("everywhere", namespace_selector="!unchecked", all_namespaces=True)
 @validate("match", match=["object.spec.replicas > 3", "request.operation == 'CREATE'"])
 @validate("match-ignore", match=["object.spec.replicas > 3"], on_failure="ignore")
 @validate("pod", "v1", "pods", operations=["delete"])

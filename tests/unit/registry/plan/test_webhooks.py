@@ -81,6 +81,7 @@ def test_plan_lists_webhooks_as_text_and_as_json(registry):
         ({"match": ["true"] * 65}, "allows 64"),
         ({"label_selector": "a>1"}, "don't support < and >"),
         ({"namespace_selector": "a in ("}, "namespace_selector"),
+        ({"all_namespaces": "yes"}, "all_namespaces"),
         ({"dry_run_safe": "no"}, "dry_run_safe"),
     ],
 )
