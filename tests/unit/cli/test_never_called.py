@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+pytestmark = pytest.mark.rule("23.21")
+
 HANDLERS = """
 import opkit
 
