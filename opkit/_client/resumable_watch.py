@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import random
 from collections.abc import AsyncGenerator
 from typing import Protocol
 
 from opkit._core.api.body import metadata
 from opkit._core.api.protocol import Batch, EventType, Mark, WatchScope
-from opkit._core.timing.backoff import TOO_SHORT
-from opkit.errors import Unreachable
+from opkit._core.timing.backoff import TOO_SHORT, Backoff
+from opkit.errors import TooManyRequests, Unreachable
 
 _INACTIVITY_TIMEOUT = 90.0
 
@@ -25,12 +26,13 @@ class Watchable(Protocol):
 
 async def resumable_watch(cluster: Watchable, scope: WatchScope) -> AsyncGenerator[Batch, None]:
     """
-    List objects and then watch them, reconnecting from the last resourceVersion after each disconnect.
+    List objects and then watch them, reconnecting from the last resourceVersion after each disconnect or 429.
 
     The generator ends, or raises `ApiError`, when the watch can't be resumed and the caller must list again.
     """
     now = asyncio.get_running_loop().time
     version: str | None = None
+    backoff = Backoff(1.0, random.random)
     while True:
         started, has_responded = now(), False
         try:
@@ -41,6 +43,11 @@ async def resumable_watch(cluster: Watchable, scope: WatchScope) -> AsyncGenerat
                         raw = batch[-1][1]
                         version = metadata(raw).get("resourceVersion") if isinstance(raw, dict) else None
                     yield batch
+        except TooManyRequests as error:
+            if version is None:
+                raise
+            await asyncio.sleep(backoff.failed(now() - started, at_least=error.retry_after))
+            continue
         except Unreachable:
             # Load balancers close idle connections, which does not mean that the API server is down.
             if not has_responded or version is None or now() - started < TOO_SHORT:

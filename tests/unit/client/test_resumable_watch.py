@@ -1,0 +1,21 @@
+"""Test how the watches of CRDs and namespaces reconnect."""
+
+import pytest
+
+from opkit._client.resumable_watch import resumable_watch
+from opkit.errors import ApiError
+from tests.unit.runtime.cache.test_reflector import SCOPE, ScriptedCluster, listing
+
+
+@pytest.mark.rule("1.9")
+def test_a_throttled_watch_resumes_when_the_server_asks(loop):
+    busy = ApiError.of(429, retry_after=20)
+    cluster = ScriptedCluster(loop, [*listing("5"), busy], [busy], [ApiError.of(410)])
+
+    async def follow():
+        async for _ in resumable_watch(cluster, SCOPE):
+            pass
+
+    with pytest.raises(ApiError, match="410"):
+        loop.run_until_complete(follow())
+    assert cluster.connections == [(0, None), (20, "5"), (40, "5")]
