@@ -1,4 +1,4 @@
-"""Tell the fields of a status model that a handler has set from those that were read from the object."""
+"""Keep a status model from undoing the run's own writes, except in the fields that the handler has set."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ from typing import Any
 
 import pydantic
 
+from opkit._core.api.patches import with_written_fields
 from opkit._core.crd import models
+from opkit._core.crd.changes import changes
 
 
 class _ReadFields(set[str]):
@@ -30,13 +32,33 @@ def track(model: Any) -> Any:
     return model
 
 
-def assigned(model: Any) -> dict[str, Any]:
-    """Return as JSON the fields that a handler has passed or assigned to a pydantic model. Others record none."""
-    given = models.given(type(model), model)
-    if not given or not isinstance(fields := model.model_fields_set, _ReadFields):
-        return given if isinstance(given, dict) else {}
-    # Nested models are not tracked, but a null was assigned rather than read, because the server drops nulls.
-    return _nulls(given) | models.given(type(model), model, only=set(fields.assigned))
+def changes_after_writes(received: Any, written: Any, model: Any) -> dict[str, Any]:
+    """
+    Return the merge patch for a status model, after the run has changed the `received` status to the `written` one.
+
+    Only a field that the handler has set may undo such a change, because the rest of the model knows nothing of it.
+    """
+    if not isinstance(model, pydantic.BaseModel):  # other models don't record which fields were set
+        return changes(received, model)
+    given = assigned = models.given(type(model), model)
+    if isinstance(fields := model.model_fields_set, _ReadFields):
+        # Nested models are not tracked, but a null was assigned rather than read, because the server drops nulls.
+        assigned = _nulls(given) | models.given(type(model), model, only=set(fields.assigned))
+    stored = with_written_fields(received, assigned, written) if assigned else received
+    return _without_defaults(changes(stored, model), given, received, written)
+
+
+def _without_defaults(patch: dict[str, Any], given: Any, received: Any, written: Any) -> dict[str, Any]:
+    """Return a merge patch without the fields that the run has written, unless the model was given a value for them."""
+    given, received, written = (one if isinstance(one, dict) else {} for one in (given, received, written))
+    left = {}
+    for key, value in patch.items():
+        if isinstance(value, dict) and value and isinstance(written.get(key), dict):
+            if inner := _without_defaults(value, given.get(key), received.get(key), written[key]):
+                left[key] = inner
+        elif key in given or received.get(key) == written.get(key):
+            left[key] = value
+    return left
 
 
 def _nulls(fields: dict[str, Any]) -> dict[str, Any]:

@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Protocol, TypeVar, overload
 
 from opkit._core.api.body import Body, clone, map_at
-from opkit._core.api.patches import with_written_fields
 from opkit._core.api.placeholder import dump_as_dict
 from opkit._core.api.watch import Watch
 from opkit._core.crd.objects import Object, is_model
@@ -148,15 +147,14 @@ class Patch(dict[str, Any]):
 
     def _changes(self, part: str, model: Any) -> dict[str, Any]:
         # Imported late, because they load pydantic.
-        from opkit._core.crd.assignments import assigned
+        from opkit._core.crd.assignments import changes_after_writes
         from opkit._core.crd.changes import changes
 
-        stored = self._stored.get(part)
-        if part == "status" and self._own_writes and (fields := assigned(model)):
-            # Only these fields may undo the run's own writes, of which the rest of the model knows nothing.
-            stored = with_written_fields(stored, fields, as_known(dict(self._stored), self._own_writes).get(part))
+        if part == "status" and self._own_writes:
+            written = as_known(dict(self._stored), self._own_writes).get(part)
+            return changes_after_writes(self._stored.get(part), written, model)
         # The server fills in the defaults of a spec, except those that are meant to stay absent.
-        return changes(stored, model, defaults=part == "status")
+        return changes(self._stored.get(part), model, defaults=part == "status")
 
     def _follow_models(self) -> None:
         """

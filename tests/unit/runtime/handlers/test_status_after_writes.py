@@ -17,6 +17,7 @@ class Backup(BaseModel):
 
 class Status(BaseModel):
     id: str = ""
+    step: int = 0
     state: str | None = None
     pending: bool | None = None
     backup: Backup | None = None
@@ -40,6 +41,7 @@ CASES = {
     "a new model sets back": ({"state": "busy"}, lambda _: Status(**SAME), {}),
     "an assignment sets back": ({"state": "busy"}, lambda status: assign(status, "state", "ready"), {}),
     "a default keeps": ({"id": "b0", **PENDING}, lambda _: Status(**SAME), {"id": "b0", **PENDING}),
+    "a default that is not stored yet keeps": ({"step": 5}, lambda _: Status(**SAME), {"step": 5}),
     "what was read keeps": ({"id": "b0"}, lambda status: assign(status, "state", "new"), {"id": "b0", "state": "new"}),
     "a copy keeps": (
         {"id": "b0"},
@@ -60,4 +62,4 @@ def test_only_the_fields_that_the_handler_sets_replace_its_write(event_injector,
     bucket = op.add("buckets", "b", spec={})
     op.modify_status(bucket, STORED)
     op.drain()
-    assert ([call.error for call in op.calls()], op.get(bucket).status) == ([None], STORED | expected)
+    assert ([call.error for call in op.calls()], op.get(bucket).status) == ([None], STORED | {"step": 0} | expected)
