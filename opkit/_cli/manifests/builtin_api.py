@@ -1,7 +1,7 @@
 """
 Describe what Kubernetes releases serve, and what they send to admission webhooks.
 
-The facts include removed kinds and versions. `tests/e2e/kube/test_builtin_api.py` compares them with a real server.
+The facts include what was removed after 1.20. `tests/e2e/kube/test_builtin_api.py` compares them with a real server.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from opkit._registry.plan.resource_names import singular_of
 
 CLOSED_GROUPS = {
     "": "v1",
-    "apps": "v1 v1beta1 v1beta2",
+    "apps": "v1",
     "autoscaling": "v2 v1 v2beta1 v2beta2",
     "batch": "v1 v1beta1 v2alpha1",
     "extensions": "v1beta1",

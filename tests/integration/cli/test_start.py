@@ -116,6 +116,7 @@ def loaded_by_run(handlers):
 def test_check_imports_no_runtime_or_client(handlers):
     result = subprocess.run(command("check", "handlers.py"), cwd=handlers, check=True, capture_output=True, text=True)
     unwanted = LIBRARIES | OPTIONAL_MODULES | {"aiohttp", "asyncio", "kopf", "opkit._runtime", "yaml"}
+    unwanted -= {"opkit._apiserver", "opkit._cli.manifests"}  # they know which resources exist
     assert sorted(loaded(result.stderr) & unwanted) == []
 
 

@@ -4,11 +4,13 @@ import pytest
 
 from opkit._client.resumable_watch import resumable_watch
 from opkit.errors import ApiError
+from opkit.testing._virtual_time import VirtualLoop
 from tests.unit.runtime.cache.test_reflector import SCOPE, ScriptedCluster, listing
 
 
 @pytest.mark.rule("1.9")
-def test_a_throttled_watch_resumes_when_the_server_asks(loop):
+def test_a_throttled_watch_resumes_when_the_server_asks():
+    loop = VirtualLoop()
     busy = ApiError.of(429, retry_after=20)
     cluster = ScriptedCluster(loop, [*listing("5"), busy], [busy], [ApiError.of(410)])
 
@@ -16,6 +18,7 @@ def test_a_throttled_watch_resumes_when_the_server_asks(loop):
         async for _ in resumable_watch(cluster, SCOPE):
             pass
 
-    with pytest.raises(ApiError, match="410"):
-        loop.run_until_complete(follow())
+    task = loop.create_task(follow())
+    loop.run_until(100)
+    assert task.exception().status == 410
     assert cluster.connections == [(0, None), (20, "5"), (40, "5")]
