@@ -62,6 +62,11 @@ CASES = {
         [put("/spec/ports/0/port", 81), put("/spec/ports/1/port", 444)],
         METRICS,
     ),
+    "port with a node port": Case(
+        service({"name": "http", "port": 80, "nodePort": 30007}, type="NodePort"),
+        [put("/spec/ports/0/port", 81)],
+        METRICS,
+    ),
     "service type": Case(
         service({"name": "http", "port": 80}, type="ClusterIP"),
         [put("/spec/type", "LoadBalancer"), put("/spec/loadBalancerSourceRanges", ["10.0.0.0/8"])],

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, metadata
 from opkit._runtime.writer import field_sets
 from opkit._runtime.writer.field_managers import applied_by, entries_of, is_about_same_fields, with_applied
 
@@ -34,8 +34,12 @@ def without_creators(
         fields, name = entry.get("fieldsV1") or {}, entry.get("manager") or ""
         if entry.get("operation") == "Update" and not entry.get("subresource"):
             is_known = is_ours(name) or name in _PYTHON_CLIENTS
-            is_creator = _has_owner(fields, owner) and is_about_same_fields(fields, manifest)
-            if inherits and own is None and is_known and is_creator:
+            is_creator = _has_owner(fields, owner) and (is_ours(name) or is_about_same_fields(fields, manifest))
+            # Later writes join the entry: a handler's patches, or those of any tool with the same client library.
+            is_only_creator = is_creator and (entry.get("time") or "") <= (
+                metadata(live).get("creationTimestamp") or ""
+            )
+            if inherits and own is None and is_known and is_only_creator:
                 content = _content(fields)
                 inherited, fields = field_sets.union(inherited, content), field_sets.difference(fields, content)
             elif own is not None and (is_known or is_creator) and field_sets.overlaps(fields, own):

@@ -30,7 +30,7 @@ from opkit._runtime.writer.adoption import (
     has_same_name,
     without_owner,
 )
-from opkit._runtime.writer.collisions import may_be_collision
+from opkit._runtime.writer.collisions import is_validation_error
 from opkit._runtime.writer.field_managers import applied_by
 from opkit._runtime.writer.takeover import Applier, Takeover
 from opkit.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound
@@ -152,7 +152,7 @@ class ChildWriter:
                     response = await self._send(resource, plan, manager, force and not defers_force, fence)
             except ApiError as error:
                 # Fields of a former manager can cause either: a conflict, or an invalid mix of old and new values.
-                if error.status not in (409, 422) or own_conflict(error, body):
+                if not (error.status in (409, 422) or is_validation_error(error)) or own_conflict(error, body):
                     raise
                 needs_force = defers_force and _is_field_conflict(error)
                 try:
@@ -162,13 +162,14 @@ class ChildWriter:
                     raise failure if is_expected else error from None
                 tried, plan = plan, await self._plan_for(resource, body, live, claim)
                 is_taken = live is not None and await self.takeover.from_predecessors(applier, live)
-                is_rejected = not tries_left and (error.status == 422 or _is_field_conflict(error))
+                is_rejected = not tries_left and (error.status != 409 or _is_field_conflict(error))
                 if needs_force and not is_taken:
                     defers_force = False
-                elif live is not None and not is_taken and tries_left and may_be_collision(error):
+                elif live is not None and not is_taken and tries_left and is_validation_error(error):
                     is_ours = claim.owner is not None or applied_by(live, manager) is not None
                     may_remove = force and is_ours and plan.decision is not Decision.FOREIGN
-                    await self.takeover.of_collisions(applier, live, error, may_remove=may_remove)
+                    read = functools.partial(self._read, resource, body, fence)
+                    await self.takeover.of_collisions(applier, live, error, read, may_remove)
                     is_taken = True
                 elif is_rejected or (plan.precondition == tried.precondition and not is_taken):
                     raise

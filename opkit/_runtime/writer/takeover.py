@@ -12,14 +12,14 @@ import asyncio
 import collections
 import dataclasses
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 
 from opkit._client.transport.retries import is_transient
-from opkit._core.api.body import Raw, metadata, reference
+from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._runtime.writer.adoption import DATA_KINDS, controller_of
-from opkit._runtime.writer.collisions import Collisions
+from opkit._runtime.writer.collisions import Collisions, is_validation_error
 from opkit._runtime.writer.creators import without_creators
 from opkit._runtime.writer.field_managers import field_manager, former_managers, may_be_former, transferred
 from opkit.errors import ApiError, Conflict, NotFound
@@ -28,6 +28,9 @@ logger = logging.getLogger("opkit.objects")
 
 # Seconds. A manager that returns after a takeover is still running, and must not be fought in a loop.
 _TAKEOVER_INTERVAL = 300.0
+
+# Attempts to write `managedFields` while a child's status keeps changing.
+_TRIES = 5
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -84,27 +87,38 @@ class Takeover:
             logger.info("%s %s: %s has taken over from the field manager that created it.", *what)
         return True
 
-    async def of_collisions(self, applier: Applier, live: Raw, error: ApiError, *, may_remove: bool) -> None:
-        """Take the fields that make an apply invalid. If there are none, raise its error with any likely culprits."""
+    async def of_collisions(
+        self, applier: Applier, live: Raw, error: ApiError, read: Callable[[], Awaitable[Raw | None]], may_remove: bool
+    ) -> None:
+        """Take the fields that make an apply invalid, or raise its error with their names."""
         meta, collisions = metadata(live), Collisions(live, applier.body, applier.manager)
 
-        async def dry_run(content: Raw) -> ApiError | None:
-            patch = [{"op": "add", "path": f"/{key}", "value": value} for key, value in content.items()]
+        async def dry_run(patch: list[Raw]) -> ApiError | None:
             options: Raw = {"type": "json", "manager": applier.manager, "dry_run": True}
             applier.fence()
             try:
                 await self._cluster.patch(applier.resource, meta["name"], meta.get("namespace"), patch, **options)
             except ApiError as failure:
-                if is_transient(failure):
+                if is_transient(failure) and not is_validation_error(failure):
                     raise
                 return failure
             return None
 
-        if not may_remove or not (paths := await collisions.find(dry_run)):
-            raise collisions.explained(error) from None
-        if await self._write(applier, live, collisions.transferred(paths)):
-            what = (live.get("kind"), reference(live), collisions.describe(paths))
-            logger.warning("%s %s: removing %s, which can't be combined with the handler's fields.", *what)
+        paths, are_removable = await collisions.find(error, dry_run)
+        if not (may_remove and are_removable and paths):
+            raise collisions.explained(error, paths) from None
+        # The search takes a while. Its result still holds if only the status has changed since.
+        content = collisions.preview().patch
+        for _ in range(_TRIES):
+            if await self._write(applier, live, collisions.transferred(paths)):
+                what = (live.get("kind"), reference(live), collisions.describe(paths))
+                logger.warning("%s %s: removing %s, which can't be combined with the handler's fields.", *what)
+                return
+            if (newer := await read()) is None or identity(newer) != identity(live):
+                return
+            live, collisions = newer, Collisions(newer, applier.body, applier.manager)
+            if collisions.preview().patch != content:
+                return
 
     def _without_creators(self, applier: Applier, live: Raw) -> list[Raw] | None:
         def is_ours(name: str) -> bool:

@@ -1,9 +1,10 @@
 """Test that a manual edit is reverted even if the server rejects its combination with the handler's fields."""
 
 import logging
+from typing import Annotated
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, Field
 
 import opkit
 from opkit._apiserver.writes.options import Options
@@ -86,22 +87,58 @@ def test_a_default_that_collides_with_a_new_manifest_is_removed(scene, owns):
     assert (scene.errors(), scene.stored()["spec"]["strategy"]) == ([], {"type": "Recreate"})
 
 
-def test_a_rule_of_a_crd_is_a_collision_too(scene, registry):
-    @opkit.schema.rule("!(has(self.url) && (has(self.host) || has(self.port)))")
-    class Spec(BaseModel):
-        url: str | None = None
-        host: str | None = None
-        port: int | None = None
-        note: str | None = None
+class Listener(BaseModel):
+    name: Annotated[str, Field(max_length=20)]
+    port: int
+    protocol: str
+
+
+@opkit.schema.rule("!(has(self.url) && (has(self.host) || has(self.port)))")
+@opkit.schema.rule("!has(self.url) || !has(self.tls) || !has(self.tls.client) || !has(self.tls.client.key)")
+@opkit.schema.rule("self.listeners.all(a, self.listeners.exists_one(b, a.port == b.port))")
+class LinkSpec(BaseModel):
+    url: str | None = None
+    host: str | None = None
+    port: int | None = None
+    note: str | None = None
+    tls: dict[str, dict[str, str]] | None = None
+    listeners: Annotated[list[Listener], opkit.schema.list_map("name"), Field(max_length=5)] = []
+
+
+@pytest.fixture
+def link(scene, registry):
+    """Start syncing a custom object with validation rules, and return its spec."""
 
     @opkit.resource("example.com", "v1", "links", registry=registry)
     class Link(opkit.Object):
-        spec: Spec
+        spec: LinkSpec
 
-    op = scene.start(manifest("example.com/v1", "Link", spec={"url": "a"}), owns=[Link])
-    scene.edit([put("/spec", {"host": "b", "port": 1, "note": "mine"})])
-    op.settle()
-    assert (scene.errors(), scene.stored()["spec"]) == ([], {"url": "a", "note": "mine"})
+    spec = {"url": "a", "listeners": [{"name": "web", "port": 80, "protocol": "HTTP"}]}
+    scene.start(manifest("example.com/v1", "Link", spec=spec), owns=[Link])
+    return spec
+
+
+@pytest.mark.parametrize(
+    ("edit", "kept"),
+    [
+        ([drop("/spec/url"), put("/spec/host", "b"), put("/spec/port", 1), put("/spec/note", "x")], {"note": "x"}),
+        ([drop("/spec/url"), put("/spec/tls", {"client": {"key": "k", "ca": "c"}})], {"tls": {"client": {"ca": "c"}}}),
+        ([put("/spec/listeners/0/name", "renamed")], {}),
+    ],
+    ids=["two fields", "nested field", "renamed item"],
+)
+def test_a_rule_of_a_crd_is_a_collision_too(scene, link, edit, kept):
+    scene.edit(edit)
+    scene.op.settle()
+    assert (scene.errors(), scene.stored()["spec"]) == ([], link | kept)
+
+
+def test_an_item_that_replaces_none_of_ours_is_named_and_kept(scene, link):
+    scene.edit([put("/spec/listeners/-", {"name": "theirs", "port": 81, "protocol": "TCP"})])
+    before = scene.stored()
+    link["listeners"].append({"name": "ours", "port": 81, "protocol": "HTTP"})
+    scene.change(scene.child)
+    assert '.spec.listeners[name="theirs"] (set by "kubectl-edit")' in scene.errors()[0] and scene.stored() == before
 
 
 def test_a_sidecar_is_named_and_kept_if_it_needs_a_dropped_volume(scene):
@@ -124,7 +161,7 @@ def test_an_invalid_manifest_costs_no_foreign_field(scene, wrong):
     op.settle()
     before = scene.stored()
     scene.change(wrong)
-    assert "422 Invalid" in scene.errors()[0]
+    assert "422 Invalid" in scene.errors()[0] and "collides" not in scene.errors()[0]
     scene.change(deployment())
     assert scene.stored() == before
 
@@ -135,6 +172,22 @@ def test_the_data_of_others_is_not_removed_to_make_room(scene):
     op.settle()
     scene.change(manifest("v1", "ConfigMap", data={"ours": "x" * 600_000}))
     assert "Too long" in scene.errors()[0] and "theirs" in scene.stored()["data"]
+    assert '.data.theirs (set by "kubectl-edit")' in scene.errors()[0]
+
+
+def test_a_child_that_someone_has_made_immutable_is_explained(scene):
+    scene.start(manifest("v1", "ConfigMap", data={"a": "1"}))
+    scene.edit([put("/immutable", True)])
+    scene.change(manifest("v1", "ConfigMap", data={"a": "2"}))
+    assert '.immutable (set by "kubectl-edit"); save what you need and delete the object' in scene.errors()[0]
+
+
+def test_a_sidecar_with_the_name_of_a_new_init_container_is_named_and_kept(scene):
+    scene.start(deployment())
+    scene.edit([put(f"{POD}/containers/-", {"name": "proxy", "image": "proxy:1"})])
+    before = scene.stored()
+    scene.change(deployment(pod={"initContainers": [{"name": "proxy", "image": "setup:1"}]}))
+    assert 'containers[name="proxy"] (set by "kubectl-edit")' in scene.errors()[0] and scene.stored() == before
 
 
 def test_an_apply_without_force_only_names_the_field(scene):

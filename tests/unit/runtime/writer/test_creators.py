@@ -115,6 +115,23 @@ def test_a_value_that_was_never_applied_stays_if_it_may_be_wanted(scene, creator
     assert list(scene.op.get(f"{kind.lower()}s", "web")["data"]) == ["password"]
 
 
+@pytest.mark.parametrize("creator", ["create_only", "create"])
+def test_the_only_key_of_our_own_child_can_be_renamed(scene, creator):
+    scene.create(creator, users("ann"))
+    scene.sync(users("bob"))
+    assert list(scene.op.get(*USERS)["data"]) == ["bob"]
+
+
+def test_what_another_tool_with_the_same_client_library_has_added_stays(scene):
+    scene.create("OpenAPI-Generator", users("ann", "bob"))
+    scene.op.advance(60)
+    store, patch = scene.op.store, {"data": {"ca.crt": "1"}}
+    store.patch(store.endpoint_of(users()), "web", "default", patch, "merge", Options("OpenAPI-Generator"))
+    scene.sync(users("ann", "bob"))
+    scene.sync(users("ann"))
+    assert list(scene.op.get(*USERS)["data"]) == ["ann", "ca.crt"]
+
+
 def test_initial_values_from_the_same_run_stay(scene):
     async def start_with_three(cluster, body):
         if await cluster.get("deployments", "web", missing_ok=True) is None:
