@@ -1,104 +1,127 @@
-"""Compare two versions of a CRD, and list the changes that can break existing objects or clients."""
+"""Compare two revisions of a CRD, and list the changes that can lose or invalidate stored data, or break clients."""
 
 from __future__ import annotations
 
-import operator
-from collections.abc import Callable, Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator, Mapping
 
+from opkit._cli.manifests import stored_values as stored
+from opkit._cli.manifests.breaking_schemas import INVALID, schema_changes, unknown_differences
+from opkit._cli.manifests.stored_values import Schema
 from opkit._core.api.body import Raw
+from opkit._core.crd.markers import EMBEDDED
 
-Schema = Mapping[str, Any]
+# The keys that are compared here, or that don't affect stored data.
+_SPEC_KEYS = ("scope", "names", "conversion", "versions")
+_VERSION_KEYS = (
+    *("name", "served", "storage", "schema", "subresources"),
+    *("additionalPrinterColumns", "deprecated", "deprecationWarning", "selectableFields"),
+)
 
-# For each constraint, the comparison that is true when the new value is stricter.
-_LIMITS: Mapping[str, Callable[[Any, Any], bool]] = {
-    **dict.fromkeys(("minimum", "minLength", "minItems", "minProperties"), operator.gt),
-    **dict.fromkeys(("maximum", "maxLength", "maxItems", "maxProperties"), operator.lt),
-    **dict.fromkeys(("pattern", "format", "multipleOf"), operator.ne),
+# What the API server requires on every write of the fields that the scale subresource names.
+_REPLICAS = {"type": "integer", "minimum": 0, "maximum": 2**31 - 1}, f"an integer from 0 to {2**31 - 1}"
+_SCALE_FIELDS: Mapping[str, tuple[Schema, str]] = {
+    "specReplicasPath": _REPLICAS,
+    "statusReplicasPath": _REPLICAS,
+    "labelSelectorPath": ({"type": "string"}, "a string"),
 }
-
-# Boolean constraints, which are stricter when set.
-_FLAGS = ("exclusiveMinimum", "exclusiveMaximum", "uniqueItems")
 
 
 def breaking_changes(old: Raw, new: Raw) -> Iterator[str]:
-    """Yield one line per breaking change, with the API version and the field path."""
-    before, after = old["spec"], new["spec"]
+    """Yield one line per breaking change, with the API version, the field path and the effect on stored data."""
+    # `false` is the default, which a CRD from a cluster or from another tool may spell out.
+    before, after = ({"preserveUnknownFields": False, **one["spec"]} for one in (old, new))
     for what, was, now in (
         ("scope", before["scope"], after["scope"]),
         ("kind", before["names"]["kind"], after["names"]["kind"]),
     ):
         if was != now:
-            yield f"the {what} changed from {was} to {now}"
+            yield f"the {what} changed from {was} to {now}, so the CRD must be recreated, which deletes its objects"
+    for key in unknown_differences(before, after, _SPEC_KEYS):
+        yield f"the CRD has a change to {key} that opkit can't assess, {INVALID}"
     if _is_converted(before) and not _is_converted(after) and len(after["versions"]) > 1:
-        yield "its versions are no longer converted by a webhook"
-    served = {version["name"]: version for version in after["versions"] if version["served"]}
-    for version in before["versions"]:
-        name = version["name"]
-        if not version["served"]:
+        yield "its versions are no longer converted by a webhook, so stored objects may be misread or lose fields"
+    versions = _versions(after)
+    for name, version in _versions(before).items():
+        if version["served"]:
+            yield from (f"{name} {change}" for change in _client_changes(version, versions.get(name)))
+        # Any version may once have been the storage version, even if it is not served.
+        if name in versions:
+            yield from (f"{name}: {change}" for change in _data_changes(version, versions[name]))
+        else:
+            yield f"{name} was removed, so objects that are still stored in it can't be read"
+    if not _is_converted(after):
+        yield from _unconverted_changes(before, after)
+
+
+def _unconverted_changes(before: Raw, after: Raw) -> Iterator[str]:
+    """Yield what other versions newly do to the objects of the old storage version, which they get unconverted."""
+    previous = _versions(before)
+    for source in (one for one in before["versions"] if one.get("storage")):
+        for name, version in _versions(after).items():
+            if name == source["name"] or not (version["served"] or version.get("storage")):
+                continue
+            known: set[str] = set()
+            if (was := previous.get(name)) is not None:
+                known.update(_data_changes(was, version))
+                if was["served"] and not version.get("storage") and not _is_converted(before):
+                    known.update(_data_changes(source, was))
+            for change in _data_changes(source, version):
+                if change not in known:
+                    yield f"{name}, which gets the objects of {source['name']} without conversion: {change}"
+
+
+def _client_changes(old: Raw, new: Raw | None) -> Iterator[str]:
+    """Yield the endpoints that a served version loses or changes."""
+    if new is None or not new["served"]:
+        yield "is no longer served, so its clients can't reach stored objects"
+        return
+    was, now = _subresources(old), _subresources(new)
+    for name in sorted(was.keys() - now.keys()):
+        yield f"no longer has the {name} subresource, so its clients can't update stored objects"
+    for key, path in was.get("scale", {}).items():
+        if "scale" in now and now["scale"].get(key) != path:
+            yield f"no longer uses {path[1:]} for the scale subresource, so autoscalers ignore its stored value"
+
+
+def _data_changes(old: Raw, new: Raw) -> Iterator[str]:
+    """Yield the ways in which the version `new` prunes or rejects the objects that the version `old` stored."""
+    for key in unknown_differences(old, new, _VERSION_KEYS):
+        yield f"the version has a change to {key} that opkit can't assess, {INVALID}"
+    was, now = _subresources(old), _subresources(new)
+    if "status" in now and "status" not in was and _field_at(old, ".status") is not None:
+        yield "status is now a subresource, so it is dropped from objects that are created, and ignored in updates"
+    for key, (limits, expected) in _SCALE_FIELDS.items():
+        if (path := now.get("scale", {}).get(key)) is None:
             continue
-        if name not in served:
-            yield f"{name} is no longer served"
-            continue
-        for resource in sorted((version.get("subresources") or {}).keys() - (served[name].get("subresources") or {})):
-            yield f"{name} no longer has the {resource} subresource"
-        for change in _schema_restrictions(_schema(version), _schema(served[name]), ""):
-            yield f"{name}: {change}"
+        field, default = _field_at(old, path), stored.default(_field_at(new, path))
+        is_new = path != was.get("scale", {}).get(key)
+        if (is_new and field is not None and any(schema_changes(field, limits))) or (
+            default not in (None, stored.default(field)) and not stored.accepts(limits, default)
+        ):
+            yield f"{path[1:]} must now be {expected} for the scale subresource, {INVALID}"
+    yield from schema_changes(_schema(old), _schema(new))
 
 
 def _is_converted(spec: Raw) -> bool:
     return (spec.get("conversion") or {}).get("strategy") == "Webhook"
 
 
+def _versions(spec: Raw) -> dict[str, Raw]:
+    return {version["name"]: version for version in spec["versions"]}
+
+
+def _subresources(version: Raw) -> Raw:
+    return version.get("subresources") or {}
+
+
 def _schema(version: Raw) -> Schema:
-    return (version.get("schema") or {}).get("openAPIV3Schema") or {}
+    # Like an embedded resource, the root always has apiVersion, kind and metadata.
+    return {**((version.get("schema") or {}).get("openAPIV3Schema") or {}), EMBEDDED: True}
 
 
-def _schema_restrictions(old: Schema, new: Schema, path: str) -> Iterator[str]:
-    """Yield the ways in which the new schema of a field, or of a nested field, is stricter."""
-    where = path or "the object"
-    if old.get("type") != new.get("type") and not new.get("x-kubernetes-int-or-string"):
-        yield f"{where} changed from {_type(old)} to {_type(new)}"
-        return
-    yield from _value_restrictions(old, new, where)
-    fields, kept = old.get("properties") or {}, new.get("properties") or {}
-    for name in sorted(set(new.get("required") or ()) - set(old.get("required") or ())):
-        if "default" not in kept.get(name, {}):
-            yield f"{_child_path(path, name)} is now required"
-    for name, schema in fields.items():
-        if name in kept:
-            yield from _schema_restrictions(schema, kept[name], _child_path(path, name))
-        elif not new.get("x-kubernetes-preserve-unknown-fields"):
-            yield f"{_child_path(path, name)} was removed"
-    for word, mark in (("items", "[]"), ("additionalProperties", ".*")):
-        if isinstance(old.get(word), Mapping) and isinstance(new.get(word), Mapping):
-            yield from _schema_restrictions(old[word], new[word], path + mark)
-
-
-def _value_restrictions(old: Schema, new: Schema, where: str) -> Iterator[str]:
-    if "enum" in new:
-        lost = [value for value in old["enum"] if value not in new["enum"]] if "enum" in old else None
-        if lost is None:
-            yield f"{where} must now be one of {_listed(new['enum'])}"
-        elif lost:
-            yield f"{where} can no longer be {_listed(lost)}"
-    for word, is_narrower in _LIMITS.items():
-        if word in new and (word not in old or is_narrower(new[word], old[word])):
-            yield f"{where} now has {word} {new[word]}" + (f" (was {old[word]})" if word in old else "")
-    for word in _FLAGS:
-        if new.get(word) and not old.get(word):
-            yield f"{where} now has {word}"
-    if old.get("nullable") and not new.get("nullable"):
-        yield f"{where} can no longer be null"
-
-
-def _type(schema: Schema) -> str:
-    return str(schema.get("type") or "any type")
-
-
-def _child_path(path: str, name: str) -> str:
-    return f"{path}.{name}" if path else name
-
-
-def _listed(values: list[Any]) -> str:
-    return ", ".join(map(str, values))
+def _field_at(version: Raw, path: str) -> Schema | None:
+    """Return the schema of the field at a path such as `.spec.replicas`, or `None` if it is pruned."""
+    schema: Schema | None = _schema(version)
+    for name in path.split(".")[1:]:
+        schema = None if schema is None else stored.field(schema, name)
+    return schema

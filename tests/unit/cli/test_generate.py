@@ -252,7 +252,7 @@ class TestFiles:
         file = folder / "config/crds/shops.example.com.yaml"
         before = file.read_text()
         write(handlers=TYPED.replace("size: int = 1", "size: str = 'm'"))
-        expected_text = "shops.example.com: v1: spec.size changed from integer to string\n"
+        expected_text = "shops.example.com: v1: spec.size changed from integer to string, so stored objects may"
         for option in ("--check", "--out=config"):
             result = generate("crd", option)
             assert result.exit_code == 1 and expected_text in result.stderr and file.read_text() == before
