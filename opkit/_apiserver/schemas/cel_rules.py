@@ -12,6 +12,7 @@ import datetime
 import functools
 import importlib.util
 import ipaddress
+import json
 import logging
 import re
 from collections.abc import Iterator
@@ -19,7 +20,7 @@ from typing import Any
 
 from opkit._apiserver import errors
 from opkit._apiserver.errors import Cause, bad_value
-from opkit._apiserver.schemas import patterns
+from opkit._apiserver.schemas import formats, patterns
 from opkit._apiserver.schemas.checks import NOTHING, same
 from opkit._apiserver.schemas.structure import SchemaNode
 from opkit._core.api import quantities
@@ -96,9 +97,10 @@ def _node_causes(node: SchemaNode, value: Any, old: Any, path: str) -> Iterator[
     is_new = not (has_old and same(old, value))
     # Transition rules need an old value. Other rules are skipped for unchanged values (ratcheting).
     due = [rule for rule in node.schema[KEYWORD] if (has_old if is_transition_rule(rule["rule"]) else is_new)]
-    typed = _to_cel(value, node) if due else None
+    unordered: dict[tuple[str, ...], list[Any]] = {}
+    typed = _to_cel(value, node, unordered) if due else None
     for rule in due:
-        before = _to_cel(old, node) if is_transition_rule(rule["rule"]) else None
+        before = _to_cel(old, node, unordered) if is_transition_rule(rule["rule"]) else None
         yield from _rule_causes(rule, node, value, {"self": typed, "oldSelf": before}, path)
 
 
@@ -143,16 +145,29 @@ def _cause(reason: str | None, field: str, value: Any, message: str) -> Cause:
     return Cause("FieldValueInvalid", field, f"{what}:{shown} {message}")
 
 
-def _to_cel(value: Any, node: SchemaNode | None) -> Any:
-    """Convert a value to CEL's types: timestamps, durations, bytes and doubles."""
+def _to_cel(value: Any, node: SchemaNode | None, unordered: dict[tuple[str, ...], list[Any]]) -> Any:
+    """
+    Convert a value to CEL's types: timestamps, durations, bytes and doubles. A null field counts as absent.
+
+    Sets and keyed lists are equal in any order, but the library compares them item by item. Those with the same items
+    therefore get the order of the first one, which `unordered` records.
+    """
     if isinstance(value, dict) and node is not None:
         named = node.schema.get("properties") or {}
-        return {escape(key) if key in named else key: _to_cel(item, node.at(key)) for key, item in value.items()}
+        return {
+            escape(key) if key in named else key: _to_cel(item, node.at(key), unordered)
+            for key, item in value.items()
+            if item is not None or key not in named
+        }
     if isinstance(value, list) and node is not None:
-        return [_to_cel(item, node.items) for item in value]
+        items = [_to_cel(item, node.items, unordered) for item in value]
+        if node.schema.get("x-kubernetes-list-type") not in ("set", "map"):
+            return items
+        return unordered.setdefault(tuple(sorted(json.dumps(one, sort_keys=True, default=str) for one in items)), items)
     if node is None or value is None:
         return value
-    if node.schema.get("type") == "number":
+    # A stored value may predate its schema, and so have another type or format.
+    if node.schema.get("type") == "number" and type(value) is int:
         return float(value)
     return _string_to_cel(value, node.schema.get("format")) if isinstance(value, str) else value
 
@@ -166,7 +181,7 @@ def _string_to_cel(value: str, format: str | None) -> Any:
         return time if time.tzinfo else time.replace(tzinfo=datetime.UTC)
     if format == "duration":
         return datetime.timedelta(seconds=sum(float(n) * _SECONDS[unit] for n, unit in _DURATION.findall(value)))
-    return base64.b64decode(value) if format == "byte" else value
+    return base64.b64decode(value) if format == "byte" and formats.has_format(format, value) else value
 
 
 def escape(name: str) -> str:
