@@ -46,7 +46,8 @@ def breaking_changes(old: Raw, new: Raw) -> Iterator[str]:
             yield from (f"{name} {change}" for change in _client_changes(version, versions.get(name)))
         # Any version may once have been the storage version, even if it is not served.
         if name in versions:
-            yield from (f"{name}: {change}" for change in _data_changes(version, versions[name]))
+            changes = _data_changes(version, versions[name], is_only_version=len(versions) == 1)
+            yield from (f"{name}: {change}" for change in changes)
         else:
             yield f"{name} was removed, so objects that are still stored in it can't be read"
     if not _is_converted(after):
@@ -83,7 +84,7 @@ def _client_changes(old: Raw, new: Raw | None) -> Iterator[str]:
             yield f"no longer uses {path[1:]} for the scale subresource, so autoscalers ignore its stored value"
 
 
-def _data_changes(old: Raw, new: Raw) -> Iterator[str]:
+def _data_changes(old: Raw, new: Raw, *, is_only_version: bool = False) -> Iterator[str]:
     """Yield the ways in which the version `new` prunes or rejects the objects that the version `old` stored."""
     for key in unknown_differences(old, new, _VERSION_KEYS):
         yield f"the version has a change to {key} that opkit can't assess, {INVALID}"
@@ -99,7 +100,7 @@ def _data_changes(old: Raw, new: Raw) -> Iterator[str]:
             default not in (None, stored.default(field)) and not stored.accepts(limits, default)
         ):
             yield f"{path[1:]} must now be {expected} for the scale subresource, {INVALID}"
-    yield from schema_changes(_schema(old), _schema(new))
+    yield from schema_changes(_schema(old), _schema(new), is_only_version=is_only_version)
 
 
 def _is_converted(spec: Raw) -> bool:

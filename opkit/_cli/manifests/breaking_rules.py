@@ -27,7 +27,7 @@ _LOOP_VARIABLES = re.compile(r"\s*\(\s*(\w+)\s*,(?:\s*(\w+)\s*,)?")
 _LOOPS = frozenset({"all", "exists", "exists_one", "existsOne", "map"})
 _EACH = "[]"
 
-# A condition such as `self.a == oldSelf.a`, whose two sides change alike.
+# A condition such as `self.a == oldSelf.a`.
 _IMMUTABLE = re.compile(r"(?<![^(&|])\s*(?:self([.\w]*) *== *oldSelf\1|oldSelf([.\w]*) *== *self\2)\s*(?![^)&|])")
 _GUARDED = re.compile(r"!has\(self\.(\w+)\)\s*\|\|[^?]*")
 
@@ -39,7 +39,7 @@ class Read(NamedTuple):
     is_entire: bool = True
 
 
-def rule_changes(old: Schema, new: Schema, path: str) -> Iterator[str]:
+def rule_changes(old: Schema, new: Schema, path: str, *, is_only_version: bool) -> Iterator[str]:
     """Yield a line for each rule of the field at `path` that can reject a value which the old schema stored."""
     known = [_logic(rule) for rule in old.get(RULES) or ()]
     for rule in new.get(RULES) or ():
@@ -52,7 +52,8 @@ def rule_changes(old: Schema, new: Schema, path: str) -> Iterator[str]:
             if not _needs_a_new_field(text, old, new):
                 yield f"{where} has the new rule `{shown}`, so {effect}"
         else:
-            reads = _reads(_IMMUTABLE.sub("true", text))
+            # `oldSelf` gets the defaults of the version that it is stored in, so only there does it change like `self`.
+            reads = _reads(_IMMUTABLE.sub("true", text) if is_only_version else text)
             changed = (found for read in reads for found in changed_inputs(old, new, path, read))
             if (first := next(changed, None)) is not None:
                 yield f"{first or where} changed, and the rule `{shown}` of {where} reads it, so {effect}"

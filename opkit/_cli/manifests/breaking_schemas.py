@@ -37,7 +37,7 @@ _OPEN_FORMATS = frozenset({None, "password", "int64", "double"})
 _WIDER_FORMATS = {"uuid3": "uuid", "uuid4": "uuid", "uuid5": "uuid"}
 
 
-def schema_changes(old: Schema, new: Schema, path: str = "") -> Iterator[str]:
+def schema_changes(old: Schema, new: Schema, path: str = "", *, is_only_version: bool = False) -> Iterator[str]:
     """Yield a line for each way in which the field at `path`, or one below it, can lose or invalidate stored data."""
     if old == new:
         return
@@ -51,11 +51,11 @@ def schema_changes(old: Schema, new: Schema, path: str = "") -> Iterator[str]:
         yield f"{where} is now an embedded resource, {INVALID} or lose unknown metadata"
         return
     yield from (f"{where} {change}, {INVALID}" for change in _restrictions(old, new))
-    yield from rule_changes(old, new, path)
+    yield from rule_changes(old, new, path, is_only_version=is_only_version)
     if "object" in types:
-        yield from _field_changes(old, new, path)
+        yield from _field_changes(old, new, path, is_only_version=is_only_version)
     if "array" in types and ("items" in old or "items" in new):
-        yield from schema_changes(stored.items(old), stored.items(new), f"{path}[]")
+        yield from schema_changes(stored.items(old), stored.items(new), f"{path}[]", is_only_version=is_only_version)
 
 
 def unknown_differences(old: Mapping[str, Any], new: Mapping[str, Any], known: Iterable[str]) -> list[str]:
@@ -63,7 +63,7 @@ def unknown_differences(old: Mapping[str, Any], new: Mapping[str, Any], known: I
     return sorted(key for key in {*old, *new}.difference(known) if old.get(key) != new.get(key))
 
 
-def _field_changes(old: Schema, new: Schema, path: str) -> Iterator[str]:
+def _field_changes(old: Schema, new: Schema, path: str, *, is_only_version: bool) -> Iterator[str]:
     for name, condition in _newly_required(old, new):
         if stored.default(stored.field(new, name)) is None:
             below = stored.child_path(path, name)
@@ -71,7 +71,7 @@ def _field_changes(old: Schema, new: Schema, path: str) -> Iterator[str]:
     for key in stored.field_names(old, new):
         was, now, below = stored.field(old, key), stored.field(new, key), stored.child_path(path, key)
         if was is not None and now is not None:
-            yield from schema_changes(was, now, below)
+            yield from schema_changes(was, now, below, is_only_version=is_only_version)
         elif was is not None and key is not None:
             yield f"{below} was removed, so its stored values are dropped"
         elif was is not None:

@@ -180,7 +180,8 @@ def valid_value(rng, type_):
     schema = structure(type_).schema
     server = Schema({"properties": {"value": schema}})
     bodies = (server.complete({"value": draw_value(rng, schema)}, []) for _ in range(5))
-    return next((body.get("value") for body in bodies if not server.causes(body)), None)
+    # kube-apiserver also checks a default against transition rules, with itself as the old value.
+    return next((body.get("value") for body in bodies if not server.causes(body) + server.causes(body, body)), None)
 
 
 def draw_pair(rng):

@@ -89,6 +89,7 @@ def test_wider_keyword_is_not_reported(old, new):
 
 
 STATUS = {"status": {}}
+IMMUTABLE = {"x-kubernetes-validations": [{"rule": "self == oldSelf"}]}
 OLDER = version("v0", served=False, storage=False)
 OTHER = version("v2", model(b=STRING), storage=False)
 UNCONVERTED = "v2, which gets the objects of v1 without conversion"
@@ -158,6 +159,14 @@ REPORTED = {
         definition(version(), OTHER),
         definition(version(), version("v2", model(a=INTEGER, b=STRING), storage=False)),
         [f"{UNCONVERTED}: spec.a changed from string to integer, {INVALID}"],
+    ),
+    "new version adds a default to an immutable field": (
+        definition(version(spec=PAIR | IMMUTABLE)),
+        definition(version(spec=PAIR | IMMUTABLE, storage=False), version("v2", DEFAULTED | IMMUTABLE)),
+        [
+            f"{UNCONVERTED}: spec.b changed, and the rule `self == oldSelf` of spec reads it, "
+            "so updates of stored objects may be rejected"
+        ],
     ),
     "same change in two versions": (
         definition(version(), version("v2", storage=False)),
