@@ -83,7 +83,8 @@ def _correlated_item(item: Any, old: Any, schema: Raw) -> Any:
     if not keys or not isinstance(old, list) or not isinstance(item, dict):
         return NOTHING
     wanted = [item.get(key) for key in keys]
-    return next((other for other in old if [other.get(key) for key in keys] == wanted), NOTHING)
+    objects = (other for other in old if isinstance(other, dict))
+    return next((other for other in objects if [other.get(key) for key in keys] == wanted), NOTHING)
 
 
 def is_transition_rule(text: str) -> bool:

@@ -84,3 +84,12 @@ def test_stored_value_that_a_rule_cannot_read_does_not_block_other_fields(api, n
     things, _ = upgraded(api, namespace, old, new, spec={"a": "x", "size": 1})
     assert things.patch("stored", {"spec": {"size": 2}})["spec"] == {"a": "x", "size": 2}
     api.patch(things.at("stored"), {"spec": {"size": 0}}).refused(422)
+
+
+@pytest.mark.kube_version(">=1.30")
+def test_stored_items_of_another_type_can_be_replaced_in_a_keyed_list(api, namespace):
+    item = spec_with(name={"type": "string", "default": "a"}) | {"x-kubernetes-validations": [{"rule": "true"}]}
+    keyed = {"type": "array", "items": item, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]}
+    old = definitions.version("v1", spec_with(a={"type": "array", "items": {"type": "integer"}}))
+    things, _ = upgraded(api, namespace, old, definitions.version("v1", spec_with(a=keyed)), spec={"a": [1]})
+    assert things.patch("stored", {"spec": {"a": [{"name": "b"}]}})["spec"] == {"a": [{"name": "b"}]}
