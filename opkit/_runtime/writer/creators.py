@@ -30,15 +30,14 @@ def without_creators(
     the first apply gets the creator's other fields too, and so removes those that the manifest lacks.
     """
     own, entries, inherited, is_changed = applied_by(live, manager), list[Raw](), Raw(), False
+    created = metadata(live).get("creationTimestamp") or ""
     for entry in entries_of(live):
         fields, name = entry.get("fieldsV1") or {}, entry.get("manager") or ""
         if entry.get("operation") == "Update" and not entry.get("subresource"):
             is_known = is_ours(name) or name in _PYTHON_CLIENTS
             is_creator = _has_owner(fields, owner) and (is_ours(name) or is_about_same_fields(fields, manifest))
             # Later writes join the entry: a handler's patches, or those of any tool with the same client library.
-            is_only_creator = is_creator and (entry.get("time") or "") <= (
-                metadata(live).get("creationTimestamp") or ""
-            )
+            is_only_creator = is_creator and (entry.get("time") or "") <= created
             if inherits and own is None and is_known and is_only_creator:
                 content = _content(fields)
                 inherited, fields = field_sets.union(inherited, content), field_sets.difference(fields, content)

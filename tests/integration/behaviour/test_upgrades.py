@@ -10,6 +10,8 @@ from . import definitions
 from .conftest import Collection
 from .upgrades import Upgrade, is_kept
 
+pytestmark = pytest.mark.rule("18.7")
+
 
 @pytest.mark.kube_version(">=1.30")
 @pytest.mark.parametrize("version", ["v1", "v2"], ids=["same version", "new storage version"])
