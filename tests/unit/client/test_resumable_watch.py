@@ -20,5 +20,6 @@ def test_a_throttled_watch_resumes_when_the_server_asks():
 
     task = loop.create_task(follow())
     loop.run_until(100)
+    loop.close()
     assert task.exception().status == 410
     assert cluster.connections == [(0, None), (20, "5"), (40, "5")]
