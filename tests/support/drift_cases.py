@@ -67,6 +67,14 @@ CASES = {
         [put("/spec/ports/0/port", 81)],
         METRICS,
     ),
+    "moved name": Case(
+        service({"name": "http", "port": 80}),
+        [put("/spec/ports/0/name", "web"), put("/spec/ports/-", {"name": "http", "port": 82})],
+        METRICS,
+    ),
+    "renamed container": Case(
+        deployment(ports=[{"containerPort": 80, "hostPort": 80}]), [put(f"{MAIN}/name", "renamed")], SIDECAR
+    ),
     "service type": Case(
         service({"name": "http", "port": 80}, type="ClusterIP"),
         [put("/spec/type", "LoadBalancer"), put("/spec/loadBalancerSourceRanges", ["10.0.0.0/8"])],
@@ -84,6 +92,11 @@ CASES = {
     "source of a variable": Case(
         deployment(env=[{"name": "LEVEL", "valueFrom": REFERENCE}]),
         [put(f"{MAIN}/env/0/valueFrom", {"secretKeyRef": {"name": "settings", "key": "level"}})],
+        SIDECAR,
+    ),
+    "many variables": Case(
+        deployment(env=[{"name": f"V{number}", "valueFrom": REFERENCE} for number in range(35)]),
+        [put(f"{MAIN}/env/{number}", {"name": f"V{number}", "value": "1"}) for number in range(35)],
         SIDECAR,
     ),
     "probe": Case(

@@ -20,7 +20,7 @@ from opkit._runtime.writer.field_sets import FieldPath
 from opkit._runtime.writer.merge_preview import Extra, MergePreview, Place
 from opkit.errors import ApiError
 
-# The most fields to try to remove, and the most to name in a message.
+# The most fields to try to remove, beyond one for each cause of the error, and the most to name in a message.
 _MAX_TRIED, _MAX_NAMED = 30, 5
 
 _FREE_FORM = (("labels",), ("annotations",))
@@ -73,9 +73,10 @@ class Collisions:
         if (error := await error_without(removed)) is not None and not _places(error):
             # A webhook with side effects forbids dry runs, so only guess.
             return Culprits([one.path for one in self.preview().extras if one.changes and self._managers(one.path)])
+        limit = _MAX_TRIED + len(_places(rejection))
         while error is not None:
             suspects = [one for one in self._suspects(error, removed) if one.path not in tried]
-            if len(tried) == _MAX_TRIED or not suspects:
+            if len(tried) == limit or not suspects:
                 return Culprits([])
             suspect = suspects[0]
             tried[suspect.path] = _is_removable(suspect, error)
@@ -167,7 +168,7 @@ def _is_removable(extra: Extra, error: ApiError) -> bool:
     items, depth = extra.place[:-1], len(extra.place)
     # The error is about an item or one of its own fields, such as a duplicate name, but not about a sidecar's mount.
     if any(place[: depth - 1] == items and depth <= len(place) <= depth + 1 for place in _places(error)):
-        return bool(extra.changes)
+        return bool(extra.changes) or any(cause.get("reason") == "FieldValueDuplicate" for cause in _causes(error))
     keys = json.loads(extra.path[-1][2:]) if extra.path[-1][0] == "k" else {}
     return any(_is_renamed(item, extra.value, keys) for item in extra.changes if isinstance(item, dict))
 
@@ -175,7 +176,16 @@ def _is_removable(extra: Extra, error: ApiError) -> bool:
 def _is_renamed(item: Raw, stored: Raw, keys: Collection[str]) -> bool:
     """Return whether a stored item has several fields of the manifest's, all with the same values, but another key."""
     fields = {name: value for name, value in item.items() if name not in keys}
-    return len(fields) > 1 and all(stored.get(name) == value for name, value in fields.items())
+    return len(fields) > 1 and _contains(stored, fields)
+
+
+def _contains(stored: Any, wanted: Any) -> bool:
+    """Return whether a stored value equals a manifest's, apart from additional fields such as defaults."""
+    if isinstance(stored, dict) and isinstance(wanted, dict):
+        return all(_contains(stored.get(name), value) for name, value in wanted.items())
+    if isinstance(stored, list) and isinstance(wanted, list):
+        return len(stored) == len(wanted) and all(map(_contains, stored, wanted))
+    return bool(stored == wanted)
 
 
 def _is_item(path: FieldPath) -> bool:
