@@ -3,8 +3,10 @@
 import json
 
 import pytest
+from packaging.specifiers import SpecifierSet
 
 import opkit
+from tests.e2e.requirements import kube_version
 from tests.support.client import eventually, unique
 from tests.support.drift_cases import CASES, HTTP, OWNS, POD, content, deployment, manifest, put
 
@@ -84,7 +86,9 @@ def test_a_sidecar_that_needs_a_dropped_volume_is_named_and_kept(api, things, re
 @pytest.mark.rule("7.32")
 @pytest.mark.parametrize("creator", ["create_only", "create", "OpenAPI-Generator"])
 def test_dropped_fields_leave_a_created_child(api, things, registry, running, creator):
-    old = deployment(livenessProbe=HTTP, ports=[{"containerPort": 80}], env=[{"name": "A", "value": "1"}])
+    # Kubernetes 1.20 keeps the defaults of a dropped probe, whoever has created the child.
+    probe = {"livenessProbe": HTTP} if kube_version() in SpecifierSet(">=1.27") else {}
+    old = deployment(ports=[{"containerPort": 80}], env=[{"name": "A", "value": "1"}], **probe)
     old["spec"]["template"]["spec"]["containers"].append({"name": "helper", "image": "helper:1"})
     collection = path_of(old, things.namespace, "")
     fresh = api.post(collection, named(deployment(), "fresh")).ok(201)
