@@ -127,8 +127,6 @@ class Cluster:
         self._may_skip = may_skip
         self._synced: Synced = {}
         self._definitions = Definitions()
-        self._created: set[tuple[str, str | None, str | None]] = set()
-        """The objects that this handler call has created, by kind, namespace and name."""
         self._seen: dict[tuple[str, str | None, str], float] = {}
         """
         The resource versions of the watched objects that this handler call has read, by kind, namespace and name.
@@ -361,12 +359,14 @@ class Cluster:
             return await self._post(prepared, subresource, resource)
         if resource is not None:
             raise ValueError("cluster.create(): resource= is only for subresources; remove it, or add subresource=")
-        return await self._send_create(await self._complete(prepared, owner), prepared, has_owner=owner is not None)
+        target = await self._complete(prepared, owner)
+        if self._handled is not None and reference_to(prepared, identity(self._handled.raw)) is not None:
+            self._writer.takeover.note_created(prepared, self._handled.raw)
+        return await self._send_create(target, prepared, has_owner=owner is not None)
 
     async def _send_create(self, target: Resource, prepared: Raw, *, has_owner: bool = False) -> Body:
         namespace = metadata(prepared).get("namespace")
         self._definitions.add(prepared)
-        self._created.add((target.kind_name, namespace, metadata(prepared).get("name")))
         with _convert_unknown_path_error():
             return Body.of(
                 await self._writer.create(
@@ -487,8 +487,9 @@ class Cluster:
     ) -> Body:
         meta = metadata(prepared)
         self._definitions.add(prepared)
-        # What this very call has created is not obsolete: it holds initial values, such as the number of replicas.
-        is_complete = is_complete and (target.kind_name, meta.get("namespace"), meta["name"]) not in self._created
+        # A create by the same code for the same spec is not obsolete: it sets initial values, such as replicas.
+        if is_complete and self._handled is not None and self._writer.takeover.was_created(prepared, self._handled.raw):
+            is_complete = False
         if (handled := self._handled_body_if_named(target, meta["name"], meta.get("namespace"))) is not None:
             # With the UID, the server rejects the apply if the object was recreated.
             meta.setdefault("uid", identity(handled))

@@ -11,7 +11,13 @@ from collections.abc import Callable
 
 from opkit._core.api.body import Raw, metadata
 from opkit._runtime.writer import field_sets
-from opkit._runtime.writer.field_managers import applied_by, entries_of, is_about_same_fields, with_applied
+from opkit._runtime.writer.field_managers import (
+    applied_by,
+    entries_of,
+    is_about_same_fields,
+    managers_of_owner,
+    with_applied,
+)
 
 # The server names a manager after the User-Agent, so these stand for a kopf operator's requests.
 _PYTHON_CLIENTS = frozenset({"kopf", "OpenAPI-Generator", "Swagger-Codegen", "pykube-ng", "kr8s", "python-httpx"})
@@ -31,27 +37,25 @@ def without_creators(
     """
     own, entries, inherited, is_changed = applied_by(live, manager), list[Raw](), Raw(), False
     created = metadata(live).get("creationTimestamp") or ""
+    referrers = managers_of_owner(live, owner) if owner is not None else ()
     for entry in entries_of(live):
         fields, name = entry.get("fieldsV1") or {}, entry.get("manager") or ""
         if entry.get("operation") == "Update" and not entry.get("subresource"):
             is_known = is_ours(name) or name in _PYTHON_CLIENTS
-            is_creator = _has_owner(fields, owner) and (is_ours(name) or is_about_same_fields(fields, manifest))
+            # Another operator may have the same default name, so only the manager itself needs no further evidence.
+            is_creator = name in referrers and (name == manager or is_about_same_fields(fields, manifest))
             # Later writes join the entry: a handler's patches, or those of any tool with the same client library.
             is_only_creator = is_creator and (entry.get("time") or "") <= created
             if inherits and own is None and is_known and is_only_creator:
                 content = _content(fields)
                 inherited, fields = field_sets.union(inherited, content), field_sets.difference(fields, content)
             elif own is not None and (is_known or is_creator) and field_sets.overlaps(fields, own):
-                # The creator also owns the defaults, which would keep a dropped probe or container half alive.
+                # The creator also owns the defaults, which would remain of a dropped probe or container.
                 fields = field_sets.difference({step: fields[step] for step in _INDEPENDENT if step in fields}, own)
             if fields != (entry.get("fieldsV1") or {}):
                 entry, is_changed = {**entry, "fieldsV1": fields}, True
         entries.append(entry)
     return with_applied(entries, manager, manifest["apiVersion"], inherited) if is_changed else None
-
-
-def _has_owner(fields: Raw, uid: str | None) -> bool:
-    return f'k:{{"uid":"{uid}"}}' in fields.get("f:metadata", {}).get("f:ownerReferences", ())
 
 
 def _content(fields: Raw) -> Raw:

@@ -32,6 +32,9 @@ _TAKEOVER_INTERVAL = 300.0
 # Attempts to write `managedFields` while a child's status keeps changing.
 _TRIES = 5
 
+# The most creates to remember. A sync normally follows its create within one run.
+_MAX_CREATED = 10_000
+
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Applier:
@@ -60,12 +63,23 @@ class Takeover:
         self._operator = operator
         self._current = {field_manager(operator, name) for name in controllers}
         self._reported: set[str] = set()
+        self._created: collections.OrderedDict[int, None] = collections.OrderedDict()
         self._taken: collections.OrderedDict[tuple[str, str], float] = collections.OrderedDict()
         """By child UID and field manager: when the manager last took the child's fields from an earlier name."""
 
     def note_manager(self, manager: str) -> None:
         """Record that a field manager is in use, so that it is not mistaken for a former one."""
         self._current.add(manager)
+
+    def note_created(self, child: Raw, owner: Raw) -> None:
+        """Record that a handler creates a child for this generation of the handled object."""
+        self._created[_creation(child, owner)] = None
+        if len(self._created) > _MAX_CREATED:
+            self._created.popitem(last=False)
+
+    def was_created(self, child: Raw, owner: Raw) -> bool:
+        """Return whether this process has created a child for this generation of the handled object."""
+        return bool(self._created) and _creation(child, owner) in self._created
 
     def has_former_manager(self, body: Raw, handled: str | None, entries: list[Raw]) -> bool:
         """Return whether an apply would take over fields from a former field manager in these `managedFields`."""
@@ -105,7 +119,7 @@ class Takeover:
             return None
 
         paths, are_removable = await collisions.find(error, dry_run)
-        if not (may_remove and are_removable and paths):
+        if not (may_remove and are_removable):
             raise collisions.explained(error, paths) from None
         # The search takes a while. Its result still holds if only the status has changed since.
         content = collisions.preview().patch
@@ -177,3 +191,7 @@ class Takeover:
         except (Conflict, NotFound):
             return False
         return True
+
+
+def _creation(child: Raw, owner: Raw) -> int:
+    return hash((child["kind"], reference(child), identity(owner), metadata(owner).get("generation")))

@@ -184,7 +184,7 @@ class Writer:
         retried.
         """
         self._ownership = ownership or ChildWriter(cluster)
-        self.adoption = self._ownership.adoption
+        self.adoption, self.takeover = self._ownership.adoption, self._ownership.takeover
         self.listeners: list[Callable[[Write, Raw | None, Origin | None], None]] = []
         """
         The callbacks to call after each API write. They get the response, or `None` if the write's outcome is unknown.
@@ -397,9 +397,9 @@ class Writer:
         another object controls the existing one.
         """
         write = Write("apply", resource, name, namespace, None, body)
-        self._ownership.takeover.note_manager(manager)
+        self.takeover.note_manager(manager)
         if comparison is not None and claim is not None:
-            has_former_manager = functools.partial(self._ownership.takeover.has_former_manager, body, claim.handled)
+            has_former_manager = functools.partial(self.takeover.has_former_manager, body, claim.handled)
             if (child := await comparison.unchanged_child(has_former_manager)) is not None:
                 self._skips.setdefault((resource, namespace, name), {})[manager] = comparison
                 return self._skip_apply(write, child, origin)

@@ -50,6 +50,7 @@ class Scene:
             child = {**child, "metadata": {"name": "web", "ownerReferences": [owner]}}
             self.op.store.create(self.op.store.endpoint_of(child), child, "default", Options(creator))
         self.call = None
+        self.op.restart()  # a new release writes the child in another way
 
     def sync(self, child):
         self.run(lambda cluster, body: cluster.sync([child]))
@@ -130,6 +131,21 @@ def test_what_another_tool_with_the_same_client_library_has_added_stays(scene):
     scene.sync(users("ann", "bob"))
     scene.sync(users("ann"))
     assert list(scene.op.get(*USERS)["data"]) == ["ann", "ca.crt"]
+
+
+def test_the_child_of_another_operator_with_the_default_name_keeps_its_data(scene):
+    scene.create("opkit/other", users("theirs"))
+    scene.sync(users("ours"))
+    assert sorted(scene.op.get(*USERS)["data"]) == ["ours", "theirs"]
+
+
+@pytest.mark.parametrize("has_new_spec", [False, True])
+def test_initial_values_stay_in_a_later_run_for_the_same_spec(scene, has_new_spec):
+    scene.run(lambda cluster, body: cluster.create(users("ann", "token"), owner=body))
+    if has_new_spec:
+        scene.op.modify(APP, {"spec": {"managed": True}})
+    scene.sync(users("ann"))
+    assert ("token" in scene.op.get(*USERS)["data"]) != has_new_spec
 
 
 def test_initial_values_from_the_same_run_stay(scene):
