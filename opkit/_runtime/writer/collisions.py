@@ -34,7 +34,7 @@ class Culprits(NamedTuple):
 
     paths: list[FieldPath]
     are_removable: bool = False
-    """Whether they all compete with the manifest, as opposed to merely depending on it or taking up room."""
+    """Whether they all conflict with the manifest's fields, rather than refer to them or exceed a size limit."""
 
 
 def is_validation_error(error: ApiError) -> bool:
@@ -66,7 +66,7 @@ class Collisions:
         async def error_without(paths: Collection[FieldPath]) -> ApiError | None:
             return await dry_run(self.preview(paths).patch)
 
-        if "immutable" in rejection.message:  # no removal can help, but someone may have frozen a ConfigMap or Secret
+        if "field is immutable" in rejection.message:  # no removal helps, but another manager may have set `immutable`
             return Culprits([one.path for one in self.preview().extras if one.path == ("f:immutable",)])
         removed: dict[FieldPath, Any] = {}
         tried: dict[FieldPath, bool] = {}
@@ -89,7 +89,8 @@ class Collisions:
             rest = [one for one in paths if one != path]
             needed = await _needed(path, removed[path], rest, error_without)
             paths, are_removable = rest + needed, are_removable and (tried[path] or not needed)
-        return Culprits(paths, are_removable)
+        # If the stored object is rejected by itself, as by a new policy, the fields don't collide with the manifest.
+        return Culprits(paths, are_removable and bool(paths) and await dry_run([]) is None)
 
     def transferred(self, paths: Collection[FieldPath]) -> list[Raw]:
         """Return `managedFields` in which the manager owns these fields alone, so that its next apply removes them."""
@@ -162,13 +163,18 @@ async def _needed(
 def _is_removable(extra: Extra, error: ApiError) -> bool:
     """Return whether a field may be removed for an error. A list item must have taken the place of one of ours."""
     if any(cause.get("reason") in ("FieldValueTooLong", "FieldValueTooMany") for cause in _causes(error)):
-        return False  # making room by deleting what others have stored is never right
+        return False  # never delete other managers' data to meet a size limit
     if not _is_item(extra.path):
         return True
     items, depth = extra.place[:-1], len(extra.place)
     # The error is about an item or one of its own fields, such as a duplicate name, but not about a sidecar's mount.
-    if any(place[: depth - 1] == items and depth <= len(place) <= depth + 1 for place in _places(error)):
-        return bool(extra.changes) or any(cause.get("reason") == "FieldValueDuplicate" for cause in _causes(error))
+    reasons = [
+        cause.get("reason")
+        for place, cause in zip(_places(error), _causes(error) or [{}], strict=False)
+        if place[: depth - 1] == items and depth <= len(place) <= depth + 1
+    ]
+    if reasons:
+        return bool(extra.changes) or "FieldValueDuplicate" in reasons
     keys = json.loads(extra.path[-1][2:]) if extra.path[-1][0] == "k" else {}
     return any(_is_renamed(item, extra.value, keys) for item in extra.changes if isinstance(item, dict))
 

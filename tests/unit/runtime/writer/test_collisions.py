@@ -8,7 +8,7 @@ from pydantic import BaseModel, Field
 
 import opkit
 from opkit._apiserver.writes.options import Options
-from tests.support.drift_cases import CASES, MAIN, OWNS, POD, budget, content, deployment, drop, manifest, put
+from tests.support.drift_cases import CASES, MAIN, OWNS, POD, budget, content, deployment, drop, manifest, put, service
 
 APPS = ("example.com", "v1", "apps")
 APP = ("apps", "a")
@@ -208,3 +208,35 @@ def test_a_forced_apply_without_an_owner_repairs_only_what_it_has_written(scene,
         op.add("poddisruptionbudgets.policy", "web", spec=budget(maxUnavailable=1)["spec"])
     scene.change(budget(minAvailable=1))
     assert ("maxUnavailable" not in scene.stored()["spec"]) == (not scene.errors()) == was_applied
+
+
+def test_the_word_immutable_in_an_error_does_not_prevent_the_repair(scene):
+    op = scene.start(service({"name": "immutable", "port": 80}))
+    scene.edit(CASES["port"].edit)
+    op.drain()
+    assert (scene.errors(), [one["port"] for one in scene.stored()["spec"]["ports"]]) == ([], [80])
+
+
+def test_a_duplicate_in_one_list_costs_no_item_of_another(scene):
+    ports = [{"name": "http", "containerPort": 80}]
+    scene.start(deployment(pod={"volumes": [{"name": "data", "emptyDir": {}}]}, ports=ports))
+    scene.edit([put(f"{MAIN}/volumeMounts", [{"name": "data", "mountPath": "/data"}])])
+    scene.edit(CASES["container port"].edit)
+    before = scene.stored()
+    scene.change(deployment(ports=ports))
+    assert scene.stored() == before and 'volumeMounts[mountPath="/data"]' in scene.errors()[0]
+
+
+def test_a_field_that_a_new_policy_rejects_by_itself_is_named_and_kept(scene, registry):
+    forbidden = set()
+
+    @opkit.validate("v1", "configmaps", registry=registry)
+    def policy(body):
+        if found := forbidden.intersection(body.get("data", ())):
+            raise opkit.Denied("forbidden key", status=422, causes=[(f"data[{key}]", "forbidden") for key in found])
+
+    scene.start(manifest("v1", "ConfigMap", data={"ours": "1"}))
+    scene.op.modify(("configmaps", "web"), {"data": {"theirs": "1"}})
+    forbidden.add("theirs")
+    scene.change(manifest("v1", "ConfigMap", data={"ours": "2"}))
+    assert "theirs" in scene.stored()["data"] and ".data.theirs (set by" in scene.errors()[0]
