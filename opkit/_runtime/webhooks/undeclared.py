@@ -81,9 +81,9 @@ def _may_be_model(item: Any, fields: set[str], lost: list[OldItem]) -> bool:
     """Return whether an unidentified item may come from a model, and not from the untyped object."""
     if not isinstance(item, Mapping):
         return isinstance(item, list)
-    namesakes = [one for one in lost if one.name is not None and same(one.name, name_of(item))]
-    is_untyped = any(key in one.raw and key not in fields for one in namesakes for key in item)
-    return item.keys() <= fields or (bool(namesakes) and not is_untyped)
+    same_name = [one for one in lost if one.name is not None and same(one.name, name_of(item))]
+    is_untyped = any(key in one.raw and key not in fields for one in same_name for key in item)
+    return item.keys() <= fields or (bool(same_name) and not is_untyped)
 
 
 def _all_are(type_: type, *values: Any) -> bool:

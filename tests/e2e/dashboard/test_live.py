@@ -6,7 +6,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from playwright import sync_api
 
-from tests.e2e.dashboard.shop import REFUSED, SILENT, WAITING
+from tests.e2e.dashboard.shop import REFUSED, SILENT, WAITING, opened
 
 OBJECT = f"#/object/webapps.example.com/{REFUSED}"
 
@@ -104,6 +104,19 @@ def test_filter_controls_follow_navigation_and_search(page, shop, expect):
     page.keyboard.press("Enter")
     expect(page.locator("tbody tr")).to_have_count(1)
     expect(name).to_have_value("calendar")
+
+
+@pytest.mark.rule("2.19")
+def test_a_failing_object_that_is_paused_is_shown_as_paused(page, tmp_path, expect):
+    with opened(tmp_path) as shop:
+        shop.change(REFUSED, {"spec": {"paused": True}})
+        page.goto(f"{shop.url}/#/objects?state=paused")
+        expect(page.locator("tbody tr")).to_have_count(1)
+        expect(page.locator("tbody tr")).to_contain_text("after the pause")
+        expect(page.locator("tbody tr")).not_to_contain_text("failing")
+        page.get_by_role("link", name=REFUSED).click()
+        expect(page.get_by_text("Paused, because when=")).to_contain_text("is_paused")
+        page.close()  # its requests would fail once the operator stops
 
 
 def test_malformed_url_falls_back_to_the_overview(page, shop, expect):

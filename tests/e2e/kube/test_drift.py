@@ -86,7 +86,7 @@ def test_a_sidecar_that_needs_a_dropped_volume_is_named_and_kept(api, things, re
 @pytest.mark.rule("7.32")
 @pytest.mark.parametrize("creator", ["create_only", "create", "OpenAPI-Generator"])
 def test_dropped_fields_leave_a_created_child(api, things, registry, running, creator):
-    # Kubernetes 1.20 keeps the defaults of a dropped probe, whoever has created the child.
+    # Kubernetes 1.20 keeps the defaults of a dropped probe, even in a child that was only applied.
     probe = {"livenessProbe": HTTP} if kube_version() in SpecifierSet(">=1.27") else {}
     old = deployment(ports=[{"containerPort": 80}], env=[{"name": "A", "value": "1"}], **probe)
     old["spec"]["template"]["spec"]["containers"].append({"name": "helper", "image": "helper:1"})
@@ -118,7 +118,10 @@ def test_a_crd_and_its_objects_are_synced_in_one_run(api, namespace, running):
     options = {"field_selector": f"metadata.name={namespace}", "registry": registry}
 
     @opkit.reconcile("v1", "namespaces", owns=["customresourcedefinitions", (GROUP, "v1", plural)], **options)
-    async def reconcile(cluster):
+    async def reconcile(cluster, trigger):
+        if opkit.Trigger.ADDED in trigger:
+            with pytest.raises(ValueError, match="precedes its CRD"):
+                await cluster.sync([part, crd])
         await cluster.sync([{"apiVersion": "v1", "kind": "List", "items": [crd, part]}])
 
     try:

@@ -6,6 +6,7 @@ import logging
 import pykube
 import pytest
 from kubernetes.client import ApiException
+from kubernetes_asyncio.client import ApiException as AsyncApiException
 
 import opkit
 from opkit._cli.logs import PrefixFormatter
@@ -17,8 +18,8 @@ RULE = '{APIGroups:[""], Resources:["endpoints"], Verbs:["get"]}'
 ESCALATION = f'roles "a" is forbidden: is attempting to grant RBAC permissions not currently held:\n{RULE}'
 
 
-def status_error(code, message):
-    error = ApiException(status=code, reason="Refused")
+def status_error(code, message, cls=ApiException):
+    error = cls(status=code, reason="Refused")
     error.body = json.dumps({"kind": "Status", "code": code, "message": message})
     return error
 
@@ -56,12 +57,13 @@ def raising(error):
     [
         opkit.ApiError.of(403, message=ESCALATION),
         status_error(403, ESCALATION),
+        status_error(403, ESCALATION, AsyncApiException),
         pykube.exceptions.HTTPError(403, ESCALATION),
         wrapping(opkit.ApiError.of(403, message=ESCALATION), str),
         wrapping(opkit.ApiError.of(403, message=ESCALATION), lambda cause: cause.message),
         wrapping(status_error(403, ESCALATION), str),
     ],
-    ids=["opkit", "kubernetes", "pykube", "wrapped", "wrapped message", "wrapped kubernetes"],
+    ids=["opkit", "kubernetes", "kubernetes_asyncio", "pykube", "wrapped", "wrapped message", "wrapped kubernetes"],
 )
 def test_all_lines_are_kept_on_one(reports, error):
     for text in reports(raising(error)):
