@@ -1,4 +1,4 @@
-"""Find the CRD files beside the handler modules, for the `event_injector` test fixture and `opkit generate`."""
+"""Find a project's CRD files, for the `event_injector` test fixture, `opkit check` and `opkit generate`."""
 
 from __future__ import annotations
 
@@ -22,6 +22,18 @@ def find_crds(folders: Iterable[Path], warn: Warn) -> Iterator[tuple[Path, dict[
     for file in (file for place in dict.fromkeys(places) for file in _entries(place)):
         if file.suffix in _SUFFIXES and file.is_file():
             yield from ((file, crd) for crd in _crds(_documents(file, warn)))
+
+
+def named_crds(paths: Iterable[Path], warn: Warn) -> Iterator[tuple[Path, dict[str, Any]]]:
+    """Yield the CRDs in these files and directory trees, each with its file. Raises `FileError` for a path with none."""
+    for path in paths:
+        if not path.exists():
+            raise reader.FileError(f"{path}: there is no such file or directory; name a CRD file or its directory")
+        files = [one for one in sorted(path.rglob("*")) if one.suffix in _SUFFIXES] if path.is_dir() else [path]
+        found = [(file, crd) for file in files if not file.is_dir() for crd in _crds(_documents(file, warn))]
+        if not found:
+            raise reader.FileError(f"{path}: no CRD was found; name a YAML or JSON file with one, or its directory")
+        yield from found
 
 
 def _entries(folder: Path) -> list[Path]:
