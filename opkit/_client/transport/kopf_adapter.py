@@ -25,9 +25,9 @@ from typing import Any, NamedTuple, cast
 import kopf
 from kopf._cogs.aiokits import aioenums, aiotoggles
 from kopf._cogs.clients import api, auth, errors, patching, watching
-from kopf._cogs.structs import credentials, ephemera, references
-from kopf._core.actions import execution, invocation, lifecycles, progression
-from kopf._core.engines import activities, daemons, indexing, posting
+from kopf._cogs.structs import credentials, references
+from kopf._core.actions import execution, invocation, progression
+from kopf._core.engines import activities, indexing, posting
 from kopf._core.intents import causes, handlers, registries
 from kopf._core.reactor import inventory, orchestration, processing
 
@@ -127,9 +127,9 @@ def _watch_objs(scope: WatchScope, since: str | None, server_timeout: float) -> 
     settings.watching.label_selectors[key] = scope.label_selector or ""
     settings.watching.field_selectors[key] = scope.field_selector or ""
     settings.watching.shard_selectors[key] = scope.shards or ""
-    namespace = None
+    namespace: Any = None
     if resource.namespaced and scope.namespace is not None:
-        namespace = references.NamespaceName(path_segment(scope.namespace, "namespace"))  # kopf does not quote it
+        namespace = path_segment(scope.namespace, "namespace")  # kopf does not quote it
     events = watching.watch_objs(
         settings=settings,
         resource=kopf.Resource(*key, namespaced=resource.namespaced),
@@ -148,19 +148,19 @@ async def authenticate(registry: kopf.OperatorRegistry | None, settings: kopf.Op
     """
     try:
         results = await activities.run_activity(
-            lifecycle=lifecycles.all_at_once,
+            lifecycle=kopf.lifecycles.all_at_once,
             settings=settings or kopf.OperatorSettings(),
             registry=registries.SmartOperatorRegistry() if registry is None else registry,
             activity=causes.Activity.AUTHENTICATION,
             indices=indexing.OperatorIndexers().indices,
-            memo=ephemera.AnyMemo(ephemera.Memo()),
+            memo=cast(Any, kopf.Memo()),
         )
     except activities.ActivityError as error:
         if isinstance(error.__cause__, CredentialsError):
             raise error.__cause__ from None
         raise CredentialsError(f"no usable credentials for a cluster were found: {error.__cause__ or error}") from error
     found: list[Any] = list(results.values())
-    if not all(isinstance(info, credentials.KubeContext) for info in found):
+    if not all(isinstance(info, (kopf.ConnectionInfo, kopf.AiohttpSession)) for info in found):
         raise CredentialsError("a login handler has to return kopf.ConnectionInfo or kopf.AiohttpSession, or None")
     return found
 
@@ -248,7 +248,7 @@ class Shared:
 
     def __init__(self, settings: kopf.OperatorSettings, memo: object) -> None:
         self.settings = settings
-        self.memo = ephemera.AnyMemo(memo)
+        self.memo: Any = memo
         self.indexers = _Indexers()
 
     def add_indices(self, found: Iterable[Registered]) -> None:
@@ -258,14 +258,14 @@ class Shared:
     def clear_indices(self) -> None:
         """Empty the indices in place."""
         for indexer in self.indexers.values():
-            vars(indexer.index).update(vars(indexing.Index()))
+            vars(indexer.index).update(vars(type(indexer.index)()))
 
     async def run_activity(self, kind: str, registry: kopf.OperatorRegistry) -> dict[str, Any]:
         """Run the `startup` or `cleanup` handlers with kopf's retries, and return their errors by handler ID."""
         token = posting.settings_var.set(self.settings)
         try:
             await activities.run_activity(
-                lifecycle=lifecycles.all_at_once,
+                lifecycle=kopf.lifecycles.all_at_once,
                 registry=registry,
                 settings=self.settings,
                 activity=causes.Activity(kind),
@@ -329,7 +329,7 @@ class Engine:
         self._insights = references.Insights()
         self._command: Coroutine[Any, Any, None] | None = None
         self._memories = inventory.ResourceMemories()
-        self._forgotten: dict[int, daemons.DaemonsMemory] = {}
+        self._forgotten: dict[int, Any] = {}
         """The daemons and timers of deleted objects, until they have ended."""
 
     async def spawn(
@@ -458,7 +458,7 @@ class Engine:
 
 
 def _stop(
-    memory: daemons.DaemonsMemory, reason: kopf.DaemonStoppingReason, timeout: float
+    memory: Any, reason: kopf.DaemonStoppingReason, timeout: float
 ) -> dict[asyncio.Task[Any], float | None]:
     """
     Set `stopped` for an object's daemons and timers, and return their tasks with the seconds until they are cancelled.

@@ -28,16 +28,13 @@ USED = {
     "kopf._cogs.clients.auth": ["APIContext", "vault_var"],
     "kopf._cogs.clients.patching": ["patch_obj"],
     "kopf._cogs.clients.watching": ["watch_objs", "WatchingError"],
-    "kopf._cogs.structs.credentials": ["KubeContext", "Vault"],
-    "kopf._cogs.structs.references": ["NamespaceName", "Insights"],
-    "kopf._cogs.structs.ephemera": ["AnyMemo", "Memo"],
+    "kopf._cogs.structs.credentials": ["Vault"],
+    "kopf._cogs.structs.references": ["Insights"],
     "kopf._core.actions.execution": ["HandlerChildrenRetry", "cause_var"],
     "kopf._core.actions.invocation": ["invoke"],
-    "kopf._core.actions.lifecycles": ["all_at_once"],
     "kopf._core.actions.progression": ["_get_basetime"],
     "kopf._core.engines.activities": ["run_activity", "ActivityError"],
-    "kopf._core.engines.daemons": ["DaemonsMemory"],
-    "kopf._core.engines.indexing": ["OperatorIndexers", "Index"],
+    "kopf._core.engines.indexing": ["OperatorIndexers"],
     "kopf._core.engines.posting": ["poster", "settings_var"],
     "kopf._core.intents.causes": ["Activity", "ActivityCause", "DaemonCause", "WebhookType"],
     "kopf._core.intents.handlers": [
@@ -125,9 +122,8 @@ def test_kopf_functions_accept_the_keywords_that_opkit_passes(path, wanted):
 
 @pytest.mark.parametrize("name", ["server", "priority", "expiration"])
 def test_kopf_credentials_have_the_common_fields(name):
-    from kopf._cogs.structs.credentials import KubeContext
-
-    assert name in {field.name for field in dataclasses.fields(KubeContext)}, changed(f"credentials have no {name}")
+    for one in (kopf.ConnectionInfo, kopf.AiohttpSession):
+        assert name in {field.name for field in dataclasses.fields(one)}, changed(f"credentials have no {name}")
 
 
 @pytest.mark.parametrize(
