@@ -175,6 +175,10 @@ class StartupError(OpkitError):
     """
 
 
+class RestartRequired(StartupError):
+    """Report that only a new process can work again, because the handlers' global state is out of date."""
+
+
 class ApiError(OpkitError):
     """
     Report a failed request to the API server.

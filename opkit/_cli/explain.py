@@ -103,6 +103,8 @@ def _controller_state(one: dict[str, Any], found: dict[str, Any]) -> str:
 
     With a shared work queue, only the queue knows the time of the next reconcile.
     """
+    if one.get("handler"):
+        return _kopf_handler_state(one)
     is_deleting = bool(found["deleted"])
     verb, doing, call = (
         ("finalize", "finalizing", "attempt") if is_deleting else ("reconcile", "reconciling", "reconcile")
@@ -130,3 +132,15 @@ def _controller_state(one: dict[str, Any], found: dict[str, Any]) -> str:
     return f"Now: the controller {now}." + (
         f" The last {call} failed: {one_line(one['message'])}" if one["failing"] else ""
     )
+
+
+def _kopf_handler_state(one: dict[str, Any]) -> str:
+    match one["state"]:
+        case "running":
+            now = f"is running (attempt {one['attempt']})"
+        case "scheduled":
+            now = f"will be retried in {duration(one['due_in'])} (attempt {one['attempt']})"
+        case _:
+            now = "will not be retried"
+    failure = f" The last attempt failed: {one_line(one['message'])}" if one["failing"] else ""
+    return f"Now: the kopf handler {one_line(one['handler'])} {now}.{failure}"

@@ -71,7 +71,7 @@ def _headline(operator: dict[str, Any]) -> Iterator[str]:
     )
     yield from (f"Process {one['process']} {one['silence']}." for one in several if one["silence"])
     if hosted := operator.get("kopf_handlers"):  # older operators don't send it
-        yield f"It hosts {hosted} kopf handler{'' if hosted == 1 else 's'}, whose work appears only in the log."
+        yield f"It hosts {hosted} kopf handler{'' if hosted == 1 else 's'}."
     if operator["lag"] >= _LATE:
         yield f"The event loop lags by {duration(operator['lag'])}; see the log for the code that blocks it."
 
@@ -85,7 +85,7 @@ def _controller(one: dict[str, Any]) -> Sequence[str]:
     return (
         one["controller"],
         str(one["objects"]),
-        f"{one['running']}/{one['limit']}",
+        str(one["running"]) + ("" if one["limit"] is None else f"/{one['limit']}"),
         str(one["due"]),
         str(one["scheduled"]),
         str(one["failing"]),
@@ -116,7 +116,7 @@ def _run(one: dict[str, Any], now: datetime.datetime) -> Sequence[str]:
     took = now - datetime.datetime.fromisoformat(one["since"])
     return (
         duration(max(took.total_seconds(), 0.0)),
-        one["controller"],
+        _who(one),
         _name(one),
         str(one["attempt"]),
         describe_triggers(one["triggers"]),
@@ -128,7 +128,12 @@ _FAILING = ("CONTROLLER", "OBJECT", "ATTEMPTS", "NEXT", "MESSAGE")
 
 def _failure(one: dict[str, Any]) -> Sequence[str]:
     attempts = "" if one["attempt"] is None else str(max(one["attempt"] - 1, 1))
-    return one["controller"], _name(one), attempts, _next(one), one_line(one["message"] or "")
+    return _who(one), _name(one), attempts, _next(one), one_line(one["message"] or "")
+
+
+def _who(one: dict[str, Any]) -> str:
+    """Name a row's controller, and the handler if it is one of kopf's."""
+    return f"{one['controller']} ({one['handler']})" if one.get("handler") else str(one["controller"])
 
 
 def _next(one: dict[str, Any]) -> str:

@@ -143,7 +143,7 @@ class FakeEventInjector(Harness, Observations):
     def _new_process(self) -> Process:
         # kopf reconnects a watch that is silent for 70 s, and lists again if its version has expired by then.
         bookmarks = _BOOKMARK_INTERVAL if self._plan.kopf_handlers else None
-        return Process(
+        process = Process(
             loop=self._loop,
             cluster=self._connect(faults=self._faults, bookmark_interval=bookmarks),
             registry=self._code.registry,
@@ -155,6 +155,14 @@ class FakeEventInjector(Harness, Observations):
             namespaces=self._namespaces,
             clients=self._clients,
         )
+        process.on_exit_for_restart(lambda: self._loop.interrupt(self._start_again))
+        return process
+
+    def _start_again(self) -> None:
+        self._recorder.note("restart", "a new process starts")
+        if not self._closed:
+            self._code.restart()
+            self._process = self._new_process()
 
     @recorded
     def restart(self, kill: bool = False) -> None:

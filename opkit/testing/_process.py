@@ -25,6 +25,7 @@ from opkit._runtime.manager.leadership import GiveUp
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.operator import Operator
 from opkit._runtime.threads import Pool
+from opkit.errors import RestartRequired
 from opkit.testing._collectors import current_process, process_context
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._failures import WebhookFailed
@@ -164,9 +165,12 @@ class Process:
 
         Daemons, and timers between their calls, don't count.
         """
+        if isinstance(self._exception(), RestartRequired):
+            return ["the operator is being restarted"]
         if self.kopf is None or self.has_ended:
             return []
         lines = [f"{one} is not ready" for one in self.kopf.unsynced()]
+        lines += [f"the cancelled task {one} has not been started again" for one in self.kopf.missing_tasks()]
         daemons = {one.name for one in self.kopf.handlers if one.kind == "daemon"}
         for one in self.kopf.pending():
             last = {call.handler: call for call in calls if (call.uid, call.controller) == (one.uid, KOPF)}
@@ -286,12 +290,19 @@ class Process:
         """Call a function in the event loop when the operator ends."""
         self._task.add_done_callback(lambda _: callback(), context=contextvars.Context())
 
+    def on_exit_for_restart(self, restart: Callable[[], None]) -> None:
+        """Call a function in the event loop if the operator exits so that Kubernetes restarts it."""
+        self.on_end(lambda: restart() if isinstance(self._exception(), RestartRequired) else None)
+
     @property
     def has_ended(self) -> bool:
         return self._task.done()
 
     def error(self) -> BaseException | None:
-        """Return the exception that ended the operator, if any."""
+        """Return the exception that ended the operator, if any. An exit for a restart is no error."""
+        return None if isinstance(error := self._exception(), RestartRequired) else error
+
+    def _exception(self) -> BaseException | None:
         return self._task.exception() if self._task.done() and not self._task.cancelled() else None
 
     def stop(self) -> None:
@@ -336,7 +347,8 @@ class Process:
             reactor.interrupt()
             stopping = self._loop.create_task(reactor.stop())
             watches = self.cluster.http_watches  # kopf would log their end as an error, and reconnect
-            self._cancel_tasks(lambda task: task is stopping or task in reactor._tasks.all or task in watches)
+            spared = {stopping, reactor._ending, *watches}
+            self._cancel_tasks(lambda task: task in spared or task in reactor._tasks.all)
         self._cancel_tasks(lambda task: False)
 
     def _cancel_tasks(self, is_spared: Callable[[asyncio.Task[Any]], bool]) -> None:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import copy
 import dataclasses
 import datetime
@@ -19,8 +20,8 @@ import inspect
 import logging
 import math
 import urllib.parse
-from collections.abc import AsyncGenerator, Callable, Collection, Coroutine, Iterable, Iterator, Mapping
-from typing import Any, NamedTuple, cast
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Coroutine, Iterable, Iterator, Mapping
+from typing import Any, NamedTuple, Protocol, cast
 
 import kopf
 from kopf._cogs.aiokits import aioenums, aiotoggles
@@ -295,7 +296,78 @@ Process = Callable[..., Coroutine[Any, Any, str | None]]
 """kopf's function that handles one watch event. It takes keyword arguments only."""
 
 
-_patch_obj = patching.patch_obj
+LISTED = watching.Bookmark.LISTED
+"""The item in kopf's stream of events that follows the objects of a list."""
+
+
+@dataclasses.dataclass(slots=True)
+class Attempt:
+    """Describe kopf's call of a handler or subhandler for an object, and then its outcome."""
+
+    handler: str
+    cause: str
+    """kopf's reason for a change handler, such as `create`, and otherwise the decorator's name."""
+    number: int
+    resource: kopf.Resource
+    body: kopf.Body
+    change: object
+    """The state of the object that a change handler is called for, or `None` for other handlers."""
+    error: Exception | None = None
+    delay: float | None = None
+    """The seconds until kopf's next attempt, or `None` if there will be none."""
+
+
+class Hooks(Protocol):
+    """Intercept the work of an `Engine`."""
+
+    def wrap_processor(self, process: Process) -> Process:
+        """Return the function that is to handle each watch event."""
+
+    def wrap_watch(
+        self, events: AsyncGenerator[Any, None], resource: kopf.Resource, namespace: str | None
+    ) -> AsyncGenerator[Any, None]:
+        """Return the events that kopf is to queue instead of those of one list and its watch."""
+
+    def recording(self, attempt: Attempt) -> contextlib.AbstractContextManager[None]:
+        """Return a context manager for an attempt, whose outcome is set before the block ends."""
+
+
+# kopf has no hooks, so three of its functions are replaced. Only an engine's watches and workers have this variable.
+_hooks = contextvars.ContextVar[Hooks | None]("opkit_kopf_hooks", default=None)
+_patch_obj, _continuous_watch = patching.patch_obj, watching.continuous_watch
+_execute_handler_once = execution.execute_handler_once
+
+
+def _wrapped_watch(**options: Any) -> Any:
+    events: Any = _continuous_watch(**options)
+    hooks = _hooks.get()
+    return events if hooks is None else hooks.wrap_watch(events, options["resource"], options["namespace"])
+
+
+async def _recorded_attempt(**options: Any) -> Any:
+    if (hooks := _hooks.get()) is None:
+        return await _execute_handler_once(**options)
+    handler, cause = options["handler"], options["cause"]
+    reason = getattr(cause, "reason", None)
+    name, change = (reason.value, cause.new or {}) if reason else (Registered("", handler).kind, None)
+    attempt = Attempt(handler.id, name, options["state"].retries + 1, cause.resource, cause.body, change)
+    options["extra_context"] = functools.partial(_noting_error, attempt, options["extra_context"])
+    with hooks.recording(attempt):
+        outcome = await _execute_handler_once(**options)
+        attempt.error = attempt.error or outcome.exception
+        attempt.delay = None if outcome.final else outcome.delay or 0
+    return outcome
+
+
+@contextlib.asynccontextmanager
+async def _noting_error(attempt: Attempt, inner: Callable[[], Any]) -> AsyncIterator[None]:
+    """Note a handler's exception, which kopf's outcome omits if it is ignored."""
+    try:
+        async with inner():
+            yield
+    except Exception as error:
+        attempt.error = error
+        raise
 
 
 async def _patch_status_first(*, patch: kopf.Patch, resource: kopf.Resource, **options: Any) -> Any:
@@ -337,11 +409,13 @@ class Engine:
         registry: kopf.OperatorRegistry,
         session: kopf.AiohttpSession,
         namespaces: Collection[str],
-        wrap: Callable[[Process], Process],
+        hooks: Hooks,
     ) -> list[asyncio.Task[Any]]:
-        """Start kopf and return its root tasks. Every watch event passes through the function that `wrap` returns."""
+        """Start kopf and return its root tasks."""
         shared, loop = self._shared, asyncio.get_running_loop()
-        vars(patching)["patch_obj"] = _patch_status_first  # kopf has no setting for the order
+        vars(patching)["patch_obj"] = _patch_status_first
+        vars(watching)["continuous_watch"] = _wrapped_watch
+        vars(execution)["execute_handler_once"] = _recorded_attempt
         events: asyncio.Queue[Any] = asyncio.Queue()
         paused = aiotoggles.ToggleSet(any)
         state: dict[str, Any] = {"settings": shared.settings, "indexers": shared.indexers, "memories": self._memories}
@@ -354,14 +428,19 @@ class Engine:
             **state,
         )
         identity: Any = "opkit"  # used only for peering
+
+        async def orchestrate() -> None:
+            _hooks.set(hooks)
+            await orchestration.orchestrator(
+                processor=hooks.wrap_processor(functools.partial(self._process, process)),
+                settings=shared.settings,
+                identity=identity,
+                insights=self._insights,
+                operator_paused=paused,
+            )
+
         # kopf has no other way to pass a processor than to replace its orchestrator with a "command".
-        self._command = command = orchestration.orchestrator(
-            processor=wrap(functools.partial(self._process, process)),
-            settings=shared.settings,
-            identity=identity,
-            insights=self._insights,
-            operator_paused=paused,
-        )
+        self._command = command = orchestrate()
         # kopf would replace the process's signal handlers.
         vars(loop)["add_signal_handler"] = lambda *_: None
         try:
@@ -392,7 +471,19 @@ class Engine:
         if event["type"] != "DELETED":
             await self._drop_finished_patch(event)
             return await process(**options)
-        memory = (await self._memories.recall(event["object"], memobase=self._shared.memo)).daemons_memory
+        async with self._stopping_daemons(event["object"], kopf.DaemonStoppingReason.RESOURCE_DELETED):
+            return await process(**options)  # it may start daemons even for this event
+
+    async def forget(self, body: Any, reason: kopf.DaemonStoppingReason) -> None:
+        """Stop an object's daemons and timers, and remove it from the indices, without calling any handler."""
+        async with self._stopping_daemons(body, reason):
+            await self._memories.forget(body)
+            self._shared.indexers.discard(body)
+
+    @contextlib.asynccontextmanager
+    async def _stopping_daemons(self, body: Any, reason: kopf.DaemonStoppingReason) -> AsyncIterator[None]:
+        """Stop an object's daemons and timers after a block in which kopf forgets them."""
+        memory = (await self._memories.recall(body, memobase=self._shared.memo)).daemons_memory
         self._forgotten[id(memory)] = memory
 
         def forget(_: object = None) -> None:
@@ -400,9 +491,9 @@ class Engine:
                 self._forgotten.pop(id(memory), None)
 
         try:
-            return await process(**options)  # it may start daemons even for this event
+            yield
         finally:
-            for task, delay in _stop(memory, kopf.DaemonStoppingReason.RESOURCE_DELETED, math.inf).items():
+            for task, delay in _stop(memory, reason, math.inf).items():
                 task.add_done_callback(forget)
                 if delay is not None and delay < math.inf:
                     task.get_loop().call_later(delay, _cancel_once, task)
@@ -426,14 +517,15 @@ class Engine:
         is_known = insights.ready_resources.is_set() and insights.ready_namespaces.is_set()
         return insights.watched_resources if is_known else None
 
+    def scopes(self) -> set[tuple[kopf.Resource, Any]]:
+        """Return the resource and the namespace, or `None`, of each watch that kopf needs."""
+        namespaces = self._insights.namespaces
+        return {(one, name if one.namespaced else None) for one in self.resources or () for name in namespaces}
+
     def watches(self) -> dict[str, str]:
         """Return a description of each watch that kopf needs, by its URL path."""
-        return {
-            resource.get_url(namespace=place): f"{resource}{f' in {place}' if place else ''}"
-            for resource in self.resources or ()
-            for namespace in self._insights.namespaces
-            for place in [namespace if resource.namespaced else None]
-        }
+        found = {one.get_url(namespace=name): f"{one}{f' in {name}' if name else ''}" for one, name in self.scopes()}
+        return dict(sorted(found.items()))
 
     def release_abandoned_lock(self) -> None:
         """
@@ -457,9 +549,7 @@ class Engine:
         return found
 
 
-def _stop(
-    memory: Any, reason: kopf.DaemonStoppingReason, timeout: float
-) -> dict[asyncio.Task[Any], float | None]:
+def _stop(memory: Any, reason: kopf.DaemonStoppingReason, timeout: float) -> dict[asyncio.Task[Any], float | None]:
     """
     Set `stopped` for an object's daemons and timers, and return their tasks with the seconds until they are cancelled.
 

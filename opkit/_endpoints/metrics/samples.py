@@ -12,10 +12,12 @@ import datetime
 import functools
 import importlib.metadata
 import itertools
+import math
 import platform
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
+from opkit._core.api.body import identity, metadata
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._core.counters import ControllerCounters, Histogram
 from opkit._core.reconcile.triggers import Trigger
@@ -23,9 +25,11 @@ from opkit._endpoints.metrics.families import ALL, Family
 from opkit._endpoints.server.certificates import reads
 from opkit._endpoints.server.lag import meter as lag_meter
 from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
+from opkit._endpoints.status.hosted import HostedSnapshot
 
 if TYPE_CHECKING:
     from opkit._runtime.controller.served_resource import ServedResource
+    from opkit._runtime.kopf.objects import KopfObject
     from opkit._runtime.operator import Operator
 
 
@@ -54,10 +58,11 @@ _EVENTS = ("created", "updated", "merged", "dropped", "failed")
 def read(operator: Operator) -> dict[Family, list[Sample]]:
     """Return the samples of all metrics. Call this in the operator's event loop."""
     found: dict[str, list[Sample]] = {family.name: [] for family in ALL}
+    hosted = HostedSnapshot.of(operator)
     for name, labels, value in itertools.chain(
         _controller_counters(operator),
-        _controller_gauges(operator),
-        _resources(operator),
+        _controller_gauges(operator, hosted),
+        _resources(operator, hosted),
         _requests(operator),
         _webhooks(operator),
         _election(operator),
@@ -104,22 +109,26 @@ def _labeled_counters(stats: ControllerCounters) -> Iterator[_Reading]:
         yield "opkit_filter_errors_total", (stats.name, filter_), count
 
 
-def _controller_gauges(operator: Operator) -> Iterator[_Reading]:
+def _controller_gauges(operator: Operator, hosted: HostedSnapshot | None) -> Iterator[_Reading]:
     """
     Yield the controllers' gauges. Most are zero while a controller's resource is not watched, for example because its
     CRD is missing.
     """
     served = {one.name: one for one in snapshots(operator)}
-    limit = operator.settings.parallel.limit
     for name in operator._internals.counters.controllers:
         one, queue = served.get(name), (name, name)
         running = [one.now - request.started for request in one.running.values()] if one is not None else []
+        limit: float = operator.settings.parallel.limit
+        scheduled = _scheduled(one)
+        if hosted is not None and name == hosted.name:
+            running, scheduled["retry"] = hosted.durations(), len(hosted.scheduled)
+            limit = hosted.host.settings.queueing.worker_limit or math.inf
         yield "controller_runtime_max_concurrent_reconciles", (name,), limit
         yield "controller_runtime_active_workers", (name,), len(running)
         yield "workqueue_depth", (*queue, "0"), one.depth() if one is not None else 0
         yield "workqueue_unfinished_work_seconds", queue, sum(running)
         yield "workqueue_longest_running_processor_seconds", queue, max(running, default=0.0)
-        for trigger, count in _scheduled(one).items():
+        for trigger, count in scheduled.items():
             yield "opkit_requests_scheduled", (name, trigger), count
 
 
@@ -132,18 +141,28 @@ def _scheduled(snapshot: ControllerSnapshot | None) -> dict[str, int]:
     return found
 
 
-def _resources(operator: Operator) -> Iterator[_Reading]:
+def _resources(operator: Operator, hosted: HostedSnapshot | None) -> Iterator[_Reading]:
     """Yield the metrics of cached objects and of watches. An object watched in several API versions counts once."""
     kinds: dict[str, list[ServedResource]] = collections.defaultdict(list)
     for served in operator._internals.resources():
         kinds[served.resource.kind_name].append(served)
-    for name, resources in kinds.items():
-        uids = (uid for served in resources for store in served.stores.values() for uid in store)
-        known = resources[0].count() if len(resources) == 1 else len(set(uids))
+    active: dict[str, list[KopfObject]] = {one.kind_name: [] for one in hosted.host.resources()} if hosted else {}
+    for one in hosted.active if hosted is not None else ():
+        active.setdefault(one.resource.kind_name, []).append(one)
+    for name in dict.fromkeys([*kinds, *active]):
+        resources = kinds[name]
         terminating = {uid: since for served in resources for uid, since in served.terminating.items()}
-        yield "opkit_objects", (name,), known
-        yield "opkit_objects_failing", (name,), len({uid for served in resources for uid in served.failing()})
-        yield "opkit_objects_invalid", (name,), len({uid for served in resources for uid in served.invalid()})
+        failing = {uid for served in resources for uid in served.failing()}
+        for one in active.get(name, ()):
+            if one.failures():
+                failing.add(identity(one.body))
+            if since := metadata(one.body).get("deletionTimestamp"):
+                terminating[identity(one.body)] = since
+        if resources:  # kopf has no cache
+            uids = (uid for served in resources for store in served.stores.values() for uid in store)
+            yield "opkit_objects", (name,), resources[0].count() if len(resources) == 1 else len(set(uids))
+            yield "opkit_objects_invalid", (name,), len({uid for served in resources for uid in served.invalid()})
+        yield "opkit_objects_failing", (name,), len(failing)
         yield "opkit_objects_terminating", (name,), len(terminating)
         yield "opkit_oldest_terminating_seconds", (name,), _since(min(terminating.values(), default=None), operator)
     yield from _watches(operator)

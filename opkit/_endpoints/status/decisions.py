@@ -137,7 +137,7 @@ def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
             if is_gone and entry["trigger"] == ["MODIFIED"]:
                 entry = {**entry, "trigger": ["DELETED"]}
             subject = "finalizer" if entry.get("finalizing") else "delete handler" if is_gone else "reconcile"
-            entry = {**entry, "subject": subject}
+            entry = {"subject": subject, **entry}  # a kopf handler has its own
             subjects[entry["controller"]] = subject
         elif entry["what"] == "next":
             subject = subjects.get(entry["controller"], "reconcile")

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from opkit._core.api.body import Raw, finalizers, identity, metadata
+from opkit._core.api.body import Raw, finalizers, identity, metadata, reference
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import Role
 from opkit._endpoints.status.controllers import snapshots_of
+from opkit._endpoints.status.hosted import HostedSnapshot
 from opkit._endpoints.status.objects import row
 from opkit._runtime.controller.undeclared_finalizers import describe
 
 if TYPE_CHECKING:
     from opkit._runtime.controller.served_resource import ServedResource
+    from opkit._runtime.kopf.objects import KopfObject
     from opkit._runtime.operator import Operator
 
 # The maximum number of namespaces or resources named in a message.
@@ -41,6 +44,67 @@ async def explain_object(operator: Operator, resource: str, namespace: str | Non
         served = operator._internals.resource(resource)
     except TypeError as error:
         raise UnknownObject(str(error)) from error
+    snapshot = HostedSnapshot.of(operator)
+    kinds = _hosted_kinds(snapshot, resource, served) if snapshot is not None and operator.leads else set()
+    if snapshot is None or not kinds:
+        return await _explain_own(operator, served, resource, namespace, name)
+    if (hosted := await _find_hosted(snapshot, kinds, namespace, name)) is not None:
+        own = None
+        with contextlib.suppress(UnknownObject):
+            own = await _explain_own(operator, served, resource, metadata(hosted.body).get("namespace"), name)
+        return _with_hosted(own, snapshot, hosted)
+    if served is not None and served.controllers:
+        return await _explain_own(operator, served, resource, namespace, name)
+    raise UnknownObject(
+        f"no kopf handler has been called for {min(kinds)} {'/'.join(filter(None, (namespace, name)))} since kopf "
+        "started: the object does not exist, matches no handler's filters, or needed no handling"
+    )
+
+
+def _hosted_kinds(snapshot: HostedSnapshot, resource: str, served: ServedResource | None) -> set[str]:
+    """Return the kinds with this name that kopf watches. If opkit's handlers use the name too, they decide."""
+    selector = ResourceSelector.parse(resource)
+    kinds = {one.kind_name for one in snapshot.host.resources() if selector.matches_kind(one)}
+    return kinds if served is None else kinds & {served.resource.kind_name}
+
+
+async def _find_hosted(
+    snapshot: HostedSnapshot, kinds: set[str], namespace: str | None, name: str
+) -> KopfObject | None:
+    """Return the only object with this name that kopf has handled, regularly yielding to the event loop."""
+    known, found = list(snapshot.objects.values()), list["KopfObject"]()
+    for start in range(0, len(known), _SLICE):
+        found += [one for one in known[start : start + _SLICE] if metadata(one.body).get("name") == name]
+        await asyncio.sleep(0)
+    found = [one for one in found if one.resource.kind_name in kinds]
+    found = [one for one in found if namespace in (None, metadata(one.body).get("namespace") or namespace)]
+    if len(found) > 1:
+        names = sorted(f"{one.resource.kind_name} {reference(one.body)}" for one in found)
+        raise UnknownObject(f"several objects are named {name}; choose one of {_join_truncated(names)}")
+    return found[0] if found else None
+
+
+def _with_hosted(own: dict[str, Any] | None, snapshot: HostedSnapshot, hosted: KopfObject) -> dict[str, Any]:
+    """Add the state and the last attempts of an object's kopf handlers to what opkit's controllers know of it."""
+    found = own or {
+        "resource": hosted.resource.kind_name,
+        "namespace": metadata(hosted.body).get("namespace"),
+        "name": metadata(hosted.body).get("name"),
+        "gone": False,
+        "elsewhere": None,
+        "shared_queue": False,
+        **_public_metadata(hosted.body),
+        "undeclared_finalizers": [],
+        "controllers": [],
+        "decisions": [],
+    }
+    decisions = sorted([*found["decisions"], *snapshot.decisions(hosted)], key=lambda one: one["at"])
+    return {**found, "controllers": [*found["controllers"], *snapshot.rows(hosted)], "decisions": decisions}
+
+
+async def _explain_own(
+    operator: Operator, served: ServedResource | None, resource: str, namespace: str | None, name: str
+) -> dict[str, Any]:
     if served is None:
         raise UnknownObject(_why_not_watched(operator, resource))
     if not served.controllers:
@@ -134,11 +198,15 @@ async def _namespaces(served: ServedResource, name: str) -> set[str]:
 
 def _why_not_watched(operator: Operator, resource: str) -> str:
     missing = operator.unserved()
+    if operator._internals.kopf is not None and not operator.leads:
+        return f"{resource} is not watched: this replica is on standby, and only the leader runs the kopf handlers"
     if missing is None:
         return f"{resource} is not watched yet: the operator is waiting for API discovery"
     if planned := [one for one in missing if ResourceSelector.parse(resource).may_equal(ResourceSelector.parse(one))]:
         return f"{planned[0]} is not watched: {MISSING}"
-    names = sorted({served.resource.kind_name for served in operator._internals.resources() if served.controllers})
+    hosted = operator._internals.kopf.resources() if operator._internals.kopf is not None else []
+    own = [served.resource for served in operator._internals.resources() if served.controllers]
+    names = sorted({one.kind_name for one in (*own, *hosted)})
     return f"the operator has no handler for {resource}; it handles {_join_truncated(names) or 'nothing'}"
 
 

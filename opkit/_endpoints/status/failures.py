@@ -10,8 +10,7 @@ import asyncio
 import itertools
 from typing import TYPE_CHECKING, Any
 
-from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
-from opkit._endpoints.status.objects import group_id, row
+from opkit._endpoints.status.objects import Listing, Query, group_id, listings
 
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
@@ -36,27 +35,22 @@ async def failures(operator: Operator) -> list[dict[str, Any]]:
     A group's `id` can be passed to `/api/v1/objects?way=` to list its objects. Its `count` is a lower bound if the
     controller has over 5,000 failing objects.
     """
-    found = [(snapshot, *group) for snapshot in snapshots(operator) for group in (await _groups(snapshot)).items()]
+    found = [(listing, *group) for listing in listings(operator) for group in (await _groups(listing)).items()]
     found.sort(key=lambda group: -len(group[2]))
-    return [_group(*group, operator) for group in found[:MAX_GROUPS]]
+    return [_group(*group) for group in found[:MAX_GROUPS]]
 
 
-async def _groups(snapshot: ControllerSnapshot) -> dict[str, list[str]]:
+async def _groups(listing: Listing) -> dict[str, list[str]]:
     """Return the UIDs of a controller's failing objects, grouped by the hash of their error message."""
-    failing, groups = snapshot.controller.results.failing, dict[str, list[str]]()
-    for number, (uid, message) in enumerate(list(itertools.islice(failing.items(), _MAX_OBJECTS))):
+    groups = dict[str, list[str]]()
+    for number, (uid, message) in enumerate(list(itertools.islice(listing.failing.items(), _MAX_OBJECTS))):
         if number % _SLICE == _SLICE - 1:
             await asyncio.sleep(0)
         groups.setdefault(group_id(message), []).append(uid)
     return groups
 
 
-def _group(snapshot: ControllerSnapshot, id: str, uids: list[str], operator: Operator) -> dict[str, Any]:
-    bodies = ((uid, snapshot.body(uid)) for uid in uids)
-    rows = [
-        row(snapshot, uid, raw, operator.clock)
-        for uid, raw in itertools.islice(bodies, MAX_EXAMPLES)
-        if raw is not None
-    ]
-    message = snapshot.controller.results.failing.get(uids[0], "")
-    return {"controller": snapshot.name, "id": id, "message": message, "count": len(uids), "objects": rows}
+def _group(listing: Listing, id: str, uids: list[str]) -> dict[str, Any]:
+    rows = [row for uid in uids[:MAX_EXAMPLES] if (row := listing.row(uid, Query())) is not None]
+    message = listing.failing.get(uids[0], "")
+    return {"controller": listing.name, "id": id, "message": message, "count": len(uids), "objects": rows}

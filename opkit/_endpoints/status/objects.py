@@ -13,13 +13,14 @@ import functools
 import hashlib
 import re
 import urllib.parse
-from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncIterator, Callable, Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from opkit._core.api.body import Raw, is_deleting, metadata, reference
 from opkit._core.timing.clock import Clock, time_of
 from opkit._endpoints.status.controllers import ControllerSnapshot, ObjectState, snapshots
 from opkit._endpoints.status.formatting import describe_triggers
+from opkit._endpoints.status.hosted import HostedSnapshot
 from opkit._runtime.controller.failure_events import normalize_message
 from opkit._workqueue.requests import Request
 
@@ -101,23 +102,56 @@ class Query:
         return (controller, int(rest[0]), rest[1]) if len(rest) == 2 and NUMBER.fullmatch(rest[0]) else ("", -1, "")
 
 
+class Listing(NamedTuple):
+    """Give access to the objects of one controller, or to those of the hosted kopf handlers."""
+
+    name: str
+    uids: Callable[[ObjectState | None], list[str]]
+    """Return the UIDs of the objects that may be in a state."""
+    failing: Mapping[str, str]
+    """The error messages by UID."""
+    row: Callable[[str, Query], dict[str, Any] | None]
+    """Return an object's row, or `None` if it is gone or does not match the query."""
+
+
+def listings(operator: Operator) -> list[Listing]:
+    """Return the listing of each controller, sorted by name."""
+    found = [
+        Listing(one.name, one.uids, one.controller.results.failing, functools.partial(_own_row, one, operator.clock))
+        for one in snapshots(operator)
+    ]
+    if (hosted := HostedSnapshot.of(operator)) is not None:
+        found.append(Listing(hosted.name, hosted.uids, hosted.failing, functools.partial(_hosted_row, hosted)))
+    return sorted(found, key=lambda one: one.name)
+
+
+def _own_row(snapshot: ControllerSnapshot, clock: Clock, uid: str, query: Query) -> dict[str, Any] | None:
+    raw = snapshot.body(uid)
+    return row(snapshot, uid, raw, clock) if raw is not None and _matches(snapshot, query, uid, raw) else None
+
+
+def _hosted_row(snapshot: HostedSnapshot, uid: str, query: Query) -> dict[str, Any] | None:
+    one = snapshot.objects.get(uid)
+    return snapshot.row(one, query.state) if one is not None and _has_text(query, one.body) else None
+
+
 async def page(operator: Operator, query: Query) -> dict[str, Any]:
     """Return one page of matching objects. `next` is the cursor for the following page, or `None`."""
     rows: list[dict[str, Any]] = []
     begin, position, uid = query.cursor
     last = ""
-    for snapshot in snapshots(operator):
-        if snapshot.name < begin or query.controller not in (None, snapshot.name):
+    for listing in listings(operator):
+        if listing.name < begin or query.controller not in (None, listing.name):
             continue
-        uids = snapshot.uids(query.state)
-        start = _next_page_start(uids, position, uid) if snapshot.name == begin else 0
-        async for index, raw in _matching(snapshot, query, uids, start):
+        uids = listing.uids(query.state)
+        start = _next_page_start(uids, position, uid) if listing.name == begin else 0
+        async for index, found in _matching(listing, query, uids, start):
             if len(rows) == query.limit:
                 return {"objects": rows, "next": last}
-            rows.append(row(snapshot, uids[index], raw, operator.clock))
+            rows.append(found)
             if len(rows) % _ROWS == 0:
                 await asyncio.sleep(0)
-            last = f"{snapshot.name} {index} {uids[index]}"
+            last = f"{listing.name} {index} {uids[index]}"
     return {"objects": rows, "next": None}
 
 
@@ -133,15 +167,16 @@ def _next_page_start(uids: list[str], position: int, uid: str) -> int:
 
 
 async def _matching(
-    snapshot: ControllerSnapshot, query: Query, uids: list[str], start: int
-) -> AsyncIterator[tuple[int, Raw]]:
-    """Yield the index in `uids` and the body of each object that matches the query."""
+    listing: Listing, query: Query, uids: list[str], start: int
+) -> AsyncIterator[tuple[int, dict[str, Any]]]:
+    """Yield the index in `uids` and the row of each object that matches the query."""
     for index in range(start, len(uids)):
         if index % _SLICE == _SLICE - 1:
             await asyncio.sleep(0)
-        raw = snapshot.body(uids[index])
-        if raw is not None and _matches(snapshot, query, uids[index], raw):
-            yield index, raw
+        if query.error_id and group_id(listing.failing.get(uids[index], "")) != query.error_id:
+            continue
+        if (found := listing.row(uids[index], query)) is not None:
+            yield index, found
 
 
 @functools.lru_cache(maxsize=10_000)  # the same messages recur in every query
@@ -155,9 +190,7 @@ def group_id(message: str) -> str:
 
 
 def _matches(snapshot: ControllerSnapshot, query: Query, uid: str, raw: Raw) -> bool:
-    if query.text and not _has_words(reference(raw).lower(), query.text.lower().split()):
-        return False
-    if query.error_id and group_id(snapshot.controller.results.failing.get(uid, "")) != query.error_id:
+    if not _has_text(query, raw):
         return False
     if query.is_ours and snapshot.request(uid) is None and not snapshot.controller.is_ours(raw):
         return False
@@ -176,8 +209,8 @@ def _paused_by(snapshot: ControllerSnapshot, uid: str, raw: Raw) -> str | None:
     return snapshot.controller.paused_by(raw) if uid in snapshot.controller.store else None
 
 
-def _has_words(text: str, words: Sequence[str]) -> bool:
-    return all(word in text for word in words)
+def _has_text(query: Query, raw: Raw) -> bool:
+    return all(word in reference(raw).lower() for word in query.text.lower().split())
 
 
 def row(snapshot: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[str, Any]:

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any
 from opkit._core.config.settings import Role
 from opkit._endpoints.health import readiness
 from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
-from opkit._endpoints.status.recent import RecentCounters
+from opkit._endpoints.status.hosted import HostedSnapshot
+from opkit._endpoints.status.recent import RecentCounters, RecentRates
 from opkit._registry.plan.printing import short_path
 from opkit._runtime.controller.undeclared_finalizers import describe
 from opkit.errors import shortened
@@ -45,9 +46,12 @@ async def overview(operator: Operator, recent: RecentCounters, lag: float) -> di
     return {
         "operator": _operator(operator, recent.started_at or 0.0, lag),
         "controllers": [
-            _controller(plan, found.get(id(plan)), selected, operator, recent)
-            for resource in operator.plan.resources
-            for plan in resource.controllers
+            *(
+                _controller(plan, found.get(id(plan)), selected, operator, recent)
+                for resource in operator.plan.resources
+                for plan in resource.controllers
+            ),
+            *_hosted(operator, recent),
         ],
         "streams": _streams(operator),
         "polls": operator.polls(),
@@ -87,7 +91,6 @@ def _controller(
     recent: RecentCounters,
 ) -> dict[str, Any]:
     stats = operator._internals.counters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
-    rates = recent.rates(stats, operator.clock.now())
     due, scheduled = snapshot.counts() if snapshot is not None else (0, 0)
     return {
         "controller": stats.name,
@@ -101,6 +104,29 @@ def _controller(
         "due": due,
         "scheduled": scheduled,
         "failing": len(snapshot.controller.results.failing) if snapshot is not None else 0,
+        **_rates(recent.rates(stats, operator.clock.now())),
+    }
+
+
+def _hosted(operator: Operator, recent: RecentCounters) -> Iterator[dict[str, Any]]:
+    """Yield the summary of the hosted kopf handlers, if there are any. `limit` is `None` unless kopf has one."""
+    if (snapshot := HostedSnapshot.of(operator)) is not None:
+        yield {
+            "controller": snapshot.name,
+            "resource": ", ".join(sorted({one.kind_name for one in snapshot.host.resources()})),
+            "served": True,
+            "objects": len(snapshot.objects),
+            "running": len(snapshot.running),
+            "limit": snapshot.host.settings.queueing.worker_limit,
+            "due": 0,
+            "scheduled": len(snapshot.scheduled),
+            "failing": len(snapshot.failing),
+            **_rates(recent.rates(snapshot.host.stats, operator.clock.now())),
+        }
+
+
+def _rates(rates: RecentRates) -> dict[str, Any]:
+    return {
         "runs_per_minute": round(rates.runs_per_minute, 3),
         "failures_per_minute": round(rates.failures_per_minute, 3),
         "p50": rates.p50,

@@ -24,10 +24,10 @@ CONTROLLER = "kopf"
 """The controller name under which the calls of kopf handlers are reported."""
 
 # kopf stores the progress of these handlers in the object, and they can have subhandlers.
-_CHANGING = frozenset({"create", "update", "field", "resume", "delete"})
+CHANGING = frozenset({"create", "update", "field", "resume", "delete"})
 
 # Before it calls these for a live object, kopf adds its finalizer if a delete handler needs one.
-_PROTECTED = _CHANGING | {"timer", "daemon"}
+_PROTECTED = CHANGING | {"timer", "daemon"}
 
 Wrapper = Callable[..., Awaitable[Any]]
 
@@ -71,6 +71,10 @@ class Calls:
         """Return the calls in progress. This is thread-safe."""
         return list(self._running.copy().values())
 
+    def cancel_background_tasks(self) -> None:
+        """Cancel the tasks that have outlived their calls of object handlers."""
+        self.object_tasks.interrupt(spared=self._running)
+
     def wrap(self, handler: KopfHandler) -> Wrapper:
         """Return the function that kopf is to call instead of the handler's own."""
 
@@ -87,7 +91,7 @@ class Calls:
 
     async def _invoke(self, handler: KopfHandler, arguments: dict[str, Any]) -> Any:
         result = await kopf_adapter.invoke(handler.function, self._settings, arguments)
-        if handler.kind in _CHANGING:
+        if handler.kind in CHANGING:
             has_progress.set(True)
             await kopf.execute()  # kopf would run the subhandlers after the call, where they can't be tracked
         return result
@@ -123,7 +127,7 @@ class Calls:
         self._running[key] = running
         executor_calls = ExecutorCalls()
         try:
-            with adopting(tasks):
+            with adopting(tasks, key):
                 return await self._intercept(running.handler.name, invoke)
         finally:
             try:

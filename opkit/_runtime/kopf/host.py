@@ -22,6 +22,8 @@ from opkit._core.api.body import identity, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.config.settings import LeaderElectionMode, Settings
+from opkit._core.counters import ControllerCounters, Counters
+from opkit._core.reconcile.report import Outcome
 from opkit._core.timing.backoff import Backoff
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
@@ -30,12 +32,13 @@ from opkit._registry.loader import kopf_handlers
 from opkit._registry.plan.parts import KopfHandler
 from opkit._registry.registry import Registry
 from opkit._runtime.kopf import conflicts
-from opkit._runtime.kopf.calls import Calls
+from opkit._runtime.kopf.calls import CONTROLLER, Calls
 from opkit._runtime.kopf.executor import CancellingExecutor
 from opkit._runtime.kopf.finalizers import FinalizerGuard, ServedResources
+from opkit._runtime.kopf.objects import KopfObjects, own_resource
 from opkit._runtime.kopf.reactor import Reactor
 from opkit._runtime.kopf.tasks import install_task_factory
-from opkit.errors import StartupError, describe
+from opkit.errors import RestartRequired, StartupError, describe
 
 logger = logging.getLogger("opkit.operator")
 
@@ -52,6 +55,9 @@ _CANCEL_TIMEOUT = 3.0
 
 # Seconds for which a cancelled handler may keep the leader from starting kopf again.
 _BLOCKED_TIMEOUT = 60.0
+
+# Seconds that the handlers of a restarted kopf have to replace the next one of their cancelled tasks.
+_REPLACEMENT_TIMEOUT = 5.0
 
 _ATTEMPT_ARGUMENTS = ("retry", "started", "runtime")
 
@@ -87,13 +93,21 @@ class KopfHost:
     """Run the kopf handlers of one operator. Create it in the event loop that it will run in."""
 
     def __init__(
-        self, handlers: Sequence[KopfHandler], settings: Settings, memo: object, calls: Calls, lead: LeaderState
+        self,
+        handlers: Sequence[KopfHandler],
+        settings: Settings,
+        memo: object,
+        calls: Calls,
+        lead: LeaderState,
+        counters: Counters,
     ) -> None:
         self.handlers = list(handlers)
         self.settings: kopf.OperatorSettings = settings.kopf
         self._registry = kopf.OperatorRegistry()
         """The handlers of objects, which every reactor uses."""
         self.calls = calls
+        self.stats = ControllerCounters(CONTROLLER, "")
+        self._counters = counters
         self._own_settings = settings
         self._lead = lead
         self._loop = asyncio.get_running_loop()
@@ -119,7 +133,15 @@ class KopfHost:
         self._registry = self._registry_of(one for one in self.handlers if one.target)
         if conflicts.relies_on_peering(self._own_settings):
             conflicts.check_peering_settings(self.settings.peering)
+        self._export_counters()
         self._announce()
+
+    def _export_counters(self) -> None:
+        """Export the handlers' counters as zero, so that Prometheus sees the first failure as an increase."""
+        for one in self._watching():
+            self.stats = self._counters.controller(CONTROLLER, one.name)
+            for outcome in (Outcome.SUCCESS, Outcome.FAILURE):
+                self.stats.calls.setdefault((one.name, outcome), [0, 0.0])
 
     def _of_kind(self, *kinds: str) -> list[KopfHandler]:
         return [one for one in self.handlers if one.kind in kinds]
@@ -181,11 +203,11 @@ class KopfHost:
         while True:
             await self._lead.wait()
             self._shared.clear_indices()
-            began = clock.now()
+            began, objects = clock.now(), KopfObjects(self._watching(), self.settings, self.stats, clock)
             self._reactor = reactor = Reactor(
-                self._shared, self.calls, executor, self._lead, cluster, guard, self._listed.add
+                self._shared, self.calls, executor, self._lead, cluster, guard, objects, self._listed.add
             )
-            error = await reactor.run(self._registry, namespaces)
+            error = await self._run_reactor(reactor, namespaces, clock)
             if error is not None and not isinstance(error, _API_ERRORS):
                 raise StartupError(f"kopf has stopped: {describe(error)}") from error
             if error is not None:
@@ -194,6 +216,29 @@ class KopfHost:
             await self._wait_for_end(reactor, clock)
             if error is not None:
                 await clock.sleep(backoff.failed(clock.now() - began))
+
+    async def _run_reactor(self, reactor: Reactor, namespaces: Collection[str], clock: Clock) -> BaseException | None:
+        """Run a reactor, and return its error. Raises `RestartRequired` if its handlers' tasks stay cancelled."""
+        running = asyncio.create_task(reactor.run(self._registry, namespaces), name="reactor of kopf")
+        try:
+            missing, since = self.missing_tasks(), clock.now()
+            while missing and not (await asyncio.wait([running], timeout=1))[0]:
+                before, missing = missing, self.missing_tasks()
+                if missing != before or self.unsynced():
+                    since = clock.now()
+                elif clock.now() - since >= _REPLACEMENT_TIMEOUT:
+                    raise RestartRequired(
+                        f"exiting to be restarted, because the kopf handlers have not started these tasks again since "
+                        f"a lost Lease or an API error cancelled them: {', '.join(missing)}; to avoid the exit, start "
+                        "such a task in a resume handler whenever the earlier one is done()"
+                    )
+            return await running
+        finally:
+            running.cancel()
+
+    def missing_tasks(self) -> dict[str, int]:
+        """Return how many tasks of each coroutine function were cancelled with kopf, and have not been replaced."""
+        return dict(self.calls.object_tasks.missing) if self._lead.is_held else {}
 
     async def _wait_for_end(self, reactor: Reactor, clock: Clock) -> None:
         """
@@ -211,7 +256,7 @@ class KopfHost:
             await self._lead.wait()
             await clock.sleep(_BLOCKED_TIMEOUT)
 
-        reactor.cancel_started_tasks()
+        reactor.interrupt()
         stopping, waiting = asyncio.create_task(reactor.stop()), asyncio.create_task(give_up())
         try:
             await asyncio.wait([stopping, waiting], return_when=asyncio.FIRST_COMPLETED)
@@ -255,6 +300,19 @@ class KopfHost:
     def active(self) -> list[str]:
         """Describe the running calls for objects, including daemons. This is thread-safe."""
         return [str(one) for one in self.calls.running() if one.call is not None]
+
+    @property
+    def has_watches(self) -> bool:
+        return any(one.needs_watch for one in self.handlers)
+
+    @property
+    def objects(self) -> KopfObjects | None:
+        """Return the state of the objects, or `None` unless kopf has been started and this replica is the leader."""
+        return self._reactor.objects if self._reactor is not None and self._lead.is_held else None
+
+    def resources(self) -> list[Resource]:
+        """Return the resources that kopf watches."""
+        return [own_resource(one) for one in (self._reactor.engine.resources if self._reactor else None) or ()]
 
     def serves(self, resource: Resource) -> bool:
         """Return whether kopf watches any API version of a resource for one of the handlers."""

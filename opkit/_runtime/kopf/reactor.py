@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import Callable, Collection
+from collections.abc import AsyncGenerator, Callable, Collection
 from typing import Any
 
 import kopf
@@ -23,6 +23,8 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.kopf.calls import Calls
 from opkit._runtime.kopf.executor import CancellingExecutor, has_progress
 from opkit._runtime.kopf.finalizers import FinalizerGuard, may_remove_finalizer
+from opkit._runtime.kopf.missed_deletions import MISSED, KnownObjects
+from opkit._runtime.kopf.objects import KopfObjects
 from opkit._runtime.kopf.tasks import Tasks, adopting
 
 # Seconds to wait for cancelled tasks at a time.
@@ -58,8 +60,11 @@ class Reactor:
         lead: LeaderState,
         cluster: Any,
         guard: FinalizerGuard,
+        objects: KopfObjects,
         on_watch: Callable[[str], None],
     ) -> None:
+        self.objects = objects
+        self.recording = objects.recording
         self.engine = kopf_adapter.Engine(shared)
         self.session = HostedSession(self._send, self._check_write, on_watch)
         self.processing: dict[asyncio.Task[Any], Processing] = {}
@@ -72,8 +77,10 @@ class Reactor:
         self._guard = guard
         self._loop = asyncio.get_running_loop()
         self._tasks = Tasks()
+        self._known = KnownObjects()
         self._roots: list[asyncio.Task[Any]] = []
         self._starting: asyncio.Task[None] | None = None
+        self._ending: asyncio.Task[None] | None = None
         self._drained = asyncio.Event()
         self._interrupted: asyncio.Future[None] = self._loop.create_future()
         self._cancelled: set[asyncio.Future[Any]] = set()
@@ -83,7 +90,7 @@ class Reactor:
 
         async def start() -> None:
             info = self.session.info(getattr(self._cluster, "default_namespace", None))
-            self._roots = await self.engine.spawn(registry, info, namespaces, self._wrap)
+            self._roots = await self.engine.spawn(registry, info, namespaces, self)
 
         # In a task, because kopf sets context variables.
         with adopting(self._tasks):
@@ -108,22 +115,51 @@ class Reactor:
             raise asyncio.CancelledError  # kopf would retry after any other error
         self._lead.check()
 
-    def _wrap(self, process: kopf_adapter.Process) -> kopf_adapter.Process:
+    def wrap_watch(
+        self, events: AsyncGenerator[Any, None], resource: kopf.Resource, namespace: str | None
+    ) -> AsyncGenerator[Any, None]:
+        """Add an event for each missed deletion, and forget the objects if kopf ends the watch for good."""
+        watcher = asyncio.current_task()
+        assert watcher is not None
+        watcher.remove_done_callback(self._on_watcher_end)  # it lists again whenever its watch expires
+        watcher.add_done_callback(self._on_watcher_end)
+        return self._known.follow(events, resource, namespace)
+
+    def _on_watcher_end(self, _watcher: object) -> None:
+        async def forget(bodies: list[Raw]) -> None:
+            for body in bodies:
+                # The object may still exist, and a daemon may treat a deletion as the time to clean up.
+                await self._forget(body, kopf.DaemonStoppingReason.FILTERS_MISMATCH)
+
+        if not self.is_closed and (bodies := self._known.pop_unwatched(self.engine)):
+            self._loop.create_task(forget(bodies), name="stopper of unwatched daemons")
+
+    async def _forget(self, body: Raw, reason: kopf.DaemonStoppingReason) -> None:
+        await self.engine.forget(body, reason)
+        self.objects.remove(body)
+
+    def wrap_processor(self, process: kopf_adapter.Process) -> kopf_adapter.Process:
+        """Return a function that passes watch events to `process` until a stop begins."""
+
         async def processor(**options: Any) -> str | None:
             if self.is_closed or self._lead.is_leaving:
                 return None
-            task = asyncio.current_task()
+            task, event = asyncio.current_task(), options["raw_event"]
             assert task is not None
-            self.processing[task] = Processing(
-                options["raw_event"]["object"],
-                self._loop.time(),
-                options["stream_pressure"],
-                options["operator_indexed"],
-            )
+            body, indexed = event["object"], options["operator_indexed"]
+            if event["type"] == MISSED:
+                if indexed is not None and options["resource_indexed"] is not None:
+                    await indexed.drop_toggle(options["resource_indexed"])  # the other objects would wait for this one
+                await self._forget(body, kopf.DaemonStoppingReason.RESOURCE_DELETED)
+                return None
+            self.processing[task] = Processing(body, self._loop.time(), options["stream_pressure"], indexed)
             has_progress.set(False)
             try:
+                self.objects.on_event(options["resource"], event)
                 return await process(**options)
             finally:
+                if event["type"] == "DELETED":
+                    self.objects.remove(body)
                 del self.processing[task]
                 if self.is_closed and not self.processing:
                     self._drained.set()
@@ -131,17 +167,20 @@ class Reactor:
         return processor
 
     def interrupt(self) -> None:
-        """Cancel all handlers and reject kopf's writes, because this replica is no longer the leader."""
+        """Cancel all handlers and their tasks and reject kopf's writes, as after a loss of leadership."""
         if not self._interrupted.done():
             self._interrupted.set_result(None)
             self._close(keep_progress=False)
-            self._loop.call_soon(self._cancel_handlers)  # kopf's stop flags need a running loop
-            self.cancel_started_tasks()
+            self._calls.cancel_background_tasks()
+            with adopting(None):
+                self._ending = self._loop.create_task(self._cancel_work(), name="interruption of kopf")
 
-    def cancel_started_tasks(self) -> None:
-        """Cancel the tasks that handlers have started, which the next reactor's handlers would start again."""
-        for task in self._calls.object_tasks.unfinished():
-            self._cancel(task)
+    async def _cancel_work(self) -> None:
+        """Cancel the handlers, and then the tasks that they did not cancel themselves, as `asyncio.gather` does."""
+        self._cancel_handlers()
+        if self._cancelled:
+            await asyncio.wait(self._cancelled, timeout=_CANCEL_TIMEOUT)
+        self._cancelled.update(self._calls.object_tasks.interrupt())
 
     async def drain(self, grace: float) -> None:
         """Let the running handlers and daemons finish for up to `grace` seconds, and start no new ones."""
@@ -159,8 +198,8 @@ class Reactor:
 
     async def stop(self) -> None:
         """Cancel the remaining handlers and kopf's own tasks, and wait for them and for the handlers' threads."""
-        if self._starting is not None:
-            await asyncio.wait([self._starting])
+        if earlier := [task for task in (self._starting, self._ending) if task is not None]:
+            await asyncio.wait(earlier)
         self._cancel_handlers()
         for root in self._roots:
             self._cancel(root)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
 import contextvars
 import weakref
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any
 
 
@@ -14,10 +15,27 @@ class Tasks:
     """Collect the tasks that are created in the block of `adopting`, and those that these tasks create."""
 
     def __init__(self) -> None:
-        self.all: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()
+        self.all: weakref.WeakKeyDictionary[asyncio.Task[Any], object] = weakref.WeakKeyDictionary()
+        """The tasks, each with the key of the call that started it."""
+        self.missing: collections.Counter[str] = collections.Counter()
+        """The number of tasks that `interrupt` has cancelled and nothing has replaced, by coroutine function."""
 
-    def unfinished(self) -> list[asyncio.Future[Any]]:
+    def add(self, task: asyncio.Task[Any], call: object) -> None:
+        self.all[task] = call
+        if self.missing:
+            self.missing -= {_function_of(task): 1}
+
+    def unfinished(self) -> list[asyncio.Task[Any]]:
         return [task for task in self.all if not task.done()]
+
+    def interrupt(self, spared: Container[object] = ()) -> list[asyncio.Task[Any]]:
+        """Cancel and return the tasks, except those of the calls in `spared`. Count them as missing."""
+        tasks = [task for task in self.unfinished() if self.all[task] not in spared]
+        for task in tasks:
+            if not task.cancelling():  # otherwise its owner knows that it has ended
+                self.missing[_function_of(task)] += 1
+                task.cancel()
+        return tasks
 
     def cancel(self) -> None:
         for task in self.unfinished():
@@ -29,13 +47,18 @@ class Tasks:
             await asyncio.wait(tasks, timeout=within)
 
 
-_owner: contextvars.ContextVar[Tasks | None] = contextvars.ContextVar("opkit_kopf_tasks", default=None)
+def _function_of(task: asyncio.Task[Any]) -> str:
+    coroutine = task.get_coro()
+    return getattr(coroutine, "__qualname__", type(coroutine).__name__)
+
+
+_owner = contextvars.ContextVar[tuple[Tasks | None, object]]("opkit_kopf_tasks", default=(None, None))
 
 
 @contextlib.contextmanager
-def adopting(tasks: Tasks | None) -> Iterator[None]:
-    """Add the tasks that the block creates to `tasks`. With `None`, they belong to opkit."""
-    token = _owner.set(tasks)
+def adopting(tasks: Tasks | None, call: object = None) -> Iterator[None]:
+    """Add the tasks that the block creates to `tasks`, as those of `call`. With `None`, they belong to opkit."""
+    token = _owner.set((tasks, call))
     try:
         yield
     finally:
@@ -53,8 +76,9 @@ class _Factory:
             task = asyncio.Task(coroutine, loop=loop, **options)
         else:
             task = self._previous(loop, coroutine, **options)
-        if (owner := _owner.get()) is not None:
-            owner.all.add(task)
+        owner, call = _owner.get()
+        if owner is not None:
+            owner.add(task, call)
         return task
 
 

@@ -403,7 +403,8 @@ class Manager:
                 )
             return
         calls = Calls(self.settings.kopf, self._invoker.call_hosted, self._lead, self._observer, self.clock)
-        self.kopf = KopfHost([*self.plan.kopf_handlers, *added], self.settings, self._memo, calls, self._lead)
+        handlers = [*self.plan.kopf_handlers, *added]
+        self.kopf = KopfHost(handlers, self.settings, self._memo, calls, self._lead, self._counters)
         await self.kopf.start_up()
         for handler, probe in self.kopf.activities("probe"):
             self._probes.add(handler.name, probe)

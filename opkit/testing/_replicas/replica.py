@@ -59,7 +59,7 @@ class Replica:
         """The number of pauses, partitions and pending restarts that are scheduled to end but have not ended yet."""
         self.is_paused = False
         self._due: float | None = None
-        self.process = make_process(self)
+        self.process = self._new_process()
 
     def __repr__(self) -> str:
         return f"<{self.name}>"
@@ -240,6 +240,11 @@ class Replica:
             self._end()
             self._recover(_RESTART, functools.partial(self._start_again, process))
 
+    def _new_process(self) -> Process:
+        process = self._make_process(self)
+        process.on_exit_for_restart(lambda: self._recover(_RESTART, functools.partial(self._start_again, process)))
+        return process
+
     def _start_again(self, process: Process) -> None:
         if self.process is process:  # otherwise it was already restarted
             self.restart()
@@ -249,7 +254,7 @@ class Replica:
         self.kill()
         self._note("restarted")
         self.requests.retransmits = True
-        self.process = self._make_process(self)
+        self.process = self._new_process()
         self.process.clock.ahead = self.ahead
         self.invalidate_due()
 

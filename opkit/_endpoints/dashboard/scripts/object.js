@@ -44,9 +44,9 @@ function standing(found) {
   if (found.gone) return h("p", { class: "now" }, "The object was deleted.");
   if (found.elsewhere) return h("p", { class: "now" }, `Assigned to replica ${found.elsewhere}; see that replica for details.`);
   if (found.elsewhere === "") return h("p", { class: "now" }, "Not assigned to any replica.");
-  return found.controllers.map((row) => h("div", { class: "now", "data-key": row.controller },
-    h("h3", null, row.controller, " ", row.failing && tag("bad", "failing"), row.terminating && tag("warn", "being deleted"),
-      row.paused && tag("none", "paused"), isStuck(row) && tag("warn", "much longer than usual")),
+  return found.controllers.map((row) => h("div", { class: "now", "data-key": `${row.controller} ${row.handler}` },
+    h("h3", null, row.controller, row.handler && ` (${row.handler})`, " ", row.failing && tag("bad", "failing"), row.terminating && tag("warn", "being deleted"),
+      row.paused && tag("none", "paused"), !row.handler && isStuck(row) && tag("warn", "much longer than usual")),
     h("p", null, now(row, found)),
     row.failing && h("p", null, "The last run failed: ", h("span", { class: "message" }, row.message))));
 }

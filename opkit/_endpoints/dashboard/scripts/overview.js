@@ -31,7 +31,7 @@ function controllersPanel(controllers) {
       return [one.controller, h("span", { class: "warn" }, `${one.resource} is not served`), "–", "–", "–", "–", "–", "–", "–"];
     }
     return [
-      h("span", { class: "strong" }, one.controller), link("", one.objects), [link("running", one.running), ` of ${one.limit}`],
+      h("span", { class: "strong" }, one.controller), link("", one.objects), [link("running", one.running), one.limit != null && ` of ${one.limit}`],
       link("due", one.due), link("scheduled", one.scheduled),
       one.failing ? h("span", { class: "bad" }, link("failing", one.failing)) : "0",
       h("span", { title: "on average over the last 5 minutes" }, rate(one.runs_per_minute)), bars(one.history),

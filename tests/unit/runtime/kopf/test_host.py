@@ -1,24 +1,12 @@
 """Test how hosted kopf handlers start, stop and recover, in virtual time."""
 
 import logging
-import textwrap
 
 import pytest
 
 import opkit
 import opkit.backlog
 from opkit._endpoints import health
-
-HEAD = """
-import asyncio, os
-import kopf, opkit
-
-THINGS = ("example.com", "v1", "things")
-
-def note(text):
-    with open(__file__ + ".notes", "a") as file:
-        print(text, file=file)
-"""
 
 CREATE = """
 @kopf.on.create(*THINGS)
@@ -34,22 +22,6 @@ RECONCILE = """
 def reconcile(memo):
     note(f"reconcile {memo.get('zone')}")
 """
-
-
-@pytest.fixture
-def write(tmp_path):
-    def write(*parts):
-        (tmp_path / "handlers.py").write_text(HEAD + "".join(map(textwrap.dedent, parts)))
-        return str(tmp_path / "handlers.py")
-
-    return write
-
-
-@pytest.fixture
-def notes(tmp_path):
-    file = tmp_path / "handlers.py.notes"
-    file.touch()
-    return lambda: file.read_text().splitlines()
 
 
 def warnings(caplog):
@@ -248,6 +220,52 @@ def test_timers_stop_if_their_object_is_deleted_without_a_deletion_timestamp(eve
     force_delete(op, op.add("things", "a"))
     op.advance(60)
     assert notes() == ["tick"]
+
+
+WATCHERS = """
+@kopf.daemon(*THINGS)
+async def daemon(name, stopped, **_):
+    await stopped.wait()
+    note(f"{name} {stopped.reason.name}")
+
+@kopf.index(*THINGS)
+def names(name, **_):
+    return name
+
+@kopf.timer(*THINGS, interval=100)
+def tick(name, names, **_):
+    note(f"{name} sees {sorted(names[None])}")
+"""
+
+
+@pytest.mark.rule("22.15")
+@pytest.mark.parametrize("setting", ["chunk_size = None", "chunk_size = 1", "initial_streaming = True"])
+def test_an_object_that_was_deleted_while_the_watch_was_down_is_forgotten(event_injector, write, notes, setting):
+    op = event_injector(write(f"@kopf.on.startup()\ndef f(settings, **_): settings.watching.{setting}\n", WATCHERS))
+    things = [op.add("things", name) for name in "abc"]
+    op.settle()
+    op.watch("things").silence()
+    force_delete(op, things[0])
+    force_delete(op, things[1])
+    op.add("things", "b")
+    op.watch("things").expire()
+    op.advance(10)
+    assert sorted(one for one in notes() if "sees" not in one) == ["a RESOURCE_DELETED", "b RESOURCE_DELETED"]
+    before = len(notes())
+    op.advance(100)
+    assert sorted(notes()[before:]) == ["b sees ['b', 'c']", "c sees ['b', 'c']"]
+
+
+@pytest.mark.rule("22.15")
+def test_daemons_stop_once_kopf_no_longer_watches_their_resource(event_injector, write, notes):
+    op = event_injector(write(WATCHERS))
+    a = op.add("things", "a")
+    op.settle()
+    op.watch("things").silence()
+    force_delete(op, a)
+    op.delete(("customresourcedefinitions", "things.example.com"))
+    op.advance(200)
+    assert notes() == ["a sees ['a']", "a FILTERS_MISMATCH"]
 
 
 def test_shutdown_waits_for_the_daemon_of_a_deleted_object(event_injector, write, notes, caplog):
