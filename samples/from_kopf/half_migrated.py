@@ -1,6 +1,7 @@
 """Implement the operator halfway through its migration: opkit registers the hosts, and kopf writes the index."""
 
 import asyncio
+import logging
 
 import kopf
 import kubernetes
@@ -8,6 +9,14 @@ import kubernetes
 import opkit
 
 WEBSITES = ("example.com", "v1", "websites")
+PAGES = "example.com/pages"
+
+try:
+    kubernetes.config.load_incluster_config()
+except kubernetes.config.ConfigException:
+    kubernetes.config.load_kube_config()
+core = kubernetes.client.CoreV1Api()
+custom = kubernetes.client.CustomObjectsApi()
 
 
 # These two replace kopf's field and delete handlers.
@@ -53,41 +62,73 @@ def write_index(name, namespace, spec, memo, pages, **_):
     text = "\n".join([f"# {spec['title']}", *(f"- {page}" for page in names), memo.footer])
     index = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{name}-index"}, "data": {"text": text}}
     kopf.adopt(index)
-    api = kubernetes.client.CoreV1Api()
     try:
-        api.create_namespaced_config_map(namespace, index)
+        core.create_namespaced_config_map(namespace, index)
     except kubernetes.client.ApiException as error:
         if error.status != 409:
             raise
-        api.patch_namespaced_config_map(f"{name}-index", namespace, index)
+        core.patch_namespaced_config_map(f"{name}-index", namespace, index)
 
 
-def page_annotation(pages, namespace, name):
-    return {"example.com/pages": ",".join(sorted(pages.get((namespace, name), []))) or None}
-
-
-@kopf.on.event("v1", "configmaps", labels={"website": kopf.PRESENT})
-def page_changed(namespace, labels, pages, **_):
-    """Annotate the Website to trigger its update handler, because a kopf index triggers nothing."""
-    patch = {"metadata": {"annotations": page_annotation(pages, namespace, labels["website"])}}
-    api = kubernetes.client.CustomObjectsApi()
+def annotate(pages, namespace, name):
+    """Annotate a Website with its pages to trigger its update handler, because a kopf index triggers nothing."""
+    patch = {"metadata": {"annotations": {PAGES: page_names(pages, namespace, name)}}}
     try:
-        api.patch_namespaced_custom_object(*WEBSITES[:2], namespace, WEBSITES[2], labels["website"], patch)
+        custom.patch_namespaced_custom_object(*WEBSITES[:2], namespace, WEBSITES[2], name, patch)
     except kubernetes.client.ApiException as error:
         if error.status != 404:
             raise
 
 
+def page_names(pages, namespace, name):
+    return ",".join(sorted(pages.get((namespace, name), []))) or None
+
+
+@kopf.on.event("v1", "configmaps", labels={"website": kopf.PRESENT})
+def page_changed(namespace, labels, pages, **_):
+    annotate(pages, namespace, labels["website"])
+
+
+def annotate_all(pages, namespace):
+    for website in custom.list_namespaced_custom_object(*WEBSITES[:2], namespace, WEBSITES[2])["items"]:
+        meta = website["metadata"]
+        if meta.get("annotations", {}).get(PAGES) != page_names(pages, namespace, meta["name"]):
+            annotate(pages, namespace, meta["name"])
+
+
+async def resync(pages, namespace):
+    """Make up for failures of `page_changed`, because kopf does not retry an event handler."""
+    while True:
+        await asyncio.sleep(60)
+        try:
+            await asyncio.to_thread(annotate_all, pages, namespace)
+        except Exception as error:
+            logging.warning("Cannot resync the Websites in %s: %s", namespace, error)
+
+
+resyncs = {}
+
+
+@kopf.on.event(*WEBSITES)
+async def start_resync(namespace, pages, **_):
+    if namespace not in resyncs:
+        resyncs[namespace] = asyncio.create_task(resync(pages, namespace))
+
+
+@kopf.on.cleanup()
+async def stop_resyncs(**_):
+    for task in resyncs.values():
+        task.cancel()
+
+
 @kopf.timer(*WEBSITES, interval=60)
 def count_pages(name, namespace, pages, patch, **_):
     patch.status["pages"] = len(pages.get((namespace, name), []))
-    # `page_changed` may have failed, and kopf does not retry an event handler.
-    patch.metadata.annotations.update(page_annotation(pages, namespace, name))
 
 
 def has_index(name, namespace):
     try:
-        kubernetes.client.CoreV1Api().read_namespaced_config_map(f"{name}-index", namespace)
+        core.read_namespaced_config_map(f"{name}-index", namespace)
     except kubernetes.client.ApiException as error:
         return error.status != 404
     return True

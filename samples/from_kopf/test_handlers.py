@@ -8,13 +8,13 @@ HERE = Path(__file__).parent
 KOPF_FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
 SHOP = {"title": "The shop", "host": "shop.example.com"}
 
-# kopf's timer and daemon look at each Website once a minute.
+# kopf's timer, daemon and background task look at each Website once a minute.
 A_WHILE = 61
 
 
 @pytest.fixture(params=["kopf_handlers.py", "half_migrated.py", "handlers.py"])
 def op(request, event_injector):
-    op = event_injector(HERE / request.param)
+    op = event_injector(HERE / request.param, crds=HERE / "deploy")
     op.add("configmaps", "hosts")
     return op
 
@@ -44,6 +44,13 @@ def test_follows_its_pages(op, shop):
     op.advance(A_WHILE)
     assert index(op)[1:-1] == ["- jobs", "- prices"]
     assert op.get(shop).status["pages"] == 2
+
+
+def test_follows_its_pages_despite_a_failed_request(op, shop):
+    op.fail("patch", "websites").once(409)
+    op.add("configmaps", "jobs", labels={"website": "shop"})
+    op.advance(A_WHILE)
+    assert index(op)[1:-1] == ["- jobs", "- prices"]
 
 
 def test_moves_a_host_that_changed_while_the_operator_was_down(op, shop):

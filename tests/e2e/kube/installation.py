@@ -41,7 +41,8 @@ class Site:
 
     def define(self, *samples):
         """Install the CRDs of these samples."""
-        paths = [path for sample in samples for path in SAMPLES.glob(f"{sample}/manifests/crd.yaml")]
+        places = [f"{sample}/{place}" for sample in samples for place in ("manifests/crd.yaml", "deploy/crds")]
+        paths = [path for place in places for path in SAMPLES.glob(place)]
         files = [option for path in paths for option in ("-f", path)]
         self.kubectl("apply", *files)
         self.kubectl("wait", "--for=condition=Established", *files)
@@ -56,7 +57,7 @@ class Site:
 
 
 @contextlib.contextmanager
-def at_work(deployment, folder, kubeconfig, log):
+def at_work(deployment, folder, kubeconfig, log, status=0):
     """Run a Deployment's container as a local process, with local paths and ports in its arguments."""
     (container,) = deployment["spec"]["template"]["spec"]["containers"]
     places = {"/app": str(folder), "*:": "127.0.0.1:"}
@@ -75,7 +76,7 @@ def at_work(deployment, folder, kubeconfig, log):
         yield process
         if process.returncode != -signal.SIGKILL:
             process.send_signal(signal.SIGTERM)
-            assert process.wait(30) == 0, log.read_text()
+            assert process.wait(30) == status, log.read_text()
     finally:
         if process.poll() is None:
             process.kill()
@@ -97,9 +98,9 @@ class Installed:
     def object(self, kind):
         return next(one for one in self.objects if one["kind"] == kind)
 
-    def at_work(self, tmp_path):
+    def at_work(self, tmp_path, status=0):
         kubeconfig = self.site.account(self.namespace, self.name, tmp_path)
-        return at_work(self.deployment, self.folder, kubeconfig, tmp_path / "log")
+        return at_work(self.deployment, self.folder, kubeconfig, tmp_path / "log", status)
 
     @property
     def requests(self):

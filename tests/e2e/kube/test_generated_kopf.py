@@ -1,5 +1,11 @@
 """Test that the RBAC rules of `opkit generate` suffice for hosted kopf handlers."""
 
+import json
+import re
+import shutil
+import subprocess
+import sys
+
 import pytest
 import yaml
 
@@ -8,7 +14,7 @@ from opkit.testing._kube import KubeServer
 from tests.support.client import eventually
 
 from .audit import Audit, refused, verbs
-from .installation import Installed, Site, at_work
+from .installation import SAMPLES, Installed, Site, at_work
 
 pytestmark = pytest.mark.full
 
@@ -91,3 +97,41 @@ def test_without_scanning_kopf_needs_no_cluster_role(site, tmp_path):
     site.kubectl("delete", "clusterrolebinding", installed.name)
     with installed.at_work(tmp_path):
         eventually(lambda: "handled plain" in (tmp_path / "log").read_text(), 30)
+
+
+def test_the_sample_works_with_only_the_rbac_that_its_tests_recorded(site, tmp_path):
+    """Its background task, which is started once per process, also works again after a lost Lease."""
+    project = shutil.copytree(SAMPLES / "from_kopf", tmp_path / "project")
+    handlers, used = project / "kopf_handlers.py", tmp_path / "used.json"
+    command = [sys.executable, "-m", "pytest", "-k", "kopf_handlers", "--opkit-rbac", used]
+    subprocess.run(command, cwd=project, check=True, timeout=300)
+    handlers.write_text(re.sub(r"\b60\b", "1", handlers.read_text()))
+    site.define("from_kopf")
+    site.kubectl("apply", "-f", project / "manifests")
+    options = ("--name", "sites", "--lease", "sites", "--crds", project / "deploy", "--observed", used)
+    installed = Installed(site, handlers, *options)
+    installed.folder = project
+
+    def get(resource, path):
+        return site.kubectl("get", resource, "--ignore-not-found", "-o", f"jsonpath={{{path}}}")
+
+    def repairs_the_annotation():
+        site.kubectl("annotate", "website/shop", "example.com/pages=wrong", "--overwrite")
+        eventually(lambda: get("website/shop", r".metadata.annotations.example\.com/pages") == "opening-hours", 30)
+
+    with installed.at_work(tmp_path, status=1) as process:
+        eventually(lambda: "- opening-hours" in get("configmap/shop-index", ".data.text"), 40)
+        repairs_the_annotation()
+        site.kubectl("delete", "configmap/shop-index")
+        eventually(lambda: "# The shop" in get("configmap/shop-index", ".data.text"), 30)
+        stolen = json.dumps({"spec": {"holderIdentity": "other", "leaseDurationSeconds": 3}})
+        site.kubectl("patch", "lease/sites", "-n", installed.namespace, "--type=merge", "-p", stolen)
+        process.wait(60)
+        assert "have not started these tasks again" in (tmp_path / "log").read_text()
+    with installed.at_work(tmp_path):
+        repairs_the_annotation()
+        site.kubectl("patch", "website/shop", "--type=merge", "-p", '{"spec": {"host": "new.example.com"}}')
+        eventually(lambda: get("configmap/hosts", ".data") == '{"new.example.com":"shop"}', 30)
+        site.kubectl("delete", "website/shop", "--timeout=30s")
+        assert get("configmap/hosts", ".data") == ""
+    assert refused(installed.requests) == []

@@ -86,7 +86,7 @@ class Websites:
 
 @pytest.fixture
 def websites(api, namespace, kube, tmp_path):
-    api.post(CRDS, yaml.safe_load((SAMPLE / "manifests" / "crd.yaml").read_text())).ok(201)
+    api.post(CRDS, yaml.safe_load((SAMPLE / "deploy/crds/websites.yaml").read_text())).ok(201)
     eventually(lambda: api.get("/apis/example.com/v1/websites").status == 200)
     yield Websites(api, namespace, kube.kubeconfig, tmp_path / "log")
     api.delete(f"{CRDS}/websites.example.com").ok(200)

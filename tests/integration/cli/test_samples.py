@@ -19,10 +19,13 @@ def sample(request, folder):
     return request.param
 
 
+def manifest_files(sample):
+    return [*sample.glob("deploy/crds/*.yaml"), *sorted(sample.glob("manifests/*.yaml"))]
+
+
 def documents(sample):
     """Return all manifests of a sample."""
-    files = sorted((sample / "manifests").glob("*.yaml"))
-    return [document for file in files for document in yaml.safe_load_all(file.read_text())]
+    return [document for file in manifest_files(sample) for document in yaml.safe_load_all(file.read_text())]
 
 
 def test_sample_passes_opkit_check(sample, opkit_command):
@@ -48,7 +51,7 @@ def test_sample_has_a_crd_and_an_object_for_each_resource(sample):
 def test_sample_runs_on_an_embedded_server(sample):
     command = [sys.executable, "-m", "opkit", "run", str(sample / "handlers.py"), "--embedded", "--until-idle"]
     result = subprocess.run(
-        [*command, "--apply", str(sample / "manifests")], capture_output=True, text=True, timeout=60
+        [*command, *(f"--apply={file}" for file in manifest_files(sample))], capture_output=True, text=True, timeout=60
     )
     assert result.returncode == 0, result.stdout + result.stderr
     assert "success" in result.stdout

@@ -17,7 +17,7 @@ def index(title, *pages):
 @pytest.fixture(scope="module")
 def websites(cluster):
     """Install the Website CRD."""
-    cluster.apply(SAMPLE / "manifests" / "crd.yaml")
+    cluster.apply(SAMPLE / "deploy/crds/websites.yaml")
     return cluster
 
 

@@ -42,6 +42,7 @@ AGAIN = {
     "done": ON_START + "async def f(**_):\n    if not followers or followers[0].done():\n"
     "        followers[0] = asyncio.create_task(follow())",
     "memo": ON_START + "async def f(memo, **_):\n    if 't' not in memo: memo.t = asyncio.create_task(follow())",
+    "stopped": "@kopf.daemon(*THINGS)\nasync def f(stopped, **_):\n    while not await stopped.wait(10): note('round')",
     "gather": "@kopf.daemon(*THINGS)\nasync def f(**_): await asyncio.gather(follow())",
     "group": "@kopf.daemon(*THINGS)\nasync def f(**_):\n"
     "    async with asyncio.TaskGroup() as g: g.create_task(follow())",
