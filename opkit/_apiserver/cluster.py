@@ -183,16 +183,13 @@ class SimulatedCluster:
     ) -> Raw:
         def request(endpoint: Endpoint, sent: Any) -> Raw:
             options = _options(manager, subresource, dry_run)
-            place = (
-                namespace if resource.namespaced else None
-            )  # as in a URL, the namespace of a cluster-scoped object is ignored
             if subresource:
                 endpoint.require_subresource(subresource, name, "patch")
             if subresource == "scale":
-                record = self.store.get(endpoint, name, place)
+                record = self.store.get(endpoint, name, namespace)
                 wanted = scale.patched(endpoint, record, sent, type)
                 return scale.read(endpoint, scale.write(self.store, endpoint, record, wanted, options))
-            return endpoint.decode(self.store.patch(endpoint, name, place, sent, type, options))
+            return endpoint.decode(self.store.patch(endpoint, name, namespace, sent, type, options))
 
         return await self._write("patch", resource, subresource, request, Sent(name, namespace, patch))
 

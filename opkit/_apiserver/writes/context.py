@@ -60,7 +60,8 @@ class WriteContext:
         return self.get(self.catalog[NAMESPACES].preferred, name).labels
 
     def find(self, endpoint: Endpoint, name: str, namespace: str | None = None) -> Record | None:
-        return self.storage[endpoint.kind.key].get(namespace or "", name)
+        # A client omits the namespace from the URL of a cluster-scoped object.
+        return self.storage[endpoint.kind.key].get((namespace or "") if endpoint.kind.namespaced else "", name)
 
     def get(self, endpoint: Endpoint, name: str, namespace: str | None = None) -> Record:
         """Return a stored object. Raises 404 if it does not exist."""

@@ -82,7 +82,7 @@ def _as_sent(
         sent = bodies.decoded(endpoint, body, unknown)
     options.validate_fields(endpoint, unknown)
     meta = sent["metadata"]
-    for field in metadata.SYSTEM_FIELDS:
+    for field in (*metadata.SYSTEM_FIELDS, "namespace"):
         meta.pop(field, None)
     if namespace is not None:
         meta["namespace"] = namespace
@@ -97,8 +97,7 @@ def _as_sent(
 
 def _namespace_of(endpoint: Endpoint, meta: Raw, namespace: str | None) -> str | None:
     if not endpoint.kind.namespaced:
-        if meta.pop("namespace", None):
-            raise errors.bad_request("namespace may not be set for objects that are not in a namespace")
+        meta.pop("namespace", None)
         return None
     namespace = namespace or meta.get("namespace")
     if not namespace:

@@ -154,6 +154,8 @@ def _as_sent(
     meta, given = sent["metadata"], endpoint.to_storage(sent)
     if "namespace" in old["metadata"]:
         meta["namespace"] = old["metadata"]["namespace"]
+    else:
+        meta.pop("namespace", None)
     if options.subresource:
         owned = _with_subresource(old, given, options.subresource)
     else:
@@ -169,7 +171,8 @@ def _check_identity(endpoint: Endpoint, record: Record, meta: Raw, is_patch: boo
         raise errors.name_missing(record.name)
     if name and name != record.name:
         raise errors.name_mismatch(name, record.name)
-    if meta.get("namespace", record.namespace) != record.namespace:
+    # The namespace of a cluster-scoped object is dropped.
+    if endpoint.kind.namespaced and meta.get("namespace", record.namespace) != record.namespace:
         raise errors.namespace_mismatch()
     # A patch with another UID is rejected later, as a change to an immutable field: see `change_causes`.
     if not is_patch and meta.get("uid", record.uid) != record.uid:
