@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from opkit._core.files import reader
+from opkit._core.files import helm_templates, reader
 
 Warn = Callable[[str], object]
 
 _CRD = "CustomResourceDefinition"
+_INCOMPLETE = (
+    "a CRD needs metadata.name, and group, names, scope and versions in its spec; "
+    "if this is a patch or a template, name the output of `kustomize build` or `helm template`"
+)
 _SUFFIXES = (".yaml", ".yml", ".json")
 _BEFORE_DOCUMENT = re.compile(r"^(?=---\s)", re.MULTILINE)
+_IS_CRD = re.compile(rf"""^(kind|\s*"kind"):\s*["']?{_CRD}\b""", re.MULTILINE)
 
 
 def find_crds(folders: Iterable[Path], warn: Warn) -> Iterator[tuple[Path, dict[str, Any]]]:
@@ -25,15 +31,77 @@ def find_crds(folders: Iterable[Path], warn: Warn) -> Iterator[tuple[Path, dict[
 
 
 def named_crds(paths: Iterable[Path], warn: Warn) -> Iterator[tuple[Path, dict[str, Any]]]:
-    """Yield the CRDs in these files and directory trees, each with its file. Raises `FileError` for a path with none."""
-    for path in paths:
-        if not path.exists():
-            raise reader.FileError(f"{path}: there is no such file or directory; name a CRD file or its directory")
-        files = [one for one in sorted(path.rglob("*")) if one.suffix in _SUFFIXES] if path.is_dir() else [path]
-        found = [(file, crd) for file in files if not file.is_dir() for crd in _crds(_documents(file, warn))]
-        if not found:
-            raise reader.FileError(f"{path}: no CRD was found; name a YAML or JSON file with one, or its directory")
-        yield from found
+    """
+    Yield the CRDs in these files and directory trees, each with its file.
+
+    Of several with one name, the first that is not v1beta1 is used. Raises `FileError` for a path without a CRD, and
+    for a CRD that can't be read, such as a template that needs Helm.
+    """
+    chosen: dict[str, tuple[Path, dict[str, Any]]] = {}
+    found = [one for path in paths for one in _in_path(path, warn)]
+    for file, crd in sorted(found, key=lambda one: (not _is_complete(one[1]), not is_v1(one[1]))):
+        name = str(_field(crd, "metadata", "name"))
+        if name not in chosen and not _is_complete(crd):
+            warn(f"Ignoring a CRD: {file}: {_INCOMPLETE}")
+        elif name not in chosen:
+            chosen[name] = file, crd
+        elif _is_complete(crd) and is_v1(crd) and crd["spec"] != chosen[name][1]["spec"]:
+            warn(f"Ignoring a CRD: {file}: it differs from the {name} in {chosen[name][0]}, which is used")
+    yield from chosen.values()
+
+
+def is_v1(crd: dict[str, Any]) -> bool:
+    """Return whether a CRD has the only apiVersion that Kubernetes still serves."""
+    return crd.get("apiVersion") == "apiextensions.k8s.io/v1"
+
+
+def only_crds(file: Path) -> list[dict[str, Any]]:
+    """Return the CRDs in a Helm template, or none if it has other objects too. Raises `FileError` if it needs Helm."""
+    parts = [(line, part) for line, part in _parts(reader.read_text(file)) if re.search("^kind:", part, re.MULTILINE)]
+    if not all(_IS_CRD.search(part) for _, part in parts):
+        return []
+    return [crd for line, part in parts for crd in _crds(_parse_named(part, file, line))]
+
+
+def _in_path(path: Path, warn: Warn) -> list[tuple[Path, dict[str, Any]]]:
+    if not os.path.exists(path):
+        raise reader.FileError(f"{path}: there is no such file or directory; name a CRD file or its directory")
+    files = _files_below(path, set(), warn) if path.is_dir() else [path]
+    found = [(file, crd) for file in files for crd in _crds(_documents(file, warn, is_named=True))]
+    if not found:
+        raise reader.FileError(f"{path}: no CRD was found; name a YAML or JSON file with one, or its directory")
+    if not any(_is_complete(crd) for _, crd in found):
+        raise reader.FileError(f"{found[0][0]}: no complete CRD was found; {_INCOMPLETE}")
+    return found
+
+
+def _files_below(folder: Path, seen: set[str], warn: Warn) -> Iterator[Path]:
+    """Yield a directory's manifests, then those of its subdirectories. Symbolic links are followed once."""
+    if (real := os.path.realpath(folder)) in seen:
+        return
+    seen.add(real)
+    try:
+        entries = sorted(one for one in folder.iterdir() if not one.name.startswith("."))
+    except OSError as error:
+        warn(f"Ignoring a directory that may contain a CRD: {error}")
+        return
+    yield from (one for one in entries if one.suffix in _SUFFIXES and os.path.isfile(one))
+    for one in filter(os.path.isdir, entries):
+        # A link to a parent would bring in the rest of the project.
+        if not Path(real).is_relative_to(os.path.realpath(one)):
+            yield from _files_below(one, seen, warn)
+
+
+def _is_complete(crd: dict[str, Any]) -> bool:
+    """Return whether a document defines a resource, unlike a kustomize patch."""
+    needed = [("metadata", "name"), ("spec", "group"), ("spec", "names")]
+    if is_v1(crd):
+        needed += [("spec", "scope"), ("spec", "versions")]
+    return all(_field(crd, *path) for path in needed)
+
+
+def _field(crd: dict[str, Any], section: str, key: str) -> Any:
+    return crd[section].get(key) if isinstance(crd.get(section), dict) else None
 
 
 def _entries(folder: Path) -> list[Path]:
@@ -43,7 +111,7 @@ def _entries(folder: Path) -> list[Path]:
         return []  # not a directory, or not readable
 
 
-def _documents(file: Path, warn: Warn) -> Iterator[Any]:
+def _documents(file: Path, warn: Warn, *, is_named: bool = False) -> Iterator[Any]:
     """
     Yield a file's YAML documents that may be CRDs, each parsed separately so that one invalid template hides no others.
     """
@@ -56,13 +124,29 @@ def _documents(file: Path, warn: Warn) -> Iterator[Any]:
         except (OSError, reader.FileError) as error:
             warn(f"Ignoring a file that may contain a CRD: {error}")
         return
-    line = 1
-    for part in _BEFORE_DOCUMENT.split(text):
-        if _CRD in part:
+    for line, part in _parts(text):
+        if is_named and _IS_CRD.search(part):
+            yield from _parse_named(part, file, line)
+        elif _CRD in part:
             try:
                 yield from reader.parse_documents(part, file, first_line=line)
             except reader.FileError as error:
-                warn(f"Ignoring a CRD: {error}")
+                hint = "; if it is a Helm template, use the output of `helm template`" if "{{" in part else ""
+                warn(f"Ignoring a CRD: {error}{hint}")
+
+
+def _parse_named(part: str, file: Path, line: int) -> list[Any]:
+    documents = helm_templates.parse_documents(part, file, line)
+    if "{{" in part and not all(map(_is_complete, _crds(documents))) and "templates" in file.absolute().parts:
+        raise reader.FileError(f"{file}:{line}: {_INCOMPLETE}")
+    return documents
+
+
+def _parts(text: str) -> Iterator[tuple[int, str]]:
+    """Yield the text of each YAML document, with the number of its first line."""
+    line = 1
+    for part in _BEFORE_DOCUMENT.split(text):
+        yield line, part
         line += part.count("\n")
 
 
