@@ -144,7 +144,7 @@ class _Exchange:
         raw: Raw = body if isinstance(body, dict) else {}
         if verb != "delete" and not route.subresource and isinstance(kind := raw.get("kind"), str) and kind.isalnum():
             connection.learn(ResourceSelector(kind, resource.group, resource.version))
-        if verb == "patch" and "apply-patch" in request.headers.get("Content-Type", ""):
+        if verb == "patch" and request.is_apply:
             verb = "apply"
         # kopf's log lines are left out, as opkit's own Events are.
         if (resource.plural, raw.get("reason")) != ("events", "Logging"):

@@ -20,10 +20,9 @@ from opkit._apiserver.http.server import ApiServer
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.wakeup import Wakeup
 from opkit.errors import ApiError
+from opkit.testing._usage import HTTP_VERBS, REQUESTS
 
 _TOKEN = "simulated"
-
-_VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 
 
 class Request:
@@ -32,7 +31,7 @@ class Request:
     transport = None
 
     def __init__(self, method: str, url: str, headers: Mapping[str, str], body: bytes | str | None) -> None:
-        """Store a request. The URL's host and the client's credentials are ignored."""
+        """Store a request, and record it for `--opkit-rbac`. The URL's host and the credentials are ignored."""
         parts = urllib.parse.urlsplit(url)
         self.method = method.upper()
         self.path = urllib.parse.unquote(parts.path)
@@ -47,6 +46,9 @@ class Request:
         self.headers["Authorization"] = f"Bearer {_TOKEN}"
         self.body = body.encode() if isinstance(body, str) else body or b""
         self.content_length = len(self.body)
+        self.is_apply = "apply-patch" in self.headers.get("Content-Type", "")
+        self._is_watch = queries.parse_boolean(self.query.get("watch"))
+        REQUESTS.note_http(self.method, self.segments, is_watch=self._is_watch, is_apply=self.is_apply)
 
     @property
     def content(self) -> Self:
@@ -78,10 +80,10 @@ class Request:
     def verb(self, route: routes.Route) -> str:
         """Return the API verb, as RBAC names it."""
         if route.name is not None:
-            return _VERBS.get(self.method, "get")
+            return HTTP_VERBS.get(self.method, "get")
         if self.method == "DELETE":
             return "deletecollection"
-        return _VERBS.get(self.method, "watch" if queries.parse_boolean(self.query.get("watch")) else "list")
+        return HTTP_VERBS.get(self.method, "watch" if self._is_watch else "list")
 
 
 class Response:
