@@ -11,8 +11,8 @@ import collections
 import dataclasses
 import datetime
 import random
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, Protocol, TypeVar
 
 from opkit._apiserver import errors
 from opkit._apiserver.admission import metadata
@@ -46,6 +46,15 @@ from opkit.errors import ApiError
 _FIRST_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
 
 _POSTS = {"binding": (bind, BINDING), "eviction": (evict, EVICTION), "token": (issue_token, TOKEN_REQUEST)}
+
+T = TypeVar("T")
+
+
+class CrdHook(Protocol):
+    """Take over the requests that may create a CRD."""
+
+    def __call__(self, write: Callable[[ClusterStore], T], /) -> T:
+        """Return the result of `write`, which performs the request on the store that it is given."""
 
 
 class ClusterStore:
@@ -81,6 +90,8 @@ class ClusterStore:
         """A resourceVersion as of which lists are served, to simulate a client whose cache is behind."""
         self.sharding = Sharding.OFF
         """How this server treats the `shardSelector` parameter, which differs between Kubernetes versions."""
+        self.on_new_crd: CrdHook | None = None
+        """A hook with which a test fixture makes way for a CRD that it has guessed."""
         self._garbage = GarbageCollector(self._context) if collect_garbage else None
         # Establish CRDs before collecting garbage, which may involve a newly served kind.
         self._storage.subscribe(self._notify)
@@ -211,7 +222,16 @@ class ClusterStore:
     def create(
         self, endpoint: Endpoint, body: Raw, namespace: str | None = None, options: Options | None = None
     ) -> Record:
-        return create(self._context, endpoint, self._own(body), namespace, options or Options())
+        given = options or Options()
+        return self._creating(
+            endpoint, body, given, lambda context, own: create(context, endpoint, own, namespace, given)
+        )
+
+    def _creating(self, endpoint: Endpoint, body: Raw, options: Options, write: Callable[[WriteContext, Raw], T]) -> T:
+        """Perform a write that may create an object, through `on_new_crd` if that is a CRD."""
+        if self.on_new_crd is None or not crds.is_crd(endpoint.kind) or options.dry_run:
+            return write(self._context, self._own(body))
+        return self.on_new_crd(lambda store: write(store._context, clone(body)))
 
     def create_subresource(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
@@ -259,7 +279,9 @@ class ClusterStore:
         """
         Run a server-side apply, and return the stored object and whether it was created. Raises 409 on field conflicts.
         """
-        return apply(self._context, endpoint, name, namespace, self._own(body), options)
+        return self._creating(
+            endpoint, body, options, lambda context, own: apply(context, endpoint, name, namespace, own, options)
+        )
 
     def _own(self, body: Any) -> Any:
         """Return a body that a write may modify. A request that waits for webhooks passes the same one again."""
@@ -280,6 +302,19 @@ class ClusterStore:
         """Remove an object if it exists, without admission and despite its finalizers."""
         if (record := self.find(endpoint, name, namespace)) is not None:
             self._storage.remove(endpoint.kind.key, record)
+
+    def overwrite(self, objects: Iterable[tuple[Key, Raw, str]]) -> None:
+        """
+        Store objects as they are, without admission. Each has its kind's key, and the version in which it is stored.
+
+        Garbage is collected only after the last one, because they may own each other.
+        """
+        for key, body, stored_as in objects:
+            record = self._storage.put(key, body, stored_as)
+            if self._garbage is not None:
+                self._garbage.track(Commit(key, record, body))
+        if self._garbage is not None:
+            self._garbage.collect()
 
     def delete_collection(
         self, endpoint: Endpoint, selection: Selection, options: DeleteOptions | None = None

@@ -7,14 +7,15 @@ Writes are validated and admitted as by the API server. The operator sees them w
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import datetime
 import functools
-from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar, get_args
 
 from opkit._apiserver.faults import FaultPlan, RequestFailure
+from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.watchers import Selection
@@ -31,6 +32,7 @@ from opkit.errors import ApiError, NotFound
 from opkit.testing import _statuses
 from opkit.testing._convergence import recorded
 from opkit.testing._guesses import PlaceholderCrds
+from opkit.testing._manifests import Manifests, read_manifests
 from opkit.testing._recorder import Recorder
 from opkit.testing._references import Handle, NameResolver, Reference, ResourceName, Target, endpoint_of
 
@@ -74,8 +76,23 @@ class ClusterEdits:
         """Return the time on the simulated API server's clock."""
         raise NotImplementedError
 
+    def _on_crd_replaced(self) -> None:
+        """Make the operator use a CRD that the test has put in the place of a guessed one."""
+        raise NotImplementedError
+
+    @contextlib.contextmanager
+    def _following_crds(self) -> Iterator[None]:
+        """Call `_on_crd_replaced` after a `with` block that has replaced a guessed CRD."""
+        before = self._guesses.replacements
+        try:
+            yield
+        finally:
+            if self._guesses.replacements != before:
+                self._on_crd_replaced()
+
     def _create(self, endpoint: Endpoint, raw: Raw, namespace: str | None) -> Record:
-        return self._request(functools.partial(self.store.create, endpoint, raw, namespace, _OTHER_CLIENT))
+        with self._following_crds():
+            return self._request(functools.partial(self.store.create, endpoint, raw, namespace, _OTHER_CLIENT))
 
     def _patch(self, target: Target, patch: Raw, options: Options) -> None:
         endpoint = endpoint_of(self.store, target.resource)
@@ -84,8 +101,8 @@ class ClusterEdits:
     @recorded
     def add(
         self,
-        resource: ResourceName,
-        name: str,
+        resource: ResourceName | Mapping[str, Any],
+        name: str | None = None,
         namespace: str = "default",
         *,
         labels: Mapping[str, str] | None = None,
@@ -96,8 +113,19 @@ class ClusterEdits:
         """
         Create an object and return a handle to it. A missing namespace is created too.
 
-        `body` holds the top-level fields, such as `spec`, `data` and `status`.
+        `body` holds the top-level fields, such as `spec`, `data` and `status`. In place of a resource and a name,
+        a whole manifest can be passed.
         """
+        if isinstance(resource, Mapping):
+            (manifest,) = read_manifests([resource])
+            resource = self._names.endpoint_for(manifest).resource()
+            name = name or manifest["metadata"]["name"]
+            namespace = manifest["metadata"].pop("namespace", None) or namespace
+            if resource.kind_key == crds.KEY:
+                manifest.pop("status", None)  # generators write an empty one
+            body = {**manifest, **body}
+        if name is None:
+            raise TypeError('add() needs the name of the object, as in add("webapps", "shop")')
         found = self._names.resource(resource)
         place = namespace if found.namespaced else None
         if place is not None:
@@ -121,17 +149,25 @@ class ClusterEdits:
         return handle
 
     @recorded
-    def apply(self, *paths: str | Path) -> None:
-        """Create the objects in these YAML files: CRDs first, then namespaces, then the rest."""
-        from opkit._apiserver.http.manifests import load
+    def apply(self, *paths: Manifests) -> None:
+        """
+        Create the objects in these files, directories, dicts and lists: CRDs first, then namespaces, then the rest.
 
-        for raw in load(paths):
+        A CRD that exists is updated. One that was guessed is replaced, and the operator is restarted if it has run.
+        """
+        for raw in read_manifests(paths):
             endpoint = self._names.endpoint_for(raw)
             namespace = (metadata(raw).get("namespace") or "default") if endpoint.kind.namespaced else None
             if namespace is not None:
                 self._ensure_namespace(namespace)
-            self._create(endpoint, raw, namespace)
-            self._recorder.note("added", f"{raw.get('kind')} {metadata(raw).get('name')}")
+            name = raw["metadata"]["name"]
+            existing = self.store.find(endpoint, name) if crds.is_crd(endpoint.kind) else None
+            if existing is None or self._guesses.is_placeholder(name):
+                self._create(endpoint, raw, namespace)
+            else:
+                raw["metadata"]["resourceVersion"] = str(existing.version)
+                self._request(functools.partial(self.store.replace, endpoint, name, None, raw, _OTHER_CLIENT))
+            self._recorder.note("added", f"{raw.get('kind')} {name}")
 
     def _ensure_namespace(self, name: str) -> None:
         namespaces = self.store.endpoint("", "v1", "namespaces")

@@ -1,11 +1,9 @@
-"""
-Install a test's CRDs: those generated from `@opkit.resource` classes, and those in YAML files beside the handlers.
-"""
+"""Install a test's CRDs: those of `@opkit.resource` classes, those that it names, and those beside the handlers."""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +11,9 @@ from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, clone
-from opkit._core.files.crd_files import find_crds
+from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.files.crd_files import find_crds, is_v1, named_crds
+from opkit._core.files.reader import FileError
 from opkit._registry.plan.plan import Plan
 from opkit.errors import ApiError
 
@@ -25,32 +25,63 @@ def crds_of(store: ClusterStore) -> Endpoint:
     return store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
 
 
-def define(store: ClusterStore, plan: Plan, folders: Iterable[Path]) -> None:
-    """Install the CRDs generated from the operator's `@opkit.resource` classes, and those found in these folders."""
-    definitions = crds_of(store)
-    typed = {body["metadata"]["name"]: body for body in plan.definitions}
-    # A CRD file of the same name was generated from the class, and may be out of date.
-    found = [(file, body) for file, body in _found_in(folders) if body["metadata"]["name"] not in typed]
-    for file, body in [*((None, clone(body)) for body in typed.values()), *found]:
+def define(
+    store: ClusterStore, plan: Plan, paths: Iterable[Path], folders: Iterable[Path], used: Sequence[ResourceSelector]
+) -> None:
+    """
+    Install the CRDs of the operator's `@opkit.resource` classes, those in `paths`, and those found in `folders`.
+
+    Of several with one name, the first is used. `used` are the resources that handlers name.
+    """
+    # Classes come first, because a CRD file of the same name was generated from one, and may be out of date.
+    chosen: dict[str, tuple[Path | None, Raw]] = {
+        one["metadata"]["name"]: (None, clone(one)) for one in plan.definitions
+    }
+    try:
+        named = list(named_crds(paths, logger.warning))
+    except FileError as error:
+        raise ManifestError(str(error)) from None
+    for file, body in _usable([*named, *find_crds(folders, logger.warning)]):
+        chosen.setdefault(str(body["metadata"]["name"]), (file, body))
+    for name, (source, body) in chosen.items():
         try:
-            store.create(definitions, body)
+            store.create(crds_of(store), _without_origin(body))
         except ApiError as error:
-            where = f"{file}: " if file is not None else ""
-            raise ManifestError(f"{where}the CRD {body['metadata']['name']} was rejected: {error}") from error
+            raise ManifestError(f"{f'{source}: ' if source else ''}the CRD {name} was rejected: {error}") from error
+    missing = [one for one in used if not one.select(store.resources())]
+    for file, body in named:
+        if not is_v1(body) and any(one.matches_kind(_resource_of(body)) for one in missing):
+            raise ManifestError(
+                f"{file}: the CRD {body['metadata']['name']} has apiVersion {body.get('apiVersion')}, which "
+                "Kubernetes no longer serves; convert it to apiextensions.k8s.io/v1"
+            )
 
 
-def _found_in(folders: Iterable[Path]) -> Iterator[tuple[Path, Raw]]:
-    """
-    Yield each CRD found in these folders, with its file. If several have the same name, only the first is yielded.
-    """
-    seen: set[str] = set()
-    for file, body in find_crds(folders, logger.warning):
-        name = body["metadata"].get("name") if isinstance(body.get("metadata"), dict) else None
-        if body.get("apiVersion") != "apiextensions.k8s.io/v1" or not name:
-            logger.warning("Ignoring a CRD in %s: it needs apiVersion apiextensions.k8s.io/v1 and a name", file)
-        elif str(name) not in seen:
-            seen.add(str(name))
+def _usable(found: Iterable[tuple[Path, Raw]]) -> Iterator[tuple[Path, Raw]]:
+    for file, body in found:
+        if is_v1(body) and isinstance(body.get("metadata"), dict) and body["metadata"].get("name"):
             yield file, body
+        else:
+            logger.warning("Ignoring a CRD in %s: it needs apiVersion apiextensions.k8s.io/v1 and a name", file)
+
+
+def _without_origin(body: Raw) -> Raw:
+    """Return a CRD without the resourceVersion that `kubectl get` prints, with which it could not be created."""
+    return {**body, "metadata": {key: value for key, value in body["metadata"].items() if key != "resourceVersion"}}
+
+
+def _resource_of(body: Raw) -> Resource:
+    """Return the names of the resource that an unvalidated CRD defines."""
+    names = body["spec"]["names"] if isinstance(body["spec"]["names"], dict) else {}
+    kind = str(names.get("kind"))
+    return Resource(
+        str(body["spec"]["group"]),
+        "",
+        str(names.get("plural")),
+        kind=kind,
+        singular=str(names.get("singular") or kind.lower()),
+        shortcuts=frozenset(map(str, names.get("shortNames") or ())),
+    )
 
 
 def permissive_crd(plural: str, kind: str, group: str, version: str = "v1") -> dict[str, Any]:

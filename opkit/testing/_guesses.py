@@ -3,19 +3,28 @@ Create placeholder CRDs for the resources that handlers use but no CRD file or `
 
 The names in such a CRD are guesses: a plural such as `servicemonitors` does not show the spelling of the kind, and a
 decorator may omit the group and the version. The CRD is therefore corrected when a handler or a test first uses more
-exact names.
+exact names, and replaced when the real CRD is created.
 """
 
 from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from typing import TypeVar
 
 from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.storage.storage import Key
 from opkit._apiserver.store import ClusterStore
-from opkit._core.api.resource import ResourceSelector, version_rank
+from opkit._core.api.resource import Resource, ResourceSelector, version_rank
+from opkit._core.timing.clock import time_of_day
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import parameter_names, plural_of, singular_of
+from opkit.errors import ApiError
 from opkit.testing._crds import crds_of, permissive_crd
+from opkit.testing._moving import cannot_replace, moved_objects
+
+T = TypeVar("T")
 
 _GROUP = "example.com"
 
@@ -32,13 +41,19 @@ def _of_kopf(plan: Plan) -> list[ResourceSelector]:
 
 
 class PlaceholderCrds:
-    """Create placeholder CRDs for the resources that a test did not define, and correct their guessed names later."""
+    """Create placeholder CRDs for the resources that a test did not define, and correct or replace them later."""
 
     def __init__(self, store: ClusterStore, plan: Plan) -> None:
         self._store = store
         self._plan = plan
         self._made: dict[Key, ResourceSelector] = {}
         """For each placeholder CRD, the resource name in the decorator that caused it to be created."""
+        self._successors: dict[Key, Key] = {}
+        """The real CRD that has taken the place of each replaced placeholder."""
+        self.replacements = 0
+        """The number of real CRDs that have replaced a placeholder."""
+        self._is_guessing = False
+        store.on_new_crd = self._replace
 
     def define_missing(self) -> None:
         """Create a permissive CRD for each resource that the handlers name but the simulated cluster lacks."""
@@ -50,6 +65,60 @@ class PlaceholderCrds:
         for selector in named_resources(self._plan):
             if not self._is_served(selector):
                 self._define(selector, selector.group or _GROUP, selector.version or "v1")
+
+    def is_placeholder(self, name: str) -> bool:
+        """Return whether the CRD with this name was guessed."""
+        plural, _, group = name.partition(".")
+        return (group, plural) in self._made
+
+    def current(self, resource: Resource) -> Resource:
+        """Return a resource, or its successor if its CRD was a placeholder that has been replaced."""
+        key = self._successors.get(resource.kind_key)
+        if key is None or (kind := self._store.kind_at(key)) is None or not kind.served_versions:
+            return resource
+        return (kind.endpoint(resource.version) or kind.preferred).resource()
+
+    def _replace(self, write: Callable[[ClusterStore], T]) -> T:
+        """Create a CRD in place of the placeholders for its resource. If that fails, nothing is changed."""
+        store = self._store
+        if self._is_guessing or not self._made or (real := _defined_by(write)) is None:
+            return write(store)
+        if real.key not in self._made and store.kind_at(real.key) is not None:
+            return write(store)
+        guesses = [kind for key in self._made if (kind := store.kind_at(key)) and self._stands_for(kind, real)]
+        if not guesses:
+            self._made.pop(real.key, None)  # the test has deleted it
+            return write(store)
+        for selector in (one for guess in guesses for one in self._users(guess)):
+            if not selector.select(_resources(real)):
+                raise cannot_replace(real, f"it does not serve {selector}, which a handler uses; {_served(real)}")
+        for other in store.kinds():
+            if other not in guesses and _conflicts(other, real):
+                raise cannot_replace(real, f"one of its names is in use by {other.qualified}; rename one of them")
+        objects = moved_objects(store, guesses, real)
+        # Without webhooks, which could reject the CRD after the placeholders are gone.
+        with store.webhooks.dispatcher.running(None):
+            for guess in guesses:
+                del self._made[guess.key]
+                self._successors[guess.key] = real.key
+                store.discard(crds_of(store), guess.qualified, None)
+            result = write(store)
+            store.overwrite(objects)
+        self.replacements += 1
+        return result
+
+    def _stands_for(self, guess: Kind, real: Kind) -> bool:
+        """Return whether a placeholder's names conflict with those of a real CRD, or all its users mean that CRD."""
+        if _conflicts(guess, real):
+            return True
+        users = self._users(guess) or [self._made[guess.key]]
+        return all(any(map(one.matches_kind, _resources(real))) for one in users)
+
+    def _users(self, guess: Kind) -> list[ResourceSelector]:
+        """Return the names under which handlers use a placeholder."""
+        served = self._store.resources()
+        named = named_resources(self._plan)
+        return [one for one in named if any(found.kind_key == guess.key for found in one.select(served))]
 
     def learn(self, wanted: ResourceSelector) -> None:
         """
@@ -93,17 +162,51 @@ class PlaceholderCrds:
         name = body["metadata"]["name"]
         if group.endswith(("k8s.io", "kubernetes.io")):  # such as those of the Gateway API
             body["metadata"]["annotations"] = {"api-approved.kubernetes.io": "unapproved, guessed for a test"}
+        for other in self._store.kinds():
+            is_named = other.key == (group, plural) or any(map(selector.matches_kind, _resources(other)))
+            if is_named and other.key not in self._made and not other.is_builtin:
+                raise ManifestError(
+                    f"the CRD {other.qualified} does not serve {selector}, which a handler uses; {_served(other)}"
+                )
         record = self._store.find(crds, name)
-        if record is None:
-            self._store.create(crds, body)
-            self._made[group, plural] = selector
-        elif (group, plural) in self._made:
+        if record is not None and (group, plural) in self._made:
             versions = [*record.body()["spec"]["versions"], {**body["spec"]["versions"][0], "storage": False}]
             self._store.patch(crds, name, None, {"spec": {"versions": versions}})
-        else:
-            raise ManifestError(
-                f"the CRD {name} in the handlers' directory does not serve {selector}, which a handler uses"
-            )
+            return
+        self._is_guessing = True
+        try:
+            self._store.create(crds, body)
+        finally:
+            self._is_guessing = False
+        self._made[group, plural] = selector
+
+
+def _defined_by(write: Callable[[ClusterStore], object]) -> Kind | None:
+    """Return the kind that a request defines in an empty cluster, or `None` if it is rejected there."""
+    scratch = ClusterStore(time_of_day, random.Random(0), is_empty=True)
+    try:
+        write(scratch)
+    except ApiError:
+        return None
+    return next((kind for kind in scratch.kinds() if not kind.is_builtin), None)
+
+
+def _resources(kind: Kind) -> list[Resource]:
+    return [endpoint.resource() for version in kind.served_versions if (endpoint := kind.endpoint(version))]
+
+
+def _conflicts(one: Kind, other: Kind) -> bool:
+    """Return whether two kinds of one group share a name, so that only one of them can be served."""
+
+    def names(kind: Kind) -> set[str]:
+        return {kind.plural, kind.singular, kind.kind, kind.list_kind, *kind.short_names} - {""}
+
+    return one.group == other.group and bool(names(one) & names(other))
+
+
+def _served(kind: Kind) -> str:
+    versions = ", ".join(kind.served_versions) or "no version"
+    return f"it serves {kind.plural} ({kind.kind}) in {versions}, so correct the CRD or the decorator"
 
 
 def _names(name: str) -> tuple[str, str]:

@@ -19,11 +19,12 @@ from opkit._registry.plan.simulated_webhooks import registration
 from opkit.testing._convergence import History
 from opkit.testing._crds import define
 from opkit.testing._failures import verify
+from opkit.testing._guesses import named_resources
 from opkit.testing._observations import Records
 from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
 from opkit.testing._sockets import explained
-from opkit.testing._sources import HandlerModules, Handlers
+from opkit.testing._sources import HandlerModules, Handlers, Paths, locate
 from opkit.testing._virtual_time import VirtualLoop, in_handler_thread, no_real_sleep
 from opkit.testing._webhooks import WebhookControls, WebhookTransport
 
@@ -52,6 +53,7 @@ class Harness(Records, abc.ABC):
         namespaces: Sequence[str],
         clients: Mapping[str, Any] | None,
         collect_garbage: bool,
+        crds: Paths,
         now: Callable[[], float],
     ) -> None:
         self.seed = seed
@@ -67,12 +69,14 @@ class Harness(Records, abc.ABC):
         self._task_errors: list[BaseException] = []
         self._raised: list[BaseException] = []
         self._closed = False
+        self._has_run = False
         self._remote_hosts: set[str] = set()
         """The addresses beyond loopback to which handlers have connected."""
         self._random = random.Random(seed)
         self._code = handlers if isinstance(handlers, HandlerModules) else HandlerModules.of(handlers)
         self._owns_code = True
         with self._releasing_on_error():
+            self._crds = locate(crds)
             store = ClusterStore(self._wall, self._random, collect_garbage=collect_garbage)
             self._plan = self._code.registry.compile(self._settings)
             self._code.redirect.takes_all = bool(self._plan.kopf_handlers)
@@ -82,7 +86,7 @@ class Harness(Records, abc.ABC):
 
                 self._kopf = KopfGlobals(self._running_process).replaced
             super().__init__(store, self._plan, Recorder(now))
-            define(store, self._plan, self._code.folders)
+            define(store, self._plan, self._crds, self._code.folders, named_resources(self._plan))
             self._guesses.define_missing()
             self._transport = WebhookTransport(self)
             if self._plan.has_webhooks:
@@ -117,6 +121,16 @@ class Harness(Records, abc.ABC):
     @abc.abstractmethod
     def _wake(self, process: Process, callback: Callable[[], None]) -> None:
         """Call a function in a process's event loop."""
+
+    @abc.abstractmethod
+    def _restart_all(self) -> None:
+        """Kill the operator's processes, and start new ones with new module globals."""
+
+    def _on_crd_replaced(self) -> None:
+        # kopf never notices a change of a resource's scope or subresources.
+        if self._has_run and self._running_process() is None:
+            self._recorder.note("restart", "a CRD has replaced the guessed one")
+            self._restart_all()
 
     def _finish(self, exchange: Exchange[Any]) -> None:
         if (process := self._running_process()) is None:
@@ -205,6 +219,7 @@ class Harness(Records, abc.ABC):
         Wrap a block in which handlers run: forbid `time.sleep`, and afterwards raise any error from outside handler
         calls.
         """
+        self._has_run = True
         with (
             no_real_sleep(*self._loops),
             explained(lambda: any(loop.is_calling for loop in self._loops), self._remote_hosts),

@@ -25,7 +25,7 @@ from opkit.testing._observations import Observations
 from opkit.testing._process import PERIODIC, RESYNCS, Process, copy_of
 from opkit.testing._recorder import KOPF
 from opkit.testing._references import Reference, ResourceName, UnknownResource
-from opkit.testing._sources import HandlerModules, Handlers
+from opkit.testing._sources import HandlerModules, Handlers, Paths
 from opkit.testing._virtual_time import VirtualLoop
 
 _BOOKMARK_INTERVAL = 60.0
@@ -47,6 +47,7 @@ class FakeEventInjector(Harness, Observations):
     - `clients`: substitutes for injected library clients, such as `{"kubernetes": mock}`. By default, they use the
       simulated cluster.
     - `collect_garbage`: whether objects are deleted with their owners and namespaces.
+    - `crds`: one or more files or directories with CRDs, such as a Helm chart. They win over those beside the handlers.
 
     ```python
     def test_creates_a_deployment(event_injector):
@@ -67,6 +68,7 @@ class FakeEventInjector(Harness, Observations):
         namespaces: Sequence[str] = (),
         clients: Mapping[str, Any] | None = None,
         collect_garbage: bool = True,
+        crds: Paths = None,
     ) -> None:
         self._gates = Gates()
         loop: VirtualLoop | None = None  # the clock is read during setup, before the loop exists
@@ -78,6 +80,7 @@ class FakeEventInjector(Harness, Observations):
             namespaces=namespaces,
             clients=clients,
             collect_garbage=collect_garbage,
+            crds=crds,
             now=lambda: 0.0 if loop is None else loop.time(),
         )
         self._loop = loop = self._new_loop(seed)
@@ -180,6 +183,9 @@ class FakeEventInjector(Harness, Observations):
                 process.stop()
             self._code.restart()
             self._process = self._new_process()
+
+    def _restart_all(self) -> None:
+        self.restart(kill=True)
 
     @recorded
     def drain(self) -> None:
@@ -420,6 +426,7 @@ class FakeEventInjector(Harness, Observations):
                 namespaces=self._namespaces,
                 clients=self._clients,
                 collect_garbage=self._collect_garbage,
+                crds=self._crds,
             )
             injector._owns_code = False
             return injector

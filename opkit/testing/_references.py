@@ -69,7 +69,7 @@ class NameResolver:
     def resource(self, name: ResourceName) -> Resource:
         """Return the resource for a name. Raises `UnknownResource`."""
         if isinstance(name, Resource):
-            return name
+            return self._guesses.current(name)
         served = self._store.resources()
         if served is not self._served:  # the CRDs have changed
             self._served = served
@@ -117,8 +117,8 @@ class NameResolver:
     def target(self, reference: Reference | type[Object]) -> Target:
         """Resolve an object reference. Raises `UnknownResource`, or `TypeError` for an invalid reference."""
         if isinstance(reference, Handle):
-            resource = self._as_served(reference.resource)
-            return Target(resource, reference.name, reference.namespace, reference.uid)
+            resource = self._as_served(self._guesses.current(reference.resource))
+            return Target(resource, reference.name, reference.namespace if resource.namespaced else None, reference.uid)
         if isinstance(reference, (str, type)) or not 2 <= len(reference) <= 3:
             raise TypeError(
                 'an object reference must be the handle that add() returned, ("plural", "name") or '

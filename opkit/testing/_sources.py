@@ -11,7 +11,7 @@ import os
 import re
 import sys
 import traceback
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
@@ -36,6 +36,7 @@ _KOPF_DECORATOR = re.compile(rb"@kopf\.")
 
 Source = str | Path | ModuleType
 Handlers = Source | Registry | Sequence[Source]
+Paths = str | os.PathLike[str] | Iterable[str | os.PathLike[str]] | None
 
 
 class HandlerModules:
@@ -180,11 +181,24 @@ class HandlerModules:
         return {**reached(roots), **self._load.modules}
 
 
+def locate(paths: Paths, beside: Sequence[Path] = ()) -> list[Path]:
+    """Return the `crds` argument of a test as absolute paths. A relative one is tried where a handler file would be."""
+    given = [paths] if isinstance(paths, str | os.PathLike) else list(paths or ())
+    if isinstance(paths, dict) or not all(isinstance(one, str | os.PathLike) for one in given):
+        raise TypeError("crds= takes the paths of files and directories; to install a CRD from a dict, use apply(...)")
+    folders = [*beside, *_folder_of_caller()] if given else []
+    return [_find(one, folders).absolute() for one in given]
+
+
+def _find(path: str | os.PathLike[str], folders: Sequence[Path]) -> Path:
+    return next((folder / path for folder in folders if (folder / path).exists()), Path(path))
+
+
 def _resolve_source(source: Source, folders: Sequence[Path]) -> Sequence[Path | str | ModuleType]:
     """Resolve the handlers argument of a test to a module, a list of files or a module name."""
     if isinstance(source, ModuleType):
         return [source]
-    path = next((folder / source for folder in folders if (folder / source).exists()), Path(source))
+    path = _find(source, folders)
     if path.exists() or not isinstance(source, str) or not all(part.isidentifier() for part in source.split(".")):
         return files_of([path])
     # Treat `handlers.py` as a missing file, not as the module `py` in a package.

@@ -11,6 +11,8 @@ Provide opkit's pytest fixtures and options. Everything else is imported only wh
     --opkit-faults              run event_injector tests again for each kill, failed request and delayed watch
     --opkit-replay ATTEMPT      repeat one of those attempts
     --opkit-rbac FILE           record their API requests, for `opkit generate --observed FILE`
+
+    opkit_crds = PATH ...       an ini option: CRD files and directories for all event_injector and replicas tests
 """
 
 from __future__ import annotations
@@ -70,6 +72,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         metavar="FILE",
         help="record the API requests of operators under test in FILE, from which `opkit generate --observed "
         "FILE` derives RBAC rules",
+    )
+    parser.addini(
+        "opkit_crds",
+        type="paths",
+        help="files and directories with the CRDs for the event_injector and replicas fixtures, relative to this file",
     )
 
 
@@ -201,11 +208,8 @@ def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., ReplicaGr
 
 @contextlib.contextmanager
 def _factory(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
-    """
-    Yield a factory of `kind` objects that looks for handler files in the test's directory and uses the test's random
-    seed.
-    """
-    from opkit.testing._sources import HandlerModules
+    """Yield a factory of `kind` objects that uses the test's directory and random seed, and `opkit_crds`."""
+    from opkit.testing._sources import HandlerModules, locate
 
     callspec = getattr(request.node, "callspec", None)
     seed = callspec.params.get(_SEED, 0) if callspec is not None else 0
@@ -214,6 +218,7 @@ def _factory(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator
 
     def make(handlers: Any, *args: Any, **options: Any) -> T:
         options.setdefault("seed", seed)
+        options["crds"] = [*locate(options.get("crds"), [request.path.parent]), *request.config.getini("opkit_crds")]
         one = kind(HandlerModules.of(handlers, beside=[request.path.parent]), *args, **options)
         made.append(one)
         shown.append(one)

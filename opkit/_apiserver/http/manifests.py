@@ -30,9 +30,16 @@ class ManifestError(OpkitError):
     """Report a manifest that can't be read or applied."""
 
 
-def load(paths: Iterable[str | Path]) -> list[Raw]:
-    """Return the objects in these files and directories, recursively, in apply order. Raises `ManifestError`."""
-    bodies = [body for path in paths for file in files_in(Path(path)) for body in _read(file)]
+def load(sources: Iterable[str | Path | Raw]) -> list[Raw]:
+    """
+    Return the objects in these files, directory trees and parsed documents, in apply order. Raises `ManifestError`.
+    """
+    bodies: list[Raw] = []
+    for source in sources:
+        if isinstance(source, dict):
+            bodies += _objects("the manifest", source)
+        else:
+            bodies += [body for file in files_in(Path(source)) for body in _read(file)]
     return sorted(bodies, key=_rank)
 
 

@@ -83,6 +83,14 @@ class Storage:
         self._notify(Commit(key, record, body, is_new))
         return record
 
+    def put(self, key: Key, body: Raw, stored_as: str) -> Record:
+        """Store an object under a new resourceVersion and notify watchers, but not the simulated controllers."""
+        self.version += 1
+        record = Record.of(body, self.version, stored_as)
+        previous = self._collections[key].get(record.namespace, record.name)
+        self._put(key, StoredChange("ADDED" if previous is None else "MODIFIED", record, previous))
+        return record
+
     def remove(self, key: Key, record: Record) -> Record:
         """Remove an object and return its final state."""
         # A deletion gets its own version, from which watches resume.

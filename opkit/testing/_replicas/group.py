@@ -42,7 +42,7 @@ from opkit.testing._references import endpoint_of
 from opkit.testing._replicas.leases import Lease
 from opkit.testing._replicas.network import Network, NetworkConnection, SimulatedApiServer, Timeline
 from opkit.testing._replicas.replica import Replica
-from opkit.testing._sources import HandlerModules, Handlers
+from opkit.testing._sources import HandlerModules, Handlers, Paths
 from opkit.testing._virtual_time import call_outside_running_loop
 from opkit.testing._webhooks import REFUSED
 
@@ -256,6 +256,7 @@ class ReplicaGroup(Harness):
         namespaces: Sequence[str] = (),
         clients: Mapping[str, Any] | None = None,
         collect_garbage: bool = True,
+        crds: Paths = None,
     ) -> None:
         self._timeline = timeline = Timeline()
         super().__init__(
@@ -266,6 +267,7 @@ class ReplicaGroup(Harness):
             namespaces=namespaces,
             clients=clients,
             collect_garbage=collect_garbage,
+            crds=crds,
             now=lambda: timeline.now,
         )
         self._webhook_calls = itertools.count()
@@ -315,6 +317,14 @@ class ReplicaGroup(Harness):
         for method in ("gain_lead", "lose_lead") if self._elects else ():
             setattr(process.operator, method, functools.partial(self._set_leadership_manually, replica, method))
         return process
+
+    def _restart_all(self) -> None:
+        running = [one for one in self._replicas if one.is_running]
+        for replica in running:
+            replica.kill()
+        self._code.restart()
+        for replica in running:
+            replica.restart()
 
     def _deliver(self, call: exchange.Call, reply: Callable[[exchange.Outcome], None]) -> None:
         """Send a webhook call over the network to the ready replicas in turn, as a Service does."""

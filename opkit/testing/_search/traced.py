@@ -124,6 +124,8 @@ class TracedInjector(FakeEventInjector):
             return None
         if method == "add":
             given = {**dict(zip(("resource", "name", "namespace"), args, strict=False)), **options}
+            if isinstance(given["resource"], Mapping):
+                return None
             target = self._target((given["resource"], given["name"], given.get("namespace", "default")))
         else:
             target = self._target(args[0] if args else options.get("ref") or options["pod"])

@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from opkit.testing._crds import permissive_crd
+
 pytest_plugins = ["pytester"]
 
 HANDLERS = """
@@ -348,3 +350,40 @@ def test_rbac_option_keeps_a_users_rules(session, pytester, text):
     (pytester.path / "role").write_text(text)
     assert session(TEST, "--opkit-rbac", "role", apart=True).ret == pytest.ExitCode.USAGE_ERROR
     assert (pytester.path / "role").read_text() == text
+
+
+def test_crds_of_the_ini_file_serve_all_tests_and_the_fault_search(session, pytester, monkeypatch):
+    crd = permissive_crd("webapps", "WebApp", "example.com")
+    crd["spec"]["scope"] = "Cluster"
+    pytester.makefile(".json", **{"my chart/deep/crds/web": json.dumps(crd)})
+    pytester.makeini('[pytest]\nopkit_crds = "my chart"')
+    monkeypatch.chdir(pytester.mkdir("elsewhere"))
+    test = """
+        def test_injector(event_injector):
+            op = event_injector("handlers.py")
+            assert op.add("webapps", "shop").namespace is None
+            op.settle()
+
+        def test_replicas(replicas):
+            assert replicas("handlers.py").add("webapps", "shop").namespace is None
+    """
+    session(test, "--opkit-faults", "..").assert_outcomes(passed=2)
+
+
+def test_the_fault_search_follows_a_crd_that_replaces_a_guess(session):
+    crd = permissive_crd("webapps", "WebApp", "example.com")
+    crd["spec"]["scope"] = "Cluster"
+    test = f"""
+        def test_it(event_injector):
+            op = event_injector("handlers.py")
+            old = op.add("webapps", "old")
+            op.settle()
+            op.add({crd!r})
+            op.add("webapps", "shop")
+            op.modify(old, {{"spec": {{"a": 1}}}})
+            op.settle()
+            assert "namespace" not in op.get(old)["metadata"]
+    """
+    result = session(test, "--opkit-faults")
+    result.assert_outcomes(passed=1)
+    result.stdout.re_match_lines([r".*attempts"])

@@ -179,5 +179,5 @@ def test_guessed_crd_serves_all_versions_that_controllers_use(event_injector):
 
 def test_version_missing_from_the_crd_file_raises(injector):
     """The injector does not add versions to a CRD that the user wrote."""
-    with pytest.raises(ManifestError, match=r"webs\.x\.io in the handlers' directory does not serve"):
+    with pytest.raises(ManifestError, match=r"webs\.x\.io does not serve webs.v1.x.io, .* in v3"):
         injector({"definition.yaml": DEFINITION.replace("name: v1", "name: v3")})

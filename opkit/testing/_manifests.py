@@ -1,0 +1,56 @@
+"""Read the manifests that a test passes to `apply` and `add`."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from opkit._apiserver.writes import payloads
+from opkit._core.api.body import Raw, serialize
+from opkit._core.crd.objects import as_json
+from opkit._core.files.crd_files import only_crds
+from opkit._core.files.reader import FileError
+
+Manifests: TypeAlias = "str | os.PathLike[str] | Mapping[str, Any] | Sequence[Manifests]"
+
+
+def read_manifests(sources: Iterable[Manifests]) -> list[Raw]:
+    """Return copies of the objects in these files, directories, dicts and lists, in apply order."""
+    from opkit._apiserver.http.manifests import load
+
+    return load(_flattened(sources))
+
+
+def _flattened(sources: Iterable[Manifests]) -> Iterator[Path | Raw]:
+    for source in sources:
+        if isinstance(source, str | os.PathLike):
+            yield from _from_path(Path(source))
+        elif isinstance(source, Mapping):
+            yield payloads.decode(serialize(as_json(source)))
+        elif isinstance(source, list | tuple):
+            yield from _flattened(source)
+        else:
+            raise TypeError(f"apply() takes paths, manifests as dicts, and lists of them, not {type(source).__name__}")
+
+
+def _from_path(path: Path) -> Iterator[Raw]:
+    """Yield the objects in a file or directory. A file that has only CRDs may be a Helm template."""
+    from opkit._apiserver.http.manifests import ManifestError, files_in, load
+
+    for file in files_in(path):
+        try:
+            yield from load([file])
+        except ManifestError as error:
+            found = []
+            with contextlib.suppress(OSError):
+                try:
+                    found = only_crds(file)
+                except FileError as reason:
+                    raise ManifestError(str(reason)) from None
+            if not found:
+                hint = "; to take only the CRDs from a directory, pass it as crds=" if file != path else ""
+                raise ManifestError(f"{error}{hint}") from None
+            yield from load(found)

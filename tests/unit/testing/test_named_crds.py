@@ -1,0 +1,158 @@
+"""Test `crds=`, with the layouts of Helm charts and kustomize directories."""
+
+import os
+
+import pytest
+
+import opkit
+from opkit._apiserver.http.manifests import ManifestError
+from opkit.testing import FakeEventInjector
+
+from .test_crds import DEFINITION, HANDLERS, size
+
+NAME = "metadata: {name: webs.x.io}\n"
+OTHER = DEFINITION.replace("default: 3", "default: 4")
+BETA = OTHER.replace("k8s.io/v1", "k8s.io/v1beta1")
+PATCH = DEFINITION.partition("  group:")[0] + "  conversion: {strategy: None}\n"
+
+CHART = (
+    "{{/*\nThe CRD.\n*/}}\n{{- if .Values.installCRDs -}}\n{{- $name := .Release.Name }}\n---"
+    + DEFINITION.replace(
+        NAME,
+        """metadata:
+  name: webs.x.io
+  labels: {{- include "web.labels" . | nindent 4 }}
+    version: "{{ .Chart.Version }}"
+    team: web
+  {{- with .Values.annotations }}
+  annotations:
+    {{- range $key, $value := . }}
+    {{ $key }}: {{ $value | quote }}
+    {{- end }}
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+""",
+    )
+    + """\
+                # {{ .Values.comment }}
+              text:
+                type: string
+                default: '{{ "{{" }} name }}'
+                description: Read by {{ .Release.Name }}.
+  conversion:
+    strategy: Webhook
+    webhook:
+      clientConfig:
+        {{- include "web.service" . | nindent 8 }}
+{{- end }}
+"""
+)
+DEPLOYMENT = "kind: Deployment\n# needs the CustomResourceDefinition\n{{- range .Values.x }}\na: {{ . }}\n{{- end }}\n"
+
+
+@pytest.fixture
+def project(tmp_path):
+    """Return a function that writes files into a project, and returns the path of its handlers."""
+
+    def write(files):
+        for name, text in {"src/handlers.py": HANDLERS, **files}.items():
+            (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / name).write_text(text)
+        return tmp_path / "src/handlers.py"
+
+    return write
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"crds/web.yaml": DEFINITION, "templates/app.yaml": DEPLOYMENT, "Chart.yaml": "name: web"},
+        {"templates/crd.yaml": CHART, "templates/app.yaml": DEPLOYMENT},
+        {"templates/all.yaml": f"{DEPLOYMENT}---\n{CHART}---\n{DEPLOYMENT}"},
+        {
+            "templates/crd.yaml": DEFINITION.replace(
+                NAME, "metadata: {name: webs.x.io, labels: {a: '{{ .Values.a }}'}}\n"
+            )
+        },
+        {"a/patch.yaml": PATCH, "b/beta.yaml": BETA, "c/d/web.yml": DEFINITION, "e/copy.yaml": DEFINITION},
+        {".old/web.yaml": OTHER, "a/web.yaml": OTHER, "web.yaml": DEFINITION},
+        {"web.yaml": DEFINITION + "              text: {type: string, default: '{{ .Values.a }}'}\n"},
+    ],
+    ids=["crds", "template", "shared file", "quoted label", "kustomize", "nearest", "braces of its own"],
+)
+def test_the_crd_in_a_directory_is_used(event_injector, project, tmp_path, files):
+    handlers = project({f"deploy/{name}": text for name, text in files.items()})
+    assert size(event_injector(handlers, crds=tmp_path / "deploy")) == 3
+
+
+def test_a_template_keeps_its_plain_labels_and_escaped_braces(event_injector, project, tmp_path):
+    op = event_injector(project({"templates/crd.yaml": CHART}), crds=tmp_path / "templates")
+    assert op.get("customresourcedefinitions", "webs.x.io")["metadata"]["labels"] == {"team": "web"}
+    assert op.get(op.add("webs", "a", spec={}))["spec"]["text"] == "{{ name }}"
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("group: x.io", "group: {{ .Values.group }}"),
+        ("group: x.io", 'group: "x.{{ $domain }}"'),
+        ("{type: integer, default: 3}", "{type: string, default: '{{ .Values.size }}'}"),
+        ("  scope: Namespaced", "{{- if .Values.a }}\n  scope: Namespaced\n{{- else }}\n  scope: Cluster\n{{- end }}"),
+        ("              size:", '              {{- include "more" . | nindent 14 }}\n              size:'),
+        (DEFINITION.partition(NAME)[2], '{{ include "spec" . }}\n'),
+    ],
+    ids=["value", "quoted name", "quoted default", "else", "included fields", "included spec"],
+)
+def test_a_template_that_needs_helm_is_reported(event_injector, project, tmp_path, old, new):
+    unrelated = DEFINITION.replace("x.io", "y.io")
+    handlers = project({"chart/templates/crd.yaml": DEFINITION.replace(old, new), "chart/crds/y.yaml": unrelated})
+    with pytest.raises(ManifestError, match=r"crd\.yaml.*`helm template"):
+        event_injector(handlers, crds=tmp_path / "chart")
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        (None, "no such file or directory"),
+        ("kind: Secret", "no CRD was found"),
+        (PATCH, "no complete CRD.*kustomize build"),
+        (BETA, "convert it to apiextensions.k8s.io/v1"),
+        (DEFINITION + "oops: [\n", r"web\.yaml:\d+: not YAML"),
+        (DEFINITION.replace("Namespaced", "Everywhere"), r"web\.yaml: the CRD webs\.x\.io was rejected"),
+        (DEFINITION.replace("name: v1", "name: v2"), "does not serve webs.v1.x.io"),
+    ],
+    ids=["missing", "no CRD", "patch", "v1beta1", "not YAML", "invalid", "other version"],
+)
+def test_an_unusable_path_is_reported(event_injector, project, tmp_path, text, message):
+    handlers = project({} if text is None else {"deploy/web.yaml": text})
+    with pytest.raises(ManifestError, match=message):
+        event_injector(handlers, crds=tmp_path / "deploy")
+
+
+def test_links_are_followed_without_loops(event_injector, project, tmp_path):
+    handlers = project({"shared/web.yaml": DEFINITION, "chart/Chart.yaml": "name: web", "a.yaml": OTHER})
+    for name, target in {"crds": "shared", "a": ".", "self": "chart", "x.yaml": "chart/x.yaml"}.items():
+        (tmp_path / "chart" / name).symlink_to(tmp_path / target)
+    (tmp_path / "shared/back").symlink_to(tmp_path / "chart")
+    os.mkfifo(tmp_path / "chart/pipe.yaml")
+    assert size(event_injector(handlers, crds=tmp_path / "chart")) == 3
+
+
+def test_the_first_named_crd_wins_and_a_different_one_is_logged(replicas, project, tmp_path, caplog):
+    handlers = project({"z.yaml": DEFINITION, "more/a.yaml": OTHER, "src/crd.yaml": OTHER})
+    assert size(replicas(handlers, n=1, crds=(str(tmp_path / "z.yaml"), tmp_path / "more"))) == 3
+    assert "a.yaml: it differs from the webs.x.io in" in caplog.text
+
+
+def test_a_relative_path_is_found_from_the_test_or_the_current_directory(project, tmp_path, monkeypatch):
+    handlers = project({"deploy/web.yaml": DEFINITION})
+    monkeypatch.chdir(tmp_path)
+    with FakeEventInjector(handlers, crds=["deploy", "../../../samples/webapp"]) as op:
+        monkeypatch.chdir("src")
+        assert size(op) == 3 and len(op.list("customresourcedefinitions")) == 2
+        op.check_converges()
+
+
+def test_a_dict_is_not_a_path(event_injector):
+    with pytest.raises(TypeError, match=r"use apply\("):
+        event_injector(opkit.Registry(), crds={"kind": "CustomResourceDefinition"})
