@@ -83,11 +83,11 @@ class ClusterEdits:
     @contextlib.contextmanager
     def _following_crds(self) -> Iterator[None]:
         """Call `_on_crd_replaced` after a `with` block that has replaced a guessed CRD."""
-        before = self._guesses.replacements
+        before = len(self._guesses.successors)
         try:
             yield
         finally:
-            if self._guesses.replacements != before:
+            if len(self._guesses.successors) != before:
                 self._on_crd_replaced()
 
     def _create(self, endpoint: Endpoint, raw: Raw, namespace: str | None) -> Record:

@@ -48,10 +48,8 @@ class PlaceholderCrds:
         self._plan = plan
         self._made: dict[Key, ResourceSelector] = {}
         """For each placeholder CRD, the resource name in the decorator that caused it to be created."""
-        self._successors: dict[Key, Key] = {}
+        self.successors: dict[Key, Key] = {}
         """The real CRD that has taken the place of each replaced placeholder."""
-        self.replacements = 0
-        """The number of real CRDs that have replaced a placeholder."""
         self._is_guessing = False
         store.on_new_crd = self._replace
 
@@ -73,7 +71,7 @@ class PlaceholderCrds:
 
     def current(self, resource: Resource) -> Resource:
         """Return a resource, or its successor if its CRD was a placeholder that has been replaced."""
-        key = self._successors.get(resource.kind_key)
+        key = self.successors.get(resource.kind_key)
         if key is None or (kind := self._store.kind_at(key)) is None or not kind.served_versions:
             return resource
         return (kind.endpoint(resource.version) or kind.preferred).resource()
@@ -100,11 +98,10 @@ class PlaceholderCrds:
         with store.webhooks.dispatcher.running(None):
             for guess in guesses:
                 del self._made[guess.key]
-                self._successors[guess.key] = real.key
+                self.successors[guess.key] = real.key
                 store.discard(crds_of(store), guess.qualified, None)
             result = write(store)
             store.overwrite(objects)
-        self.replacements += 1
         return result
 
     def _stands_for(self, guess: Kind, real: Kind) -> bool:

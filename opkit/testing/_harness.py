@@ -129,7 +129,7 @@ class Harness(Records, abc.ABC):
     def _on_crd_replaced(self) -> None:
         # kopf never notices a change of a resource's scope or subresources.
         if self._has_run and self._running_process() is None:
-            self._recorder.note("restart", "a CRD has replaced the guessed one")
+            self._recorder.note("CRD", "the guess is replaced, so the operator restarts")
             self._restart_all()
 
     def _finish(self, exchange: Exchange[Any]) -> None:

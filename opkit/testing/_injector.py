@@ -181,11 +181,16 @@ class FakeEventInjector(Harness, Observations):
                 process.kill()
             else:
                 process.stop()
-            self._code.restart()
-            self._process = self._new_process()
+            self._start_process()
 
     def _restart_all(self) -> None:
-        self.restart(kill=True)
+        with self._running() as process:
+            process.kill()
+            self._start_process()
+
+    def _start_process(self) -> None:
+        self._code.restart()
+        self._process = self._new_process()
 
     @recorded
     def drain(self) -> None:

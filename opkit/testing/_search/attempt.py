@@ -191,7 +191,9 @@ class AttemptInjector(TracedInjector):
         """Make a starting operator's cache as old as if the operator had been running before the test's changes."""
         if request.verb != "list" or request.resource.plural != self._faults.held:
             return None
-        if self.position != (0, 0) or request.resource.kind_key not in self._first_kinds:
+        # A CRD that the test has created has no history from before.
+        old_kinds = self._first_kinds.difference(self._guesses.successors.values())
+        if self.position != (0, 0) or request.resource.kind_key not in old_kinds:
             return None
 
         def list_at(version: int | None) -> Callable[[], None]:

@@ -370,14 +370,15 @@ def test_crds_of_the_ini_file_serve_all_tests_and_the_fault_search(session, pyte
     session(test, "--opkit-faults", "..").assert_outcomes(passed=2)
 
 
-def test_the_fault_search_follows_a_crd_that_replaces_a_guess(session):
+@pytest.mark.parametrize("step", ["pass", "op.settle()"])
+def test_the_fault_search_follows_a_crd_that_replaces_a_guess(session, step):
     crd = permissive_crd("webapps", "WebApp", "example.com")
     crd["spec"]["scope"] = "Cluster"
     test = f"""
         def test_it(event_injector):
             op = event_injector("handlers.py")
             old = op.add("webapps", "old")
-            op.settle()
+            {step}
             op.add({crd!r})
             op.add("webapps", "shop")
             op.modify(old, {{"spec": {{"a": 1}}}})
@@ -386,4 +387,4 @@ def test_the_fault_search_follows_a_crd_that_replaces_a_guess(session):
     """
     result = session(test, "--opkit-faults")
     result.assert_outcomes(passed=1)
-    result.stdout.re_match_lines([r".*attempts"])
+    result.stdout.re_match_lines([r"[1-9]\d* attempts? in 1 test: 0 failed"])
