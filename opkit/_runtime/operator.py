@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from opkit._core import kopf_version
 from opkit._core.api import namespace_patterns
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
@@ -289,6 +290,7 @@ class Operator:
             raise TypeError("pass either namespaces or clusterwide, not both")
         if isinstance(namespaces, str):
             raise TypeError(f"namespaces must be a collection of names, as in [{namespaces!r}]")
+        kopf_version.require_supported()
         self.settings = settings or Settings()
         self.plan: Plan = (registry or default_registry()).compile(self.settings)
         self._namespaces = frozenset(namespace_patterns.split(namespaces))

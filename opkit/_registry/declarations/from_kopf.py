@@ -7,6 +7,7 @@ import inspect
 import sys
 from typing import Any
 
+from opkit._core import kopf_version
 from opkit._registry.declarations.declarations import KopfDeclaration, SourceLocation
 
 
@@ -14,6 +15,7 @@ def kopf_declarations() -> list[KopfDeclaration]:
     """Return a declaration for each handler in kopf's default registry."""
     if (kopf := imported_kopf()) is None:
         return []
+    kopf_version.require_supported()
     from opkit._client.transport import kopf_adapter
 
     found = kopf_adapter.registered(kopf.get_default_registry())

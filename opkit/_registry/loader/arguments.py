@@ -10,12 +10,14 @@ from collections.abc import Iterable, Sequence
 from importlib.machinery import SourceFileLoader
 from pathlib import Path
 
+from opkit._core import kopf_version
 from opkit._registry.loader import kopf_handlers
 from opkit._registry.loader.errors import LoadError, as_load_error, no_handlers_error
 from opkit._registry.loader.isolation import Load
+from opkit._registry.loader.namesake import imports_namesake
 from opkit._registry.loader.source_files import default_handlers_file, file_of, files_of
 from opkit._registry.registry import Registry
-from opkit.errors import Problem
+from opkit.errors import Problem, StartupError
 
 # The modules from the previous `load` call. They must be dropped first, or importing them again would register nothing.
 _last: Load | None = None
@@ -64,10 +66,14 @@ def run(sources: Sequence[Path | str], load: Load) -> tuple[Registry, list[str]]
     `LoadError` is raised.
     """
     try:
+        _check_kopf()
         with load.alone(), Registry().as_default() as registry:
             before = dict(sys.modules)
             with kopf_handlers.collecting(registry):
-                names = [_run_file(one, load) if isinstance(one, Path) else _run_module(one, load) for one in sources]
+                names = [
+                    _run_file(one, load, sources) if isinstance(one, Path) else _run_module(one, load)
+                    for one in sources
+                ]
             load.add_imported_since(before, {declaration.place.file for declaration in registry.declarations})
     except BaseException:
         load.drop()
@@ -75,14 +81,21 @@ def run(sources: Sequence[Path | str], load: Load) -> tuple[Registry, list[str]]
     return registry, names
 
 
-def _run_file(file: Path, load: Load) -> str:
+def _check_kopf() -> None:
+    try:
+        kopf_version.require_supported()
+    except StartupError as error:
+        raise LoadError(Problem("", 0, str(error))) from None
+
+
+def _run_file(file: Path, load: Load, sources: Sequence[Path | str]) -> str:
     is_package = file.name == "__init__.py"
     stem, folder = (file.parent.name, file.parent.parent) if is_package else (file.stem, file.parent)
     for name, module in load.modules.items():
         if file_of(module) == str(file):
             return name  # already imported by another handler file
     with load.searching(folder), as_load_error(str(file)):
-        name = _free_name(stem, load)
+        name = _free_name(stem, load, is_reserved=not is_package and imports_namesake(file, sources))
         loader = SourceFileLoader(name, str(file))
         spec = importlib.util.spec_from_file_location(name, file, loader=loader)
         assert spec is not None  # `None` only without a loader
@@ -92,9 +105,9 @@ def _run_file(file: Path, load: Load) -> str:
     return name
 
 
-def _free_name(stem: str, load: Load) -> str:
-    """Return a module name for a file, with a numeric suffix if its stem is already taken."""
-    name, number = stem, 1
+def _free_name(stem: str, load: Load, *, is_reserved: bool) -> str:
+    """Return a module name for a file, with a numeric suffix if its stem is reserved or already taken."""
+    name, number = (f"{stem}_2", 2) if is_reserved else (stem, 1)
     while name in load.modules or name in sys.modules or name in sys.stdlib_module_names:
         number += 1
         name = f"{stem}_{number}"

@@ -46,10 +46,11 @@ def as_load_error(imported: str) -> Iterator[None]:
     except LoadError:
         raise
     except (Exception, SystemExit) as error:
-        raise LoadError(_problem(error, imported)) from error
+        raise LoadError(problem_of(error, imported)) from error
 
 
-def _problem(error: BaseException, imported: str) -> Problem:
+def problem_of(error: BaseException, imported: str) -> Problem:
+    """Describe an exception from the import of a file or module, at the innermost line of the user's code."""
     if isinstance(error, SyntaxError) and error.filename:
         message = _with_line(f"{type(error).__name__}: {error.msg}", error.text)
         return Problem(short_path(error.filename), error.lineno or 0, message)

@@ -59,8 +59,13 @@ def file_of(module: object) -> str | None:
 
 def source_of(module: object) -> ast.Module:
     """Parse a module's source. Returns an empty tree if the source is unavailable. The tree is shared."""
+    return parsed(Path(file_of(module) or os.devnull))
+
+
+def parsed(file: Path) -> ast.Module:
+    """Parse a Python file. Returns an empty tree if it is missing or invalid. The tree is shared."""
     try:
-        return _parse(Path(file_of(module) or os.devnull).read_bytes())
+        return _parse(file.read_bytes())
     except (OSError, SyntaxError, ValueError):
         return ast.Module([], [])
 

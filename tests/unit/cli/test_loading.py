@@ -1,5 +1,6 @@
 """Test loading handlers from files, folders and modules."""
 
+import pickle
 import sys
 
 import pytest
@@ -201,3 +202,46 @@ def test_relative_import_in_a_file_suggests_the_module_option(opkit_command, wri
     write(shop__handlers="from .models import Shop", shop__models="Shop = 1")
     result = opkit_command("check", "shop/handlers.py")
     assert result.exit_code == 1 and "name it with -m, as in `-m package.handlers`" in result.stdout + result.stderr
+
+
+PACKAGE = {"shop/__init__.py": "TAX = 1", "shop/prices.py": "from shop import TAX\nAPPLE = 3 + TAX"}
+
+
+@pytest.mark.rule("10.10")
+@pytest.mark.parametrize(
+    "price",
+    [
+        "from shop import prices\nprice = lambda: prices.APPLE",
+        "def price():\n    import shop.prices\n    return shop.prices.APPLE",
+        "from lib.till import APPLE\nprice = lambda: APPLE",
+        "import importlib\nprice = lambda: importlib.import_module('shop.prices').APPLE",
+    ],
+    ids=["direct", "lazy", "indirect", "dynamic"],
+)
+def test_file_can_import_the_package_of_the_same_name(write, price):
+    write(PACKAGE, shop=f"{price}\n{APPLES}", lib__till="from shop.prices import APPLE")
+    for _ in range(2):
+        (declaration,) = load(["shop.py"]).declarations
+        assert declaration.function.__globals__["price"]() == 4
+        assert pickle.loads(pickle.dumps(declaration.function)) is declaration.function
+
+
+def test_another_file_can_import_the_package_of_the_same_name(write):
+    write(PACKAGE, shop=APPLES, other="from shop import prices\n" + PEARS)
+    assert loaded(["shop.py", "other.py"]) == ["apples", "pears"]
+
+
+@pytest.mark.rule("10.10")
+def test_file_keeps_its_name_beside_a_package_that_is_not_imported(write):
+    write(PACKAGE, shop=APPLES)
+    assert load(["shop.py"]).declarations[0].function.__module__ == "shop"
+
+
+def test_injector_loads_and_restarts_a_file_that_imports_its_namesake(write, folder, event_injector):
+    handlers = "@opkit.reconcile('example.com', 'v1', 'fruits')\ndef price(patch): patch.status['price'] = prices.APPLE"
+    write(PACKAGE, shop=f"import opkit\nfrom shop import prices\n{handlers}")
+    op = event_injector(folder / "shop.py")
+    op.restart()
+    fruit = op.add("fruits", "apple")
+    op.settle()
+    assert op.get(fruit)["status"]["price"] == 4
