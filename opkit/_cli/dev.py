@@ -21,6 +21,7 @@ import click
 
 from opkit._cli.connection_options import chosen_cluster, embedded_environment
 from opkit._cli.failure import report_errors
+from opkit._cli.kopf_variables import KopfVariables
 from opkit._cli.manifests.workload import PAGE_PORT
 from opkit._cli.output import echo
 from opkit._cli.reload.reloader import Reloader
@@ -90,6 +91,10 @@ class _Dev(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[__name__] = [one for one in args if one not in _DEV_OPTIONS]
         return super().parse_args(ctx, args)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        KopfVariables(ctx)  # for the modules to watch; the child processes report the variables
+        return super().invoke(ctx)
 
 
 @click.pass_context

@@ -19,6 +19,7 @@ import click
 from opkit._cli.connection_options import chosen_cluster, embedded_environment
 from opkit._cli.endpoints import EndpointOptions, OperatorRoutes, endpoint_options, open_listeners
 from opkit._cli.failure import report_errors
+from opkit._cli.kopf_variables import ELECTION, KopfVariables
 from opkit._cli.logs import LogFormat, configure, show_kopf_logs, use_log_lock
 from opkit._cli.namespaces import namespace_list
 from opkit._cli.queue_options import QueueOptions, queue_options
@@ -109,15 +110,12 @@ def kopf_options(function: Callable[..., Any]) -> Callable[..., Any]:
     """Add hidden options that reject kopf's `run` flags and name their replacements."""
     options = (
         click.option("--dev", is_flag=True, hidden=True, expose_value=False, callback=_rejecting("use `opkit dev`")),
-        click.option("-P", "--peering", hidden=True, expose_value=False, callback=_rejecting(_ELECTION)),
-        click.option("-p", "--priority", hidden=True, expose_value=False, callback=_rejecting(_ELECTION)),
+        click.option("-P", "--peering", hidden=True, expose_value=False, callback=_rejecting(ELECTION)),
+        click.option("-p", "--priority", hidden=True, expose_value=False, callback=_rejecting(ELECTION)),
     )
     for option in options:
         function = option(function)
     return function
-
-
-_ELECTION = "for several replicas, use --leader-election single --lease NAME"
 
 
 def _rejecting(instead: str) -> Callable[[click.Context, click.Parameter, Any], None]:
@@ -186,11 +184,15 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 class _Run(click.Command):
-    """Keep the raw arguments, so that `--until-idle` can print the command that keeps the operator running."""
+    """Apply kopf's variables, and keep the raw arguments, from which `--until-idle` prints a command."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[__name__] = list(args)
         return super().parse_args(ctx, args)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        ctx.meta[KopfVariables.__name__] = KopfVariables(ctx)
+        return super().invoke(ctx)
 
 
 @click.command(cls=_Run)
@@ -332,6 +334,9 @@ def run(
         give_up=exit_for_handover,
         whereabouts=worker.pod_identity if worker is not None else PodIdentity.here(port=endpoints.port("--trigger")),
     )
+    if worker is None or worker.number == 1:
+        variables: KopfVariables = click.get_current_context().meta[KopfVariables.__name__]
+        variables.report(has_kopf_handlers=bool(operator.plan.kopf_handlers))
     if embedded and os.environ.get("KUBECONFIG") != kubeconfig:
         logger.warning(
             "A handler module changed KUBECONFIG, so clients that it creates may connect to another cluster; "
