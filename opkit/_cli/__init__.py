@@ -17,7 +17,9 @@ from typing import Any
 
 import click
 
-from opkit._cli.output import echo
+from opkit._cli.output import WHOLE_PROCESS, echo
+from opkit._core import kopf_version
+from opkit.errors import StartupError
 
 _COMMANDS = {
     "init": "Create a new operator project.",
@@ -35,6 +37,9 @@ _COMMANDS = {
     "adopt-from-kopf": "Remove kopf's finalizer and annotations from objects.",
     "version": "Show the versions of opkit, kopf and Python.",
 }
+
+# The commands that import kopf, or start a process that does. `check` reports a wrong kopf among its results.
+_NEED_KOPF = ("init", "run", "dev", "lease", "generate", "rbac-check", "adopt-from-kopf")
 
 
 def collect_rarely() -> None:
@@ -70,6 +75,11 @@ class _Commands(click.Group):
             similar = difflib.get_close_matches(args[0], _COMMANDS, n=1)
             hint = f"Did you mean {similar[0]!r}?" if similar else "Run `opkit --help` to list the commands."
             ctx.fail(f"No such command {args[0]!r}. {hint}")
+        if args[0] in _NEED_KOPF and not ctx.resilient_parsing:
+            try:
+                kopf_version.require_supported()
+            except StartupError as error:
+                raise click.ClickException(str(error)) from None
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -84,6 +94,8 @@ class _Commands(click.Group):
         standalone_mode: bool = True,
         **extra: Any,
     ) -> Any:
+        if args is None and standalone_mode:
+            extra.setdefault("obj", WHOLE_PROCESS)
         run = functools.partial(super().main, args, prog_name, complete_var, standalone_mode=False, **extra)
         if not standalone_mode:
             return run()

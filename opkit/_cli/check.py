@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 from typing import Any
 
 import click
 
 from opkit._cli.failure import report_errors, with_relative_paths
-from opkit._cli.install_options import known_kinds
+from opkit._cli.install_options import crds_option, known_kinds
+from opkit._cli.loading import load_offline
 from opkit._cli.manifests import never_called
 from opkit._cli.manifests.image import BuildContext
 from opkit._cli.output import echo
-from opkit._registry.loader import LoadError, checked_plan, load
+from opkit._registry.loader import LoadError, checked_plan
 from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path
@@ -24,6 +26,7 @@ from opkit.errors import Problem, RegistrationError
 @click.command()
 @click.argument("paths", nargs=-1)
 @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
+@crds_option
 @click.option(
     "--format",
     "form",
@@ -33,7 +36,7 @@ from opkit.errors import Problem, RegistrationError
     help="The output format.",
 )
 @click.option("-d", "--debug", is_flag=True, help="Show tracebacks.")
-def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bool) -> int:
+def check(paths: tuple[str, ...], modules: tuple[str, ...], crds: tuple[Path, ...], form: str, debug: bool) -> int:
     """
     Validate the handlers in PATHS (default: handlers.py) without a cluster.
 
@@ -45,7 +48,7 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bo
     """
     with report_errors(debug=debug):
         try:
-            plan = checked_plan(load(paths, modules))
+            plan = checked_plan(load_offline(paths, modules))
         except RegistrationError as error:
             return _print_problems([with_relative_paths(problem) for problem in error.problems], form)
         except LoadError as error:
@@ -53,7 +56,7 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bo
                 return _print_problems([error.problem], form)
             raise
         source = BuildContext.of(paths or (() if modules else (str(default_handlers_file()),)), modules)
-        kinds = known_kinds(plan, source)
+        kinds = known_kinds(plan, source, crds)
     notes = [*never_called.notes(plan, kinds), *_namespace_notes(plan), *_kopf_notes(plan)]
     if form == "json":
         echo(json.dumps({"plan": plan.as_dict(), "problems": [], "notes": notes}, indent=2))

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
 import click
 
+from opkit._cli.environment import changed_environment
 from opkit._client.auth import kubeconfig as files
 from opkit.errors import CredentialsError
 
@@ -33,7 +33,7 @@ def chosen_cluster(kubeconfig: str | None, context: str | None) -> Iterator[None
     with contextlib.ExitStack() as stack:
         if kubeconfig is not None:
             # Use an absolute path, because a subprocess may have another working directory.
-            stack.enter_context(_environment(KUBECONFIG=str(Path(kubeconfig).expanduser().absolute())))
+            stack.enter_context(changed_environment(KUBECONFIG=str(Path(kubeconfig).expanduser().absolute())))
         try:
             files.check(path=kubeconfig, context=context)
         except CredentialsError as error:
@@ -47,23 +47,4 @@ def embedded_environment(kubeconfig: Path) -> contextlib.AbstractContextManager[
 
     The in-cluster variables are unset, so that client libraries and subprocesses in a pod can't reach the real cluster.
     """
-    return _environment(KUBECONFIG=str(kubeconfig), KUBERNETES_SERVICE_HOST=None, KUBERNETES_SERVICE_PORT=None)
-
-
-@contextlib.contextmanager
-def _environment(**variables: str | None) -> Iterator[None]:
-    """Set environment variables for the duration of the block. A value of `None` unsets the variable."""
-
-    def update(values: dict[str, str | None]) -> None:
-        for name, value in values.items():
-            if value is None:
-                os.environ.pop(name, None)
-            else:
-                os.environ[name] = value
-
-    before = {name: os.environ.get(name) for name in variables}
-    update(variables)
-    try:
-        yield
-    finally:
-        update(before)
+    return changed_environment(KUBECONFIG=str(kubeconfig), KUBERNETES_SERVICE_HOST=None, KUBERNETES_SERVICE_PORT=None)

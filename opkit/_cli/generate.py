@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -12,15 +12,18 @@ import click
 
 from opkit._cli.failure import Failure
 from opkit._cli.install_options import installation_options, known_kinds, opkit_source_option
+from opkit._cli.loading import load_offline
 from opkit._cli.manifests import escalation, folder, kopf_needs, never_called, webhook_changes, webhook_notes
-from opkit._cli.manifests.image import BuildContext, Image, missing_extra_notes
+from opkit._cli.manifests import observed as from_record
+from opkit._cli.manifests.image import BuildContext, Image, kopf_pin_notes, missing_extra_notes
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds
 from opkit._cli.manifests.manifests import Manifests, Part
 from opkit._cli.manifests.opkit_source import OpkitSource
-from opkit._cli.manifests.rules import missing_rule_messages, rules_for, scope_warnings
+from opkit._cli.manifests.rules import missing_rule_messages, plural_warnings, rules_for, scope_warnings
 from opkit._cli.manifests.serialization import as_json, as_yaml
 from opkit._cli.manifests.usage import Usage
+from opkit._cli.output import write
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._registry.plan.plan import Plan
 
@@ -44,7 +47,7 @@ def _with_part_argument(function: Callable[..., Any]) -> Callable[..., Any]:
 @click.command()
 @click.argument("paths", nargs=-1, metavar=f"[{'|'.join(Part)}] [PATHS]...")
 @_with_part_argument
-@installation_options
+@installation_options(load_offline)
 @click.option("--image", help="The operator's container image.  [default: the operator's name]")
 @click.option("--metrics-tls", metavar="DIR", help="Serve metrics over HTTPS, with a certificate mounted at this path.")
 @click.option("--out", metavar="DIR", help="The output directory, or - for standard output (the default).")
@@ -60,7 +63,8 @@ def _with_part_argument(function: Callable[..., Any]) -> Callable[..., Any]:
 @click.option(
     "--observed",
     metavar="FILE",
-    help="Restrict the RBAC rules to the API requests that `pytest --opkit-rbac FILE` recorded.",
+    help="Restrict the RBAC rules to the API requests that `pytest --opkit-rbac FILE` recorded. With kopf handlers, "
+    "also grant those that are not declared.",
 )
 @click.option("--monitoring", "monitored", is_flag=True, help="Include the ServiceMonitor and the PrometheusRule.")
 @click.option("--no-create-namespace", is_flag=True, help="Omit the Namespace, because it already exists.")
@@ -75,6 +79,7 @@ def generate(
     plan: Plan,
     source: BuildContext,
     installation: Installation,
+    crds: tuple[Path, ...],
     part: Part,
     out: str | None,
     check: bool,
@@ -97,6 +102,9 @@ def generate(
         raise click.UsageError(
             "--check compares the manifests in --out; it does not apply to the Dockerfile or to standard output"
         )
+    if part in (Part.DOCKERFILE, Part.ALL):
+        is_replaced = force and not check and out != "-" and (part is Part.DOCKERFILE or out is not None)
+        _print_lines(kopf_pin_notes(source, None if is_replaced else source.folder / "Dockerfile"))
     if part is Part.DOCKERFILE:
         _make_image(source, Image(source, plan, installation, opkit_source), out, force=force)
         _print_lines(missing_extra_notes(source, installation))
@@ -107,20 +115,25 @@ def generate(
             "pass --ignore-kopf-handlers to deploy only opkit's handlers"
         )
     usage = Usage.read(observed) if observed is not None else None
-    kinds = known_kinds(plan, source)
+    kinds = known_kinds(plan, source, crds)
     _print_lines(never_called.notes(plan, kinds))
     rules = rules_for(plan, installation, usage, kinds)
+    recorded = {}
+    if usage is not None and plan.kopf_handlers:
+        recorded = from_record.recorded_rules(plan, installation, kinds, usage, rules)
+        rules = from_record.merged(installation, rules, recorded)
     if part in (Part.RBAC, Part.ALL):
+        _print_lines(from_record.notes(recorded))
         _print_lines(scope_warnings(kinds, installation))
-        _print_lines(kopf_needs.notes(plan, kinds, installation))
-        _print_lines(escalation.notes(plan, kinds, rules))
+        _print_lines(kopf_needs.notes(plan, kinds, installation, is_observed=usage is not None))
+        _print_lines(escalation.notes(plan, kinds, rules, recorded))
     is_missing = False
-    if usage is not None:
+    if usage is not None and not plan.kopf_handlers:
         # The rule for the certificate's Secret must not hide that a handler reads other Secrets.
         of_handlers = rules_for(plan, dataclasses.replace(installation, webhook_certs=None), usage, kinds)
         is_missing = _print_lines(missing_rule_messages(usage, of_handlers))
     manifests = Manifests(plan, installation, rules, kinds)
-    _print_lines(_plural_warnings(manifests))
+    _print_lines(plural_warnings(kinds))
     is_printed = not check and out in (None, "-")
     _print_webhook_notes(plan, kinds, installation, manifests, part, None if is_printed else Path(out or _FOLDER))
     if is_printed:
@@ -155,7 +168,7 @@ def generate(
     _print_lines(folder.write(target, files, part=part), err=False)
     if image is not None:
         if opkit_source is not None and not force and (source.folder / "Dockerfile").exists():
-            click.echo("--opkit-source has no effect on the existing Dockerfile; --force replaces it", err=True)
+            write("--opkit-source has no effect on the existing Dockerfile; --force replaces it", err=True)
         _write_image(source, image, source.folder, force=force)
         _print_lines(missing_extra_notes(source, installation))
     return 0
@@ -190,21 +203,11 @@ def _check_wheel(source: BuildContext, image: Image, target: Path | None, *, for
         _refuse_to_replace(image.opkit.foreign_files(source.folder))
 
 
-def _plural_warnings(manifests: Manifests) -> Iterator[str]:
-    """Yield a warning for each unknown resource whose name does not look like a plural."""
-    for kind in manifests.undefined:
-        if not kind.is_known and not kind.plural.endswith("s"):
-            yield (
-                f"{kind} is assumed to be a plural resource name; if it is not, use the plural in the "
-                "handler, because RBAC rules require it"
-            )
-
-
 def _print_lines(lines: Iterable[str], *, err: bool = True) -> bool:
     """Print the lines, and return whether there were any."""
     found = False
     for line in lines:
-        click.echo(line, err=err)
+        write(line, err=err)
         found = True
     return found
 
@@ -212,17 +215,17 @@ def _print_lines(lines: Iterable[str], *, err: bool = True) -> bool:
 def _print(manifests: Manifests, part: Part, form: str, *, monitored: bool) -> None:
     objects = manifests.in_order(part, monitored=monitored)
     if form == "json":
-        click.echo(as_json(objects), nl=False)
+        write(as_json(objects), nl=False)
         return
     comment = manifests.comment() if part in (Part.CRD, Part.ALL) else ""
-    click.echo(comment + as_yaml(objects), nl=False)
+    write(comment + as_yaml(objects), nl=False)
 
 
 def _make_image(source: BuildContext, image: Image, out: str | None, *, force: bool) -> None:
     target = Path(out) if out else source.folder
     _check_wheel(source, image, None if out == "-" else target, force=force)
     if out == "-":
-        click.echo(image.files()["Dockerfile"], nl=False)
+        write(image.files()["Dockerfile"], nl=False)
         _vendor(source, image, force=force, err=True)
     elif (target / "Dockerfile").exists() and not force:
         raise Failure(f"{target / 'Dockerfile'} already exists; pass --force to replace it")
@@ -250,8 +253,6 @@ def _vendor(source: BuildContext, image: Image, *, force: bool, err: bool) -> No
             "make the directory writable, or pass a URL with --opkit-source"
         ) from error
     if written is not None:
-        click.echo(f"wrote {written}", err=err)
+        write(f"wrote {written}", err=err)
     if image.hides_wheel():
-        click.echo(
-            f".dockerignore excludes opkit's wheel from the image build; add the line !{image.opkit.wheel}", err=True
-        )
+        write(f".dockerignore excludes opkit's wheel from the image build; add the line !{image.opkit.wheel}", err=True)

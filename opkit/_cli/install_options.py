@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 import click
 
-from opkit._cli.failure import report_errors
+from opkit._cli.failure import UsageFailure, report_errors
 from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.kinds import Kinds, kinds_in_files
@@ -23,10 +23,13 @@ from opkit._cli.namespaces import namespace_list
 from opkit._core.api.names import DNS_LABEL, bounded
 from opkit._core.config.operator_name import lease_name
 from opkit._core.config.settings import LeaderElectionMode, Settings
-from opkit._registry.loader import checked_plan, load
+from opkit._core.files import reader
+from opkit._core.files.crd_files import find_crds, named_crds
+from opkit._registry.loader import checked_plan
 from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import singular_of
+from opkit._registry.registry import Registry
 
 _MODES = [LeaderElectionMode.NONE.value, LeaderElectionMode.SINGLE.value, LeaderElectionMode.SCOPED.value]
 
@@ -35,14 +38,29 @@ _NAME = bounded(DNS_LABEL, 63)
 _IGNORE_KOPF = "--ignore-kopf-handlers"
 
 
-def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """
-    Add the options that describe how the operator is deployed, and load its handlers.
+Load = Callable[[Sequence[str], Sequence[str]], Registry]
 
-    The command receives the results as `plan`, `source` and `installation`.
-    """
+crds_option = click.option(
+    "--crds",
+    metavar="PATH",
+    multiple=True,
+    type=click.Path(path_type=Path),
+    help="A file or directory with CRDs that the handlers use, to look up their names and scopes. May be repeated.",
+)
 
+
+def installation_options(load: Load) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    """
+    Return a decorator that adds the options that describe how the operator is deployed, and loads its handlers.
+
+    The command receives the results as `plan`, `source` and `installation`, and the paths of `--crds` as `crds`.
+    """
+    return functools.partial(_with_installation, load)
+
+
+def _with_installation(load: Load, function: Callable[..., Any]) -> Callable[..., Any]:
     @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
+    @crds_option
     @click.option("--name", help="The operator's name in the cluster.  [default: the resource name plus -operator]")
     @click.option(
         "--namespace", metavar="NS", help="The namespace that the operator runs in.  [default: its name plus -system]"
@@ -150,12 +168,17 @@ def opkit_source_option(function: Callable[..., Any]) -> Callable[..., Any]:
     )(function)
 
 
-def known_kinds(plan: Plan, source: BuildContext) -> Kinds:
-    """Return a lookup of the resources that are built in, declared as classes, or in CRD files beside the handlers."""
+def known_kinds(plan: Plan, source: BuildContext, crds: Sequence[Path]) -> Kinds:
+    """Return a lookup of the resources that are built in, declared as classes, in `crds`, or beside the handlers."""
     files = [*(handler.file for handler in plan.handlers()), *(handler.file for handler in plan.kopf_handlers)]
     own = (Path(file).absolute().parent for file in files)
     folders = [*sorted({folder for folder in own if folder.is_relative_to(source.folder)}), source.folder]
-    return Kinds(plan.definitions, kinds_in_files(folders, functools.partial(click.echo, err=True)))
+    warn = functools.cache(functools.partial(click.echo, err=True))  # a named file may also be beside the handlers
+    try:
+        named = list(named_crds(crds, warn))
+    except reader.FileError as error:
+        raise UsageFailure(f"--crds {error}") from error
+    return Kinds(plan.definitions, kinds_in_files([*named, *find_crds(folders, warn)], warn))
 
 
 def _default_name(plan: Plan) -> str:

@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 
 import click
 
 from opkit._cli.connection_options import chosen_cluster
 from opkit._cli.install_options import installation_options, known_kinds
+from opkit._cli.loading import load_online
 from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.rules import RoleScope, Rule, rules_for, scope_warnings
+from opkit._cli.manifests.rules import RoleScope, Rule, plural_warnings, rules_for, scope_warnings
 from opkit._cli.output import echo
 from opkit._client.access_review import is_allowed
 from opkit._client.remote import RemoteCluster
@@ -24,11 +26,16 @@ _AT_ONCE = 8
 
 @click.command("rbac-check")
 @click.argument("paths", nargs=-1)
-@installation_options
+@installation_options(load_online)
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
 def rbac_check(
-    plan: Plan, source: BuildContext, installation: Installation, kubeconfig: str | None, context: str | None
+    plan: Plan,
+    source: BuildContext,
+    installation: Installation,
+    crds: tuple[Path, ...],
+    kubeconfig: str | None,
+    context: str | None,
 ) -> int:
     """
     List the RBAC permissions that the handlers in PATHS need and the current credentials lack.
@@ -37,9 +44,9 @@ def rbac_check(
 
     Example: opkit rbac-check handlers.py -n shop
     """
-    kinds = known_kinds(plan, source)
+    kinds = known_kinds(plan, source, crds)
     rules = rules_for(plan, installation, kinds=kinds)
-    for warning in scope_warnings(kinds, installation):
+    for warning in (*scope_warnings(kinds, installation), *plural_warnings(kinds)):
         echo(warning, err=True)
     with chosen_cluster(kubeconfig, context):
         missing = asyncio.run(_missing_permissions(rules, kubeconfig, context))

@@ -7,9 +7,11 @@ import platform
 
 import click
 
+from opkit._core import kopf_version
+
 
 @click.command()
 def version() -> None:
     """Show the versions of opkit, kopf and Python."""
-    ours, kopf = (importlib.metadata.version(name) for name in ("opkit-k8s", "kopf"))
+    ours, kopf = importlib.metadata.version("opkit-k8s"), kopf_version.installed() or "not installed"
     click.echo(f"opkit {ours} (kopf {kopf}, Python {platform.python_version()})")

@@ -1,7 +1,9 @@
 """Follow generated Dockerfiles in clean virtual environments. Dependencies come from pip's package index."""
 
+import hashlib
 import json
 import os
+import re
 import shutil
 import stat
 import subprocess
@@ -77,6 +79,32 @@ def test_image_of_an_existing_project_uses_the_vendored_wheel(tmp_path, capfd, f
         (project / name).write_text(text)
     opkit(project, "generate", "dockerfile")
     assert check_image(project, tmp_path / "image", capfd, MINIMAL / "manifests").endswith(wheel_name())
+
+
+OLD_KOPF = "kopf==1.37.2"
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"requirements.txt": OLD_KOPF},
+        {"pyproject.toml": f'[project]\nname = "a"\nversion = "1"\ndependencies = ["{OLD_KOPF}"]\n'},
+        {"requirements.txt": f"{OLD_KOPF} --hash=sha256:HASH"},
+    ],
+    ids=["requirements", "pyproject", "hashes"],
+)
+def test_an_old_kopf_pin_fails_the_build(tmp_path, capfd, files):
+    project = tmp_path / "project"
+    project.mkdir()
+    for name, text in {**files, "handlers.py": (MINIMAL / "handlers.py").read_text()}.items():
+        if "HASH" in text:
+            run(tmp_path, sys.executable, "-m", "pip", "download", "--no-deps", OLD_KOPF)
+            text = text.replace("HASH", hashlib.sha256(next(tmp_path.glob("kopf-*")).read_bytes()).hexdigest())
+        (project / name).write_text(text)
+    opkit(project, "generate", "dockerfile")
+    with pytest.raises(subprocess.CalledProcessError):
+        build(project, tmp_path / "image")
+    assert re.search(r"opkit-k8s\S* \S+ (depends on|has requirement) kopf", capfd.readouterr().out)
 
 
 def test_image_installs_opkit_from_a_git_url(tmp_path, capfd):

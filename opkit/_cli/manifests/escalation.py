@@ -22,12 +22,15 @@ _NEEDS = {
 }
 
 
-def notes(plan: Plan, kinds: Kinds, rules: Mapping[RoleScope, Iterable[Rule]]) -> Iterator[str]:
+def notes(
+    plan: Plan, kinds: Kinds, rules: Mapping[RoleScope, Iterable[Rule]], recorded: Mapping[RoleScope, Iterable[Rule]]
+) -> Iterator[str]:
     """Yield a line for each kind of role or binding that the handlers write without the verb that it may need."""
     owned = [kinds.find(one) for resource in plan.resources for each in resource.controllers for one in each.owns]
     # A reconciled role also has a rule for patches, but these usually change only its finalizers.
     declared = {(one.group, one.plural) for one in owned}
     declared |= {(one.group, one.resource) for one in plan.permissions if _WRITES.intersection(one.verbs)}
+    declared |= {(one.group, one.resource) for found in recorded.values() for one in found if _WRITES & {*one.verbs}}
     granted = {
         (rule.resource, verb)
         for rule in itertools.chain.from_iterable(rules.values())

@@ -17,7 +17,18 @@ from pathlib import Path
 
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.opkit_source import OpkitSource
+from opkit._cli.manifests.requirements import (
+    DEPENDENCY_FILES,
+    LOCK,
+    PROJECT,
+    PYTHON,
+    REQUIREMENTS,
+    dependency_file,
+    has_hashes,
+    kopf_conflict,
+)
 from opkit._cli.manifests.wheel import DISTRIBUTION
+from opkit._core import kopf_version
 from opkit._core.files import reader
 from opkit._registry.plan.plan import Plan
 from opkit.errors import OpkitError
@@ -28,7 +39,7 @@ _HOME = "/app"
 _DOCKERFILE = """\
 # Created by opkit generate. You can edit this file; only --force overwrites it.
 # Build it in this directory: docker build -t IMAGE .
-ARG PYTHON=python:3.13-slim
+ARG PYTHON=python:{python}-slim
 
 FROM ${{PYTHON}} AS build
 WORKDIR {home}
@@ -58,9 +69,6 @@ _IGNORED = """\
 
 _PIP = ("/venv/bin/pip", "install", "--no-cache-dir")
 _GIT = "command -v git || (apt-get update && apt-get install -y --no-install-recommends git openssh-client)"
-
-# The first one that exists is used.
-_LOCK, _REQUIREMENTS, _PROJECT = _DEPENDENCY_FILES = ("uv.lock", "requirements.txt", "pyproject.toml")
 
 # A source of opkit that an image build can reach: a URL, or a file inside the project.
 _NAME = r"(?<![\w.-])opkit[-_.]k8s"
@@ -104,10 +112,10 @@ class Image:
         """Read the project's dependencies. `opkit` is the `--opkit-source` value, if given. Raises `OpkitError`."""
         self._source = source
         self._extras = _extras(plan, installation)
-        self._file = next((name for name in _DEPENDENCY_FILES if (source.folder / name).is_file()), None)
+        self._file = file.name if (file := dependency_file(source.folder)) else None
         self._dependencies = _without_comments(source.folder / self._file) if self._file else ""
-        self._locked = _LOCKED.search(self._dependencies) if self._file == _LOCK else None
-        if self._file == _LOCK:
+        self._locked = _LOCKED.search(self._dependencies) if self._file == LOCK else None
+        if self._file == LOCK:
             is_listed = bool(self._locked and _LOCKED_SOURCE.match(self._locked[1]))
         else:
             is_listed = bool(_LISTED_SOURCE.search(self._dependencies))
@@ -121,7 +129,7 @@ class Image:
     def files(self) -> dict[str, str]:
         """Return the contents of the Dockerfile and .dockerignore, by file name."""
         command = json.dumps(["run", *self._source.handlers])
-        dockerfile = _DOCKERFILE.format(home=_HOME, install="\n".join(self._install()), command=command)
+        dockerfile = _DOCKERFILE.format(python=PYTHON, home=_HOME, install="\n".join(self._install()), command=command)
         return {"Dockerfile": dockerfile, ".dockerignore": _IGNORED}
 
     def hides_wheel(self) -> bool:
@@ -143,7 +151,7 @@ class Image:
         url = self.opkit.url if self.opkit is not None else None
         if re.search(r"git\+|\bgit = ", f"{url} {self._dependencies}"):
             yield _run("sh", "-c", _GIT)
-        if self._file == _LOCK:
+        if self._file == LOCK:
             yield _run("pip", "install", "--no-cache-dir", "uv")
             yield f"COPY . {_HOME}"
             yield "ENV UV_PROJECT_ENVIRONMENT=/venv UV_NO_CACHE=1"
@@ -151,24 +159,40 @@ class Image:
             yield _run("uv", "sync", "--frozen", "--no-dev", "--no-editable", *skipped)
             # Install opkit last, because `uv sync` removes packages that are not in the lock file.
             yield from self._install_opkit("uv", "pip", "install", "--no-sources", "--python", "/venv")
+            if self.opkit is not None:
+                yield from _check("uv", "pip", "check", "--python", "/venv")
             return
         if self.opkit is not None and self.opkit.wheel is not None:
             yield f"COPY {self.opkit.wheel} {_HOME}/{Path(self.opkit.wheel).parent}/"
-        # Install opkit first, so that pip does not look for it on PyPI when the project lists it by name.
-        yield from self._install_opkit(*_PIP)
-        if self._file == _REQUIREMENTS:
+        project: tuple[str, ...] = ()
+        if self._file == REQUIREMENTS:
             # Options and paths refer to other files of the project.
             needs_files = re.search(r"^\s*(-[rcef]|--(req|con|edi|find)|\.|[\w.-]+/)|\.whl", self._dependencies, re.M)
-            yield f"COPY . {_HOME}" if needs_files else f"COPY {_REQUIREMENTS} {_HOME}/"
-            yield _run(*_PIP, "-r", _REQUIREMENTS)
-        elif self._file == _PROJECT:
+            yield f"COPY . {_HOME}" if needs_files else f"COPY {REQUIREMENTS} {_HOME}/"
+            project = ("-r", REQUIREMENTS)
+        elif self._file == PROJECT:
             yield f"COPY . {_HOME}"
-            yield _run(*_PIP, ".")
+            project = (".",)
+        if self.opkit is None:
+            yield _run(*_PIP, *project)
+        elif self._file == REQUIREMENTS and has_hashes(self._source.folder / REQUIREMENTS):
+            # pip can't mix requirements with and without hashes. The project's come last, so that its pins win.
+            yield from self._install_opkit(*_PIP)
+            yield _run(*_PIP, *project)
+            yield from _check(_PIP[0], "check")
+        else:
+            # In one call, pip resolves both sets of requirements together, and does not look for opkit on PyPI.
+            yield from self._install_opkit(*_PIP, *project)
 
     def _install_opkit(self, *installer: str) -> Iterator[str]:
         if self.opkit is not None:
             yield "# opkit is not on PyPI, so it is installed from a wheel or a URL."
             yield _run(*installer, self.opkit.requirement(self._extras))
+
+
+def _check(*command: str) -> Iterator[str]:
+    yield "# Fail if the second installation has replaced a package that the first one needs, such as kopf."
+    yield _run(*command)
 
 
 def _run(*words: str) -> str:
@@ -186,7 +210,7 @@ def _without_comments(file: Path) -> str:
 
 def missing_extra_notes(source: BuildContext, installation: Installation) -> Iterator[str]:
     """Yield a line if the project has a Dockerfile that doesn't appear to install what `auto` certificates need."""
-    files = [file for name in ("Dockerfile", *_DEPENDENCY_FILES) if (file := source.folder / name).is_file()]
+    files = [file for name in ("Dockerfile", *DEPENDENCY_FILES) if (file := source.folder / name).is_file()]
     if installation.webhook_certs is not Certificates.AUTO or source.folder / "Dockerfile" not in files:
         return
     if not any(_WEBHOOKS_EXTRA.search(_without_comments(file)) for file in files):
@@ -194,6 +218,30 @@ def missing_extra_notes(source: BuildContext, installation: Installation) -> Ite
             "--webhook-certs auto needs opkit's extra `webhooks`, which the image does not appear to install; add it "
             "where the Dockerfile or the dependency file names opkit, as in [metrics,webhooks]"
         )
+
+
+def kopf_pin_notes(source: BuildContext, kept: Path | None) -> Iterator[str]:
+    """Yield a line if the project excludes every supported kopf, and one if the Dockerfile `kept` would accept that."""
+    file = dependency_file(source.folder)
+    if file is None or (conflict := kopf_conflict(file)) is None:
+        return
+    needed = kopf_version.REQUIREMENT
+    fix = f"run `uv add '{needed}'`" if file.name == LOCK else "change or remove that requirement"
+    yield f"{conflict}, but opkit needs {needed}; {fix} before you build the image"
+    if kept is not None and kept.is_file() and _replaces_kopf(kept):
+        yield (
+            f"{kept} installs the project's requirements after opkit, so pip would downgrade or replace kopf, and the "
+            "operator would not start; install both in one pip call, as `opkit generate dockerfile --force` does"
+        )
+
+
+def _replaces_kopf(dockerfile: Path) -> bool:
+    """Return whether a Dockerfile installs opkit, then the project's requirements, and does not check the result."""
+    text = re.sub(r'\\\n|[",\[\]]', " ", _without_comments(dockerfile))
+    calls = [one.split() for one in re.findall(r"\bpip3?\s+((?:install|check)\b[^\n;&]*)", text)]
+    last = max((index for index, words in enumerate(calls) if "opkit" in "".join(words)), default=len(calls))
+    later = {word for words in calls[last + 1 :] for word in words}
+    return "check" not in later and not later.isdisjoint({"-r", "--requirement", "."})
 
 
 def _extras(plan: Plan, installation: Installation) -> list[str]:

@@ -14,7 +14,7 @@ from pathlib import Path
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import ResourceSelector, version_rank
-from opkit._core.files.crd_files import Warn, find_crds
+from opkit._core.files.crd_files import Warn
 
 # The built-in resources that the simulated server lacks, by group. `signers` and the subjects of impersonation are not
 # served, but are authorized like resources.
@@ -71,6 +71,11 @@ class RbacKind:
         return self.is_known and self.definition is None
 
     @property
+    def categories(self) -> list[str]:
+        """Return the categories in the resource's CRD."""
+        return list(self.definition["spec"]["names"].get("categories") or ()) if self.definition else []
+
+    @property
     def has_namespace_labels(self) -> bool:
         """Return whether a webhook's namespace selector applies to the resource."""
         return self.namespaced or (self.group, self.plural) == ("", "namespaces")
@@ -87,15 +92,17 @@ class Kinds:
     """Look up resources by name: among `@opkit.resource` classes, then built-in kinds, then CRD files."""
 
     def __init__(self, definitions: Iterable[Raw] = (), from_files: Iterable[RbacKind] = ()) -> None:
-        self._known = [*map(kind_of, definitions), *_builtin(), *from_files]
+        first: dict[str, RbacKind] = {}
+        for kind in (*map(kind_of, definitions), *_builtin(), *from_files):
+            first.setdefault(str(kind), kind)
+        self._known = list(first.values())
         self.assumed: dict[RbacKind, None] = {}
         """The resources that were not found and are assumed to be namespaced. The dict is an ordered set."""
 
     @property
     def custom(self) -> list[RbacKind]:
         """Return the resources that have a class or a CRD file, each with the definition that takes precedence."""
-        found = {str(kind): kind for kind in reversed(self._known) if kind.definition is not None}
-        return list(reversed(found.values()))
+        return [kind for kind in self._known if kind.definition is not None]
 
     def get(self, selector: ResourceSelector) -> RbacKind | None:
         """Return the resource that a handler's selector names if it is known, without assuming anything."""
@@ -157,7 +164,8 @@ def kind_of(crd: Raw, *, is_external: bool = False) -> RbacKind:
     """Return the group, names and scope of the resource that a CRD defines."""
     spec = crd["spec"]
     names = spec["names"]
-    versions = [one for one in spec.get("versions") or () if isinstance(one, dict) and one.get("served", True)]
+    listed = spec.get("versions") or ([{"name": spec["version"]}] if "version" in spec else ())  # as in v1beta1
+    versions = [one for one in listed if isinstance(one, dict) and one.get("served", True)]
     return RbacKind(
         spec["group"],
         names["plural"],
@@ -171,9 +179,9 @@ def kind_of(crd: Raw, *, is_external: bool = False) -> RbacKind:
     )
 
 
-def kinds_in_files(folders: Iterable[Path], warn: Warn) -> Iterator[RbacKind]:
-    """Yield the resources that the CRD files beside the handlers define, nearest file first."""
-    for file, crd in find_crds(folders, warn):
+def kinds_in_files(crds: Iterable[tuple[Path, Raw]], warn: Warn) -> Iterator[RbacKind]:
+    """Yield the resources that CRDs define. Each CRD is given with its file."""
+    for file, crd in crds:
         # A kustomize patch of a CRD has no names, and says nothing about the kind.
         is_complete = isinstance(crd.get("spec"), dict) and "names" in crd["spec"]
         if is_complete and str(crd.get("apiVersion")).startswith("apiextensions.k8s.io/"):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
+import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from opkit._cli.manifests.installation import Certificates, Installation
@@ -18,7 +19,7 @@ from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._leaderelection.election_loop import LEASES
 from opkit._leaderelection.permissions import NEEDED, NEEDED_FOR_SHARDING, RECOMMENDED
-from opkit._registry.plan.parts import Handler, ResourcePlan
+from opkit._registry.plan.parts import Handler, Permission, ResourcePlan
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.webhook_manifests import KINDS
 from opkit.errors import Problem, RegistrationError
@@ -99,10 +100,28 @@ def rules_for(
     if plan.kopf_handlers:
         _add_kopf(rules, plan, kinds, installation)
     for one in plan.permissions:
-        plural = one.resource.partition("/")[0]
+        name = permitted_resource(one, kinds)
+        plural = name.partition("/")[0]
         role_scopes = rules.namespaces_of(kinds.named(one.group, plural)) if one.namespace is None else (one.namespace,)
-        rules.add(one.group, one.resource, one.verbs, names=one.names, at=role_scopes)
+        rules.add(one.group, name, one.verbs, names=one.names, at=role_scopes)
     return rules.by_namespace()
+
+
+def permitted_resource(permission: Permission, kinds: Kinds) -> str:
+    """Return the `resource` or `resource/subresource` of an `opkit.rbac` call, with the plural from its CRD."""
+    name, slash, subresource = permission.resource.partition("/")
+    kind = kinds.get(ResourceSelector(name, permission.group))
+    return f"{kind.plural}{slash}{subresource}" if kind is not None and kind.definition else permission.resource
+
+
+def plural_warnings(kinds: Kinds) -> Iterator[str]:
+    """Yield a warning for each unknown resource whose name does not look like a plural."""
+    for kind in kinds.assumed:
+        if not re.search(r"(?<![sui])s$|apis$", kind.plural):
+            yield (
+                f"{kind} is assumed to be a plural resource name; if it is not, use the plural in the handler, "
+                "because RBAC rules require it, or pass its CRD with --crds"
+            )
 
 
 def scope_warnings(kinds: Kinds, installation: Installation) -> Iterator[str]:
@@ -111,7 +130,8 @@ def scope_warnings(kinds: Kinds, installation: Installation) -> Iterator[str]:
     """
     for kind in kinds.assumed if None not in installation.role_scopes else ():
         yield (
-            f"{kind} is assumed to be namespaced; if it is cluster-scoped, save its CRD beside the handlers: "
+            f"{kind} is assumed to be namespaced; if it is cluster-scoped, pass its CRD with --crds, or save it "
+            "beside the handlers: "
             f"kubectl get crd {kind} -o yaml > {kind}.yaml"
         )
 
@@ -174,7 +194,7 @@ class _ResourceRules:
             try:
                 yield self._kinds.find(selector)
             except ValueError as error:
-                self.problems.append(Problem(handler.file, handler.line, str(error)))
+                self.problems.append(Problem(handler.file, handler.line, f"{error}, or pass its CRD with --crds"))
 
 
 def _add_installation(rules: Rules, installation: Installation) -> None:

@@ -204,6 +204,19 @@ class Registered(NamedTuple):
         return ResourceSelector(name, one.group, one.version)
 
     @property
+    def has_other_name(self) -> bool:
+        """Return whether the handler says that the name of its resource is not the plural."""
+        one = getattr(self.handler, "selector", None)
+        return one is not None and bool(one.kind or one.singular or one.shortcut)
+
+    def selects(self, group: str, categories: Collection[str]) -> bool:
+        """Return whether a handler for a category, or for a whole group, covers a custom resource."""
+        one = getattr(self.handler, "selector", None)
+        if one is None or one.is_specific or one.fn or one.group not in (None, group):
+            return False
+        return one.category in categories if one.category else one.group is not None
+
+    @property
     def target(self) -> str:
         """Describe the handler's resources, or return an empty string if it has none."""
         one = getattr(self.handler, "selector", None)

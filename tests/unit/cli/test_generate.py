@@ -274,8 +274,8 @@ def test_a_dockerfile_is_replaced_only_by_force(generate, folder):
     ("file", "line"),
     [
         (None, '.whl[metrics]"]'),
-        ("pyproject.toml", '"install", "--no-cache-dir", "."]'),
-        ("requirements.txt", '"install", "--no-cache-dir", "-r", "requirements.txt"]'),
+        ("pyproject.toml", '"install", "--no-cache-dir", ".", "./_vendor/'),
+        ("requirements.txt", '"install", "--no-cache-dir", "-r", "requirements.txt", "./_vendor/'),
         ("uv.lock", 'RUN ["uv", "sync", "--frozen", "--no-dev", "--no-editable"]'),
     ],
 )

@@ -116,6 +116,7 @@ def test_missing_group_or_plural_is_reported_at_the_handler(registry, rules, wor
     with pytest.raises(opkit.RegistrationError) as caught:
         rules()
     (problem,) = caught.value.problems
+    message += ", or pass its CRD with --crds"
     assert (problem.file, problem.line, problem.message) == (__file__, handler.__code__.co_firstlineno, message)
 
 

@@ -1,0 +1,57 @@
+"""Grant an operator with kopf handlers the API requests that its tests recorded, since it can't declare them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.kinds import Kinds
+from opkit._cli.manifests.rules import RoleScope, Rule, Rules, permitted_resource
+from opkit._cli.manifests.usage import Usage
+from opkit._registry.plan.plan import Plan
+
+RulesByScope = Mapping[RoleScope, Sequence[Rule]]
+
+
+def recorded_rules(
+    plan: Plan, installation: Installation, kinds: Kinds, usage: Usage, derived: RulesByScope
+) -> dict[RoleScope, list[Rule]]:
+    """Return the RBAC rules, by namespace, for the recorded requests that the `derived` rules don't allow."""
+    rules = Rules(installation)
+    for (group, resource), verbs in usage.used.items():
+        # The record has no names or namespaces, so it can't show that a narrower declaration is too narrow.
+        declared = [one for one in plan.permissions if (one.group, permitted_resource(one, kinds)) == (group, resource)]
+        undeclared = verbs.difference(*(one.verbs for one in declared))
+        for scope in rules.namespaces_of(kinds.named(group, resource.partition("/")[0])) if undeclared else ():
+            present = [*derived.get(scope, ()), *derived.get(None, ())]
+            allowed = [one.verbs for one in present if (one.group, one.resource, one.names) == (group, resource, ())]
+            if missing := undeclared.difference(*allowed):
+                rules.add(group, resource, missing, at=(scope,))
+    return rules.by_namespace()
+
+
+def merged(installation: Installation, *parts: RulesByScope) -> dict[RoleScope, list[Rule]]:
+    """Merge sets of RBAC rules."""
+    rules = Rules(installation)
+    for part in parts:
+        for scope, found in part.items():
+            for one in found:
+                rules.add(one.group, one.resource, one.verbs, names=one.names, at=(scope,))
+    return rules.by_namespace()
+
+
+def notes(recorded: RulesByScope) -> Iterator[str]:
+    """Yield a line for each RBAC rule that comes from the record."""
+    places: dict[Rule, list[str]] = {}
+    for scope, found in recorded.items():
+        for rule in found:
+            places.setdefault(rule, []).append("cluster-wide" if scope is None else f"in {scope}")
+    for rule, where in places.items():
+        plural, slash, subresource = rule.resource.partition("/")
+        resource = f"{plural}{'.' if rule.group else ''}{rule.group}{slash}{subresource}"
+        yield f"granted from the record: {', '.join(rule.verbs)} on {resource} {' and '.join(where)}"
+    if recorded.keys() - {None}:
+        yield (
+            "the record has no namespaces, so its requests are granted only in those after -n; if a handler uses "
+            "another one, declare that with opkit.rbac(..., namespace=NAME), or omit -n"
+        )

@@ -1,0 +1,93 @@
+"""Read a project's dependency file, to find out which kopf its image would get."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+
+from opkit._core import kopf_version
+from opkit._core.files import reader
+
+# The first one that exists is used.
+LOCK, REQUIREMENTS, PROJECT = DEPENDENCY_FILES = ("uv.lock", "requirements.txt", "pyproject.toml")
+
+PYTHON = "3.13"
+"""The version of Python in the generated image."""
+
+_IMAGE = {
+    "python_version": PYTHON,
+    "python_full_version": f"{PYTHON}.0",
+    "sys_platform": "linux",
+    "platform_system": "Linux",
+    "os_name": "posix",
+}
+
+_INCLUDE = re.compile(r"(?:-[rc]|--requirement|--constraint)[\s=]*(.+)")
+
+
+def dependency_file(folder: Path) -> Path | None:
+    """Return the file from which a project's image installs its dependencies."""
+    return next((file for name in DEPENDENCY_FILES if (file := folder / name).is_file()), None)
+
+
+def has_hashes(file: Path) -> bool:
+    """Return whether a requirements file makes pip demand a hash for every package."""
+    return any(re.search(r"(^|\s)--(hash|require-hashes)\b", line) for _, line in _lines(file, set()))
+
+
+def kopf_conflict(file: Path) -> str | None:
+    """Describe the requirements of a dependency file that exclude every supported kopf, if there are any."""
+    # Imported lazily, because `opkit check` does not need it.
+    from packaging.requirements import Requirement
+
+    allowed, found = set(kopf_version.VERSIONS), []
+    for place, text in _requirements(file):
+        with contextlib.suppress(ValueError):  # an option or a path, or a mistake that the build reports
+            one = Requirement(text)
+            applies = one.name.lower() == "kopf" and (one.marker is None or one.marker.evaluate(_IMAGE))
+            if applies and (rest := set(one.specifier.filter(allowed))) != allowed:
+                allowed = rest
+                found.append(f"{place.name} requires kopf{one.specifier}")
+    return None if allowed else " and ".join(found)
+
+
+def _requirements(file: Path) -> Iterator[tuple[Path, str]]:
+    """Yield the requirements in a dependency file and in those that it includes, each with its file."""
+    if file.name == REQUIREMENTS:
+        yield from ((place, re.split(r"\s--", line)[0]) for place, line in _lines(file, set()))
+        return
+    # The build reports an invalid file.
+    with contextlib.suppress(OSError, ValueError, TypeError, KeyError, AttributeError):
+        document = tomllib.loads(reader.read_text(file))
+        found = [f"kopf=={one['version']}" for one in document.get("package", ()) if one["name"] == "kopf"]
+        found += document.get("project", {}).get("dependencies", ())
+        if poetry := document.get("tool", {}).get("poetry", {}).get("dependencies", {}).get("kopf"):
+            found.append(f"kopf{_from_poetry(poetry if isinstance(poetry, str) else poetry['version'])}")
+        yield from ((file, str(one)) for one in found)
+
+
+def _from_poetry(constraint: str) -> str:
+    """Convert a version constraint from Poetry's syntax to pip's."""
+    if found := re.fullmatch(r"([\^~])\s*((\d+)(\.\d+)?.*)", constraint):
+        minor = found[4] if found[1] == "~" and found[4] else ""
+        return f">={found[2]},=={found[3]}{minor}.*"
+    return f"=={constraint}" if constraint[0].isdigit() else constraint
+
+
+def _lines(file: Path, seen: set[Path]) -> Iterator[tuple[Path, str]]:
+    """Yield the logical lines of a requirements file and of the local files that it includes, without comments."""
+    if file.resolve() in seen:
+        return
+    seen.add(file.resolve())
+    try:
+        text = reader.read_text(file)
+    except (OSError, reader.FileError):
+        return  # a URL, or a mistake that the build reports
+    for line in re.sub(r"(^|[ \t])#.*", "", text, flags=re.MULTILINE).replace("\\\n", " ").splitlines():
+        if included := _INCLUDE.fullmatch(line.strip()):
+            yield from _lines(file.parent / included[1].strip("'\""), seen)
+        else:
+            yield file, line.strip()
