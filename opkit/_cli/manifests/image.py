@@ -181,8 +181,10 @@ class Image:
             yield _run(*_PIP, *project)
             yield from _check(_PIP[0], "check")
         else:
-            # In one call, pip resolves both sets of requirements together, and does not look for opkit on PyPI.
-            yield from self._install_opkit(*_PIP, *project)
+            # In one call, pip resolves both sets of requirements together. If the project lists opkit by name, older
+            # versions of pip look for it on PyPI unless its source is also given without extras.
+            bare = (self.opkit.requirement(()),) if project else ()
+            yield from self._install_opkit(*_PIP, *project, *bare)
 
     def _install_opkit(self, *installer: str) -> Iterator[str]:
         if self.opkit is not None:

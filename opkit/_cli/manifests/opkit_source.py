@@ -55,8 +55,8 @@ class OpkitSource:
 
     def requirement(self, extras: Iterable[str]) -> str:
         """Return the `pip install` argument that installs opkit with these extras, from the project's directory."""
-        listed = ",".join(sorted(extras))
-        return f"{DISTRIBUTION}[{listed}] @ {self.url}" if self.url else f"./{self.wheel}[{listed}]"
+        listed = f"[{','.join(names)}]" if (names := sorted(extras)) else ""
+        return f"{DISTRIBUTION}{listed} @ {self.url}" if self.url else f"./{self.wheel}{listed}"
 
     def foreign_files(self, project: Path) -> list[Path]:
         """Return the path that `vendor` overwrites without `replace`, if it is a link, or not a wheel of opkit."""
