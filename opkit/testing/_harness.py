@@ -26,12 +26,10 @@ from opkit.testing._recorder import Recorder
 from opkit.testing._sockets import explained
 from opkit.testing._sources import HandlerModules, Handlers, Paths, locate
 from opkit.testing._virtual_time import VirtualLoop, in_handler_thread, no_real_sleep
+from opkit.testing._wall_clock import START
 from opkit.testing._webhooks import WebhookControls, WebhookTransport
 
 T = TypeVar("T")
-
-START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
-"""The default wall-clock time at which a test starts."""
 
 STARTUP_TIMEOUT = 600.0
 """The virtual seconds for which a test's request waits for the startup handlers, if it needs a webhook."""
@@ -73,7 +71,7 @@ class Harness(Records, abc.ABC):
         self._remote_hosts: set[str] = set()
         """The addresses beyond loopback to which handlers have connected."""
         self._random = random.Random(seed)
-        self._code = handlers if isinstance(handlers, HandlerModules) else HandlerModules.of(handlers)
+        self._code = handlers if isinstance(handlers, HandlerModules) else HandlerModules.of(handlers, start=start)
         self._owns_code = True
         with self._releasing_on_error():
             self._crds = locate(crds)
@@ -165,6 +163,10 @@ class Harness(Records, abc.ABC):
     def _wall(self) -> datetime.datetime:
         return self._start + datetime.timedelta(seconds=self._now())
 
+    def _handlers_wall(self) -> datetime.datetime:
+        process = self._running_process()
+        return self._wall() if process is None else process.clock.wall()
+
     def _new_loop(self, seed: int) -> VirtualLoop:
         """Create a virtual-time event loop whose unhandled errors fail the test. It is closed when the test ends."""
         loop = VirtualLoop(seed)
@@ -221,6 +223,7 @@ class Harness(Records, abc.ABC):
         """
         self._has_run = True
         with (
+            self._code.clock.following(self._handlers_wall),
             no_real_sleep(*self._loops),
             explained(lambda: any(loop.is_calling for loop in self._loops), self._remote_hosts),
             self._code.activated(self._running_process),

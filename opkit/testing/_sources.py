@@ -7,6 +7,7 @@ Modules that the test has already imported are reused and stay loaded. All other
 from __future__ import annotations
 
 import contextlib
+import datetime
 import os
 import re
 import sys
@@ -28,6 +29,7 @@ from opkit.testing._collectors import Collectors
 from opkit.testing._libraries.redirect import Redirect
 from opkit.testing._patches import patches_of, replace_attributes, watch, without_patches
 from opkit.testing._rerun import run_again
+from opkit.testing._wall_clock import WallClock
 
 if TYPE_CHECKING:
     from opkit.testing._process import Process
@@ -49,7 +51,9 @@ class HandlerModules:
         load: Load | None = None,
         collectors: Collectors | None = None,
         redirect: Redirect | None = None,
+        clock: WallClock | None = None,
     ) -> None:
+        self.clock = clock or WallClock()
         self.redirect = redirect or Redirect()
         self._collectors = collectors or Collectors()
         self.registry = registry
@@ -60,23 +64,27 @@ class HandlerModules:
         watch(self._modules().values())
 
     @classmethod
-    def of(cls, handlers: Handlers, beside: Sequence[Path] = ()) -> HandlerModules:
+    def of(
+        cls, handlers: Handlers, beside: Sequence[Path] = (), start: datetime.datetime | None = None
+    ) -> HandlerModules:
         """
         Load the handlers. A relative path is tried in `beside`, the calling file's directory and the working directory.
 
-        Raises `LoadError` if loading fails, or `ValueError` if a module declares no handlers.
+        The modules see `start` as the time. Raises `LoadError` if loading fails, or `ValueError` if a module declares
+        no handlers.
         """
+        clock = WallClock(start)
         if isinstance(handlers, Registry):
-            return cls(handlers)
+            return cls(handlers, clock=clock)
         sources = [handlers] if isinstance(handlers, (str, os.PathLike, ModuleType)) else list(handlers)
         folders, collectors, load = [*beside, *_folder_of_caller()], Collectors(), Load()
         try:
-            with load.alone(), collectors.tracking():
+            with clock.following(), load.alone(), collectors.tracking():
                 wanted = [one for source in sources for one in _resolve_source(source, folders)]
                 # The handlers are not known yet, but the modules may already create clients.
                 redirect = Redirect(takes_all=any(map(_uses_kopf, wanted)))
                 with redirect.active():
-                    return cls._found(wanted, load, collectors, redirect)
+                    return cls._found(wanted, load, collectors, redirect, clock)
         except BaseException:
             load.drop()
             collectors.undo()
@@ -84,7 +92,12 @@ class HandlerModules:
 
     @classmethod
     def _found(
-        cls, wanted: Sequence[Path | str | ModuleType], load: Load, collectors: Collectors, redirect: Redirect
+        cls,
+        wanted: Sequence[Path | str | ModuleType],
+        load: Load,
+        collectors: Collectors,
+        redirect: Redirect,
+        clock: WallClock,
     ) -> HandlerModules:
         known = [_imported(one) for one in wanted]
         missing = [one for one, name in zip(wanted, known, strict=True) if name is None]
@@ -99,7 +112,7 @@ class HandlerModules:
             registry.add_mistake(mistake)
         if not registry.declarations and not registry.mistakes:
             raise no_handlers_error(missing)
-        return cls(registry, roots, load, collectors, redirect)
+        return cls(registry, roots, load, collectors, redirect, clock)
 
     @property
     def folders(self) -> list[Path]:
@@ -122,7 +135,7 @@ class HandlerModules:
         """
         self._collectors.restart()
         self.redirect.restart()
-        with self.activated():
+        with self.clock.following(), self.activated():
             modules = self._modules()
             if kept:
                 files = {declaration.place.file for declaration in self.registry.declarations}

@@ -219,7 +219,8 @@ def _factory(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator
     def make(handlers: Any, *args: Any, **options: Any) -> T:
         options.setdefault("seed", seed)
         options["crds"] = [*locate(options.get("crds"), [request.path.parent]), *request.config.getini("opkit_crds")]
-        one = kind(HandlerModules.of(handlers, beside=[request.path.parent]), *args, **options)
+        code = HandlerModules.of(handlers, beside=[request.path.parent], start=options.get("start"))
+        one = kind(code, *args, **options)
         made.append(one)
         shown.append(one)
         return one

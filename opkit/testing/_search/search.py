@@ -6,6 +6,7 @@ import collections
 import contextlib
 import copy
 import dataclasses
+import datetime
 import functools
 import traceback
 from collections.abc import Callable, Collection, Sequence
@@ -53,8 +54,9 @@ class Run:
 
     def make(self, code: HandlerModules, *args: Any, **options: Any) -> TracedInjector:
         """Create an injector for the `event_injector` fixture."""
-        if self._tracing.is_rerun and not self.injectors and code.has_imported_modules:
-            code.restart(self._kept)  # they still have the state of the previous run
+        code.clock.start += datetime.timedelta(seconds=self._tracing.delay)
+        if self._tracing.is_rerun and not self.injectors and (code.has_imported_modules or self._tracing.delay):
+            code.restart(self._kept)  # they still have the state of the previous run, or the time of their import
         self.injectors.append(self._kind(len(self.injectors))(code, *args, tracing=self._tracing, **options))
         return self.injectors[-1]
 

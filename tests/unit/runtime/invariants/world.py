@@ -17,9 +17,9 @@ from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._runtime.observers.observer import Observer
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._gates import Gates
-from opkit.testing._harness import START
 from opkit.testing._process import Process
 from opkit.testing._virtual_time import VirtualLoop
+from opkit.testing._wall_clock import START
 from tests.unit.runtime.invariants.handlers import CRD, WIDGETS, registry_of
 from tests.unit.runtime.invariants.oracle import Oracle
 
