@@ -109,6 +109,11 @@ def delivering(destination: Destination) -> Iterator[None]:
         _stack.pop()
 
 
+def current_destination() -> Destination | None:
+    """Return the destination of the handlers that are running, if any."""
+    return _stack[-1] if _stack else None
+
+
 def destination_of(url: object) -> Destination | None:
     """Return the simulated destination of a request, or `None` if it goes to the server that its URL names."""
     return next((one for one in _stack[-1:] if one.takes(str(url))), None)

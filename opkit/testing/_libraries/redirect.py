@@ -78,7 +78,7 @@ class _Patches(MetaPathFinder):
         self._stack = stack
         self._takes_all = takes_all
         self._defaults = defaults
-        self._initial: dict[type, Callable[[], Any]] = {}
+        self._initial: dict[tuple[type, str], Callable[[], Any]] = {}
         self._variable = os.environ.get("KUBECONFIG")
         self._replaces_credentials = self._replaces(current_kubeconfig())
         if self._replaces_credentials:
@@ -127,27 +127,27 @@ class _Patches(MetaPathFinder):
         if getattr(getattr(function, "__code__", None), "co_filename", "") == getattr(module, "__file__", None):
             self._set(owner, name, wrap(function))
 
-    def _default(self, owner: Any, initial: Callable[[Any], Any]) -> None:
+    def _default(self, owner: Any, initial: Callable[[Any], Any], name: str = "_default") -> None:
         """Give the handlers their own default instance of a class. `initial` derives the first from the test's."""
-        if not isinstance(owner, type) or "_default" not in vars(owner):
+        if not isinstance(owner, type) or name not in vars(owner):
             return
-        before = vars(owner)["_default"]
-        self._initial[owner] = functools.partial(initial, before)
+        before = vars(owner)[name]
+        self._initial[owner, name] = functools.partial(initial, before)
         kept = self._defaults.get(owner)
         if kept is not None and (self._takes_all or kept.of_test is before):
-            self._set(owner, "_default", kept.of_handlers)
+            self._set(owner, name, kept.of_handlers)
         else:
-            self._set(owner, "_default", initial(before))
+            self._set(owner, name, initial(before))
 
         def keep() -> None:
-            self._defaults[owner] = _Default(vars(owner)["_default"], before)
+            self._defaults[owner] = _Default(vars(owner)[name], before)
 
         self._stack.callback(keep)
 
     def reset_defaults(self) -> None:
         """Give the handlers the default instances of a new process."""
-        for owner, initial in self._initial.items():
-            owner._default = initial()  # type: ignore[attr-defined]
+        for (owner, name), initial in self._initial.items():
+            setattr(owner, name, initial())
 
     def configuration(self, module: ModuleType) -> None:
         """Make a client without any setup use the simulated cluster."""
@@ -231,6 +231,15 @@ class _Patches(MetaPathFinder):
 
         self._wrap(module, getattr(module, "KubernetesHTTPAdapter", None), "send", pykube_send)
 
+    def kr8s(self, module: ModuleType) -> None:
+        if not hasattr(getattr(module, "_async_utils", None), "Portal"):
+            return  # an old version, or the user's own module
+        from opkit.testing._libraries import kr8s_client
+
+        self._default(kr8s_client.api_class(), lambda _: kr8s_client.Cache(), "_instances")
+        for owner, name, value in kr8s_client.replacements(module, _SIMULATED_KUBECONFIG):
+            self._set(owner, name, value)
+
 
 def _set_kubeconfig(value: str | None) -> None:
     if value is None:
@@ -240,6 +249,7 @@ def _set_kubeconfig(value: str | None) -> None:
 
 
 _MODULES: dict[str, Callable[[_Patches, ModuleType], None]] = {
+    "kr8s": _Patches.kr8s,
     "pykube.config": _Patches.pykube_config,
     "pykube.http": _Patches.pykube_transport,
     "kubernetes.stream.ws_client": _Patches.websockets,

@@ -1,14 +1,11 @@
 """Test that the API clients which handlers create themselves reach the simulated cluster, and no other."""
 
 import functools
-import http.server
 import importlib
-import json
 import os
 import subprocess
 import sys
 import textwrap
-import threading
 
 import kopf
 import kubernetes
@@ -16,6 +13,8 @@ import pykube
 import pytest
 
 from opkit._registry.loader.errors import LoadError
+
+pytestmark = pytest.mark.usefixtures("decoy")
 
 PRELUDE = """
     import kopf, kubernetes, pykube
@@ -112,46 +111,6 @@ LIBRARIES = pytest.mark.parametrize("how", ["kubeconfig", "pykube from_env"])
 
 def connect(how):
     return "def connect():\n" + textwrap.indent(textwrap.dedent(CONNECT[how]), "    ") + "\n"
-
-
-class Decoy(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        self.server.requests.append(self.path)
-        self.send_error(404)
-
-    do_POST = do_GET
-
-    def log_message(self, *_):
-        pass
-
-
-@pytest.fixture(scope="module")
-def decoy_server():
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Decoy) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield server
-        server.shutdown()
-
-
-@pytest.fixture(autouse=True)
-def decoy(decoy_server, tmp_path, monkeypatch):
-    """Point the kubeconfig and a pod's environment at a server that must get no request."""
-    decoy_server.requests = []
-    config = {
-        "current-context": "decoy",
-        "contexts": [{"name": "decoy", "context": {"cluster": "decoy", "user": "decoy"}}],
-        "clusters": [{"name": "decoy", "cluster": {"server": f"http://127.0.0.1:{decoy_server.server_port}"}}],
-        "users": [{"name": "decoy", "user": {"token": "decoy"}}],
-    }
-    path = tmp_path / "kubeconfig"
-    path.write_text(json.dumps(config))
-    monkeypatch.setenv("KUBECONFIG", str(path))
-    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
-    monkeypatch.setenv("KUBERNETES_SERVICE_PORT", str(decoy_server.server_port))
-    monkeypatch.setattr(kubernetes.config.kube_config, "KUBE_CONFIG_DEFAULT_LOCATION", str(path))
-    monkeypatch.setattr(kubernetes.client.Configuration, "_default", None)
-    yield path
-    assert decoy_server.requests == []
 
 
 @pytest.fixture
