@@ -232,7 +232,8 @@ def _metrics() -> Iterator[str]:
 
 [Monitoring](../operations/monitoring.md#metrics) shows how to scrape them. No label contains the name of an object or a
 namespace, so the number of series does not grow with the objects. `controller` is the name that `opkit check` shows,
-usually the plural, or `kopf` for [hosted handlers](../guides/hosting-kopf.md#tools). `resource` is the plural and group, such as `webapps.example.com`. The standard `process_*` and
+usually the plural, or `kopf` for [hosted handlers](../guides/hosting-kopf.md#tools).
+`resource` is the plural and group, such as `webapps.example.com`. The standard `process_*` and
 `python_*` metrics are served too."""
     for title, is_ours in (("Compatible with controller-runtime", False), ("Specific to opkit", True)):
         rows = [
