@@ -1,4 +1,4 @@
-"""Make `datetime.now()`, `time.time()` and their relatives follow virtual time while a test's handlers run."""
+"""Make the wall clock of the `datetime` and `time` modules follow virtual time while a test's handlers run."""
 
 from __future__ import annotations
 
