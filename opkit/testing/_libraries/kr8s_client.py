@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import contextvars
 import functools
+import inspect
 import os
 import sys
 import types
@@ -108,10 +109,12 @@ def replacements(kr8s: Any, kubeconfig: str) -> list[tuple[Any, str, Any]]:
 
         return call
 
+    discover = inspect.unwrap(api.async_api_resources)  # without the global cache
+
     async def api_resources(self: Any) -> Any:
         discovery = api._instances.discovery
         if self not in discovery:
-            discovery[self] = await self.async_api_resources_uncached()
+            discovery[self] = await discover(self)
         return discovery[self]
 
     def note_class(cls: type, /, **options: Any) -> None:
