@@ -358,9 +358,9 @@ def _wrapped_watch(**options: Any) -> Any:
 
 
 async def _recorded_attempt(**options: Any) -> Any:
-    if (hooks := _hooks.get()) is None:
+    handler, cause, hooks = options["handler"], options["cause"], _hooks.get()
+    if hooks is None or isinstance(cause, causes.ActivityCause):  # a login that inherited a worker's context
         return await _execute_handler_once(**options)
-    handler, cause = options["handler"], options["cause"]
     reason = getattr(cause, "reason", None)
     name, change = (reason.value, cause.new or {}) if reason else (Registered("", handler).kind, None)
     attempt = Attempt(handler.id, name, options["state"].retries + 1, cause.resource, cause.body, change)

@@ -88,7 +88,7 @@ class KopfObjects:
         self.all: dict[str, KopfObject] = {}
         self._active: dict[str, KopfObject] = {}
         self._names = {one.name for one in handlers}
-        self._changing = {one.name for one in handlers if one.kind in CHANGING}
+        self._changing = [one for one in handlers if one.kind in CHANGING]
         self._resources: dict[kopf.Resource, Resource] = {}
         self._settings = settings
         self._stats = stats
@@ -109,9 +109,11 @@ class KopfObjects:
         body = event["object"]
         if (known := self.all.get(identity(body))) is not None:
             known.body = _reduced(body)
-        elif event["type"] is None and self._changing:
+        elif event["type"] is None:
+            # Another operator may have stored the progress of a handler with the same ID.
+            names = {one.name for one in self._changing if one.source.handler.selector.check(resource)}
             with contextlib.suppress(ValueError, TypeError):  # kopf reports invalid progress itself
-                for run in self._stored_failures(kopf.Body(body), self._changing):
+                for run in self._stored_failures(kopf.Body(body), sorted(names)):
                     (known := self._add(resource, body)).finished[run.handler] = run
                     self._update(known)
 
@@ -137,7 +139,7 @@ class KopfObjects:
     def recording(self, attempt: Attempt) -> Iterator[None]:
         """Record an attempt of a handler, whose outcome the block fills in."""
         one, name = self._add(attempt.resource, attempt.body), attempt.handler
-        if attempt.change is not None and name in self._changing:
+        if attempt.change is not None and name in self._names:
             _drop_superseded(one, attempt)
         started = self._clock.now()
         is_retry = name in one.finished and one.finished[name].due is not None

@@ -174,3 +174,12 @@ def test_unknown_and_ambiguous_names_are_explained(start):
 def test_messages_can_be_hidden(start):
     it = start(CREATE, "@opkit.startup()\ndef hide(settings): settings.page.messages = False", fail="later")
     assert "database" not in explain(it) + "".join(status(it)) and "(hidden)" in explain(it)
+
+
+def test_the_progress_of_another_operator_is_not_shown(start):
+    it = start(CREATE, "@kopf.index('v1', 'secrets')\ndef names(name, **_): return name")
+    progress = '{"purpose": "create", "retries": 1, "message": "theirs"}'
+    it.op.add("secrets", "key", annotations={"kopf.zalando.org/provision": progress})
+    it.op.lose_leadership()
+    it.op.gain_leadership()
+    assert it.controller("kopf")["failing"] == 0
