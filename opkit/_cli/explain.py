@@ -103,7 +103,7 @@ def _controller_state(one: dict[str, Any], found: dict[str, Any]) -> str:
 
     With a shared work queue, only the queue knows the time of the next reconcile.
     """
-    if one.get("handler"):
+    if "handler" in one:
         return _kopf_handler_state(one)
     is_deleting = bool(found["deleted"])
     verb, doing, call = (
@@ -135,6 +135,8 @@ def _controller_state(one: dict[str, Any], found: dict[str, Any]) -> str:
 
 
 def _kopf_handler_state(one: dict[str, Any]) -> str:
+    if one["handler"] is None:
+        return "Now: no kopf handler is running or waiting for a retry."
     match one["state"]:
         case "running":
             now = f"is running (attempt {one['attempt']})"

@@ -15,7 +15,13 @@ from opkit._cli.install_options import installation_options, known_kinds, opkit_
 from opkit._cli.loading import load_offline
 from opkit._cli.manifests import escalation, folder, kopf_needs, never_called, webhook_changes, webhook_notes
 from opkit._cli.manifests import observed as from_record
-from opkit._cli.manifests.image import BuildContext, Image, kopf_pin_notes, missing_extra_notes
+from opkit._cli.manifests.image import (
+    BuildContext,
+    Image,
+    kopf_pin_notes,
+    missing_extra_notes,
+    outside_dependency_notes,
+)
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds
 from opkit._cli.manifests.manifests import Manifests, Part
@@ -105,6 +111,7 @@ def generate(
     if part in (Part.DOCKERFILE, Part.ALL):
         is_replaced = force and not check and out != "-" and (part is Part.DOCKERFILE or out is not None)
         _print_lines(kopf_pin_notes(source, None if is_replaced else source.folder / "Dockerfile"))
+        _print_lines(outside_dependency_notes(source))
     if part is Part.DOCKERFILE:
         _make_image(source, Image(source, plan, installation, opkit_source), out, force=force)
         _print_lines(missing_extra_notes(source, installation))

@@ -13,6 +13,7 @@ import importlib.machinery
 import importlib.util
 import logging
 import os
+import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -36,6 +37,9 @@ _LEVEL = ("verbose", "debug", "quiet")
 _ELECTION = ("standalone", "mode", "lease", "processes")
 
 _NAMESPACES = ("NAMESPACES", "NAMESPACE")
+
+# Kubernetes leaves `$(NAME)` in a value if it does not know that variable.
+_NAMESPACE_PATTERN = re.compile(r"[][a-z0-9*?!, -]+")
 
 
 class KopfVariables:
@@ -106,6 +110,8 @@ class KopfVariables:
             raise click.UsageError(f"{names} can't be combined with {_PREFIX}CLUSTERWIDE; unset one of them")
         # As in kopf, whitespace separates the values of the first variable, and the second has a single value.
         values = [*_value("NAMESPACES").split(), *filter(None, [_value("NAMESPACE").strip()])]
+        if invalid := [one for one in values if not _NAMESPACE_PATTERN.fullmatch(one)]:
+            raise click.UsageError(f"{names}: {invalid[0]!r} can't match any namespace; use a name such as 'shop'")
         try:
             self._context.params["namespaces"] = namespace_patterns.split(values)
         except ValueError as error:

@@ -323,8 +323,11 @@ def run(
         from opkit._cli.summary import Summary
 
         summary = Summary()
+    # For the clients that the modules create. The embedded server's kubeconfig is already selected.
+    with chosen_cluster(None if embedded else kubeconfig, context):
+        registry = load(paths, modules)
     operator = Operator(
-        registry=load(paths, modules),
+        registry=registry,
         settings=settings,
         namespaces=namespaces,
         clusterwide=clusterwide,

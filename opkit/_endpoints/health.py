@@ -17,6 +17,7 @@ import json
 from collections.abc import Mapping, Set
 from typing import TYPE_CHECKING, Any
 
+from opkit._core.api.body import identity
 from opkit._core.config.settings import LeaderElectionMode, Role
 from opkit._core.timing.clock import Clock, LoopClock
 from opkit._endpoints.server.lag import meter
@@ -181,7 +182,7 @@ def route_group(operator: Operator, path: str = "/healthz") -> RouteGroup:
         body: dict[str, Any] = {
             "ok": ok,
             "checks": {one.name: {"ok": one.ok, "detail": one.detail} for one in checks},
-            "failing": len(operator.statistics().failing),
+            "failing": _count_failing(operator),
             "polls": operator.settings.page.shown_polls(operator.polls()),
             "probes": {name: _as_json(value) for name, value in probes.items()},
         }
@@ -193,3 +194,11 @@ def route_group(operator: Operator, path: str = "/healthz") -> RouteGroup:
 
     routes = (aiohttp.web.get(path, answer_health), aiohttp.web.get("/readyz", answer_readiness))
     return RouteGroup("probes", routes)
+
+
+def _count_failing(operator: Operator) -> int:
+    """Count the objects whose reconcile or kopf handler has failed."""
+    uids = {uid for served in operator._internals.resources() for uid in served.failing()}
+    if (kopf := operator._internals.kopf) is not None and kopf.objects is not None:
+        uids.update(identity(one.body) for one in kopf.objects.active() if one.failures())
+    return len(uids)

@@ -179,6 +179,9 @@ class Process:
                 for call in last.values()
                 if call.outcome is not Outcome.SUCCESS and call.handler not in daemons
             ]
+            known = self.kopf.objects.all.get(one.uid) if self.kopf.objects is not None else None
+            failures = known.failures() if known is not None else ()
+            notes += [f"{run.handler} has failed: {run.error}" for run in failures if run.handler not in last]
             lines.append("; ".join([str(one), *notes]))
         return lines
 

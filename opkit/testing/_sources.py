@@ -120,7 +120,10 @@ class HandlerModules:
         # kopf's own handlers, such as its logins, have no location.
         located = [one for one in self.registry.declarations if not isinstance(one, KopfDeclaration) or one.place.line]
         folders = {Path(declaration.place.file).parent for declaration in located}
-        return sorted(folder for folder in folders if folder.is_dir())
+        # A script may only import its handlers from a package.
+        modules = self._modules()
+        scripts = {Path(file).parent for name in self._roots if name in modules and (file := file_of(modules[name]))}
+        return [folder for folder in (*sorted(folders), *sorted(scripts - folders)) if folder.is_dir()]
 
     @property
     def has_imported_modules(self) -> bool:

@@ -31,6 +31,7 @@ from opkit._cli.manifests.wheel import DISTRIBUTION
 from opkit._core import kopf_version
 from opkit._core.files import reader
 from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.printing import short_path
 from opkit.errors import OpkitError
 
 _HOME = "/app"
@@ -219,6 +220,17 @@ def missing_extra_notes(source: BuildContext, installation: Installation) -> Ite
         yield (
             "--webhook-certs auto needs opkit's extra `webhooks`, which the image does not appear to install; add it "
             "where the Dockerfile or the dependency file names opkit, as in [metrics,webhooks]"
+        )
+
+
+def outside_dependency_notes(source: BuildContext) -> Iterator[str]:
+    """Yield a line if the project's dependency file is above the build context, as with `src/handlers.py`."""
+    above = (folder for folder in source.folder.parents if folder.is_relative_to(Path.cwd()))
+    if dependency_file(source.folder) is None and (file := next(filter(None, map(dependency_file, above)), None)):
+        yield (
+            f"a generated image does not install {short_path(str(file))}, because it is outside the build context "
+            f"{short_path(str(source.folder))}; list the handlers' dependencies in a requirements.txt there, or name "
+            "the handlers with -m, which makes the current directory the build context"
         )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 import logging
 import sys
+import urllib.parse
 
 from opkit._client.injected.credentials import ClientCredentials, CredentialSource
 from opkit._client.transport.server_warnings import ServerWarnings
@@ -35,4 +36,17 @@ def configure_defaults(source: CredentialSource, *, replace: bool) -> None:
             )
             continue
         module = importlib.import_module(f"{__package__}.{library}_client")
-        client.Configuration.set_default(module.new_configuration(credentials))
+        loaded, own = client.Configuration._default, module.new_configuration(credentials)
+        if loaded is not None and _address(loaded.host) != _address(own.host):
+            logger.warning(
+                "The handlers have configured the %s library for %s, but the operator connects to %s. Clients that "
+                "they have already created still use the other cluster; create them in handlers, or select the "
+                "cluster with the current context of KUBECONFIG.",
+                *(library, _address(loaded.host), _address(own.host)),
+            )
+        client.Configuration.set_default(own)
+
+
+def _address(url: str) -> str:
+    """Return a server's host and port, without a user or a path, which may be secret."""
+    return urllib.parse.urlsplit(url).netloc.rpartition("@")[2].lower().removesuffix(":443")

@@ -56,8 +56,8 @@ async def explain_object(operator: Operator, resource: str, namespace: str | Non
     if served is not None and served.controllers:
         return await _explain_own(operator, served, resource, namespace, name)
     raise UnknownObject(
-        f"no kopf handler has been called for {min(kinds)} {'/'.join(filter(None, (namespace, name)))} since kopf "
-        "started: the object does not exist, matches no handler's filters, or needed no handling"
+        f"{min(kinds)} {'/'.join(filter(None, (namespace, name)))} not found among the objects of the kopf handlers: "
+        "it does not exist or was deleted, matches no handler's filters, or has needed no handler since kopf started"
     )
 
 

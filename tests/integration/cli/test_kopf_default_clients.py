@@ -90,3 +90,21 @@ def test_the_default_client_follows_the_context_and_a_rotated_token(run, embedde
 def test_with_a_login_handler_a_configured_default_is_kept(run, embedded_cluster):
     setup = OWN_LOGIN.format(url=embedded_cluster.url, token=embedded_cluster.token)
     assert run("other", setup=setup) == ["http://127.0.0.1:2"]
+
+
+AT_IMPORT = """
+import kubernetes
+kubernetes.config.load_kube_config()
+pathlib.Path("at-import").write_text(kubernetes.client.CoreV1Api().api_client.configuration.host)
+"""
+
+
+def test_a_client_made_at_import_follows_the_kubeconfig_option(run, embedded_cluster, tmp_path, capfd):
+    run("other", "--kubeconfig", str(embedded_cluster.kubeconfig), setup=AT_IMPORT)
+    assert (tmp_path / "at-import").read_text().startswith(embedded_cluster.url)
+    assert "other cluster" not in capfd.readouterr().err
+
+
+def test_a_client_made_at_import_for_another_context_is_reported(run, capfd):
+    run("other", "--context", "good", setup=AT_IMPORT)
+    assert "library for 127.0.0.1:1, but the operator connects to 127.0.0.1:" in capfd.readouterr().err

@@ -172,11 +172,16 @@ def show(memo, **_):
 
 
 @pytest.mark.rule("22.9")
-def test_status_counts_the_kopf_handlers(start, tmp_path):
-    port = free_port()
-    start(CREATE, "--page", f"127.0.0.1:{port}").wait("<create w1>")
+@pytest.mark.rule("22.16")
+def test_status_explain_and_the_probe_show_a_failing_kopf_handler(start, tmp_path):
+    port, probe = free_port(), free_port()
+    source = "@kopf.on.create(*WIDGETS)\ndef created(**_): raise kopf.TemporaryError('no database', delay=600)"
+    start(source, "--page", f"127.0.0.1:{port}", "--liveness", f"http://127.0.0.1:{probe}/healthz").wait("no database")
     output = run(tmp_path, "status", "--url", f"http://127.0.0.1:{port}").stdout
-    assert "(handlers.py, " in output and "It hosts 1 kopf handler," in output and "CONTROLLER" not in output
+    assert "It hosts 1 kopf handler." in output and "kopf (created)" in output and "no database" in output
+    output = run(tmp_path, "explain", "widget", "w1", "--url", f"http://127.0.0.1:{port}").stdout
+    assert "the kopf handler created will be retried in 9 min" in output
+    assert http(probe, "/healthz")[1]["failing"] == 1
 
 
 def test_until_idle_waits_for_kopfs_retries_but_not_for_timers_or_daemons(start):

@@ -41,6 +41,9 @@ def cluster(tmp_path_factory, quiet):
     definition.write_text(DEFINITION)
     with EmbeddedCluster([definition]) as running, pytest.MonkeyPatch.context() as patch:
         patch.setenv("KUBECONFIG", str(running.kubeconfig))
-        kubernetes.config.load_kube_config(str(running.kubeconfig))
+        # The library has read the variable at import.
+        patch.setattr(kubernetes.config.kube_config, "KUBE_CONFIG_DEFAULT_LOCATION", str(running.kubeconfig))
+        patch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
+        kubernetes.config.load_kube_config()
         yield running
         kubernetes.client.Configuration.set_default(None)

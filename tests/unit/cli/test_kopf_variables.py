@@ -23,7 +23,7 @@ def run(write, opkit_command, monkeypatch):
             context.exit()
 
         write(handlers=handlers)
-        monkeypatch.setattr(run_module, "chosen_cluster", stop)
+        monkeypatch.setattr(run_module, "default_signals_in_forks", stop)
         for name, value in variables.items():
             monkeypatch.setenv(name if name.startswith("OPKIT_") else f"KOPF_RUN_{name}", value)
         result = opkit_command("run", "handlers.py", *words)
@@ -99,7 +99,9 @@ def test_without_kopf_handlers_it_gets_a_warning(run, name, value, fix):
     assert result.options and f"KOPF_RUN_{name} " in result.stderr and fix in result.stderr
 
 
-@pytest.mark.parametrize("variables", [{"NAMESPACES": ","}, {"NAMESPACE": "a", "CLUSTERWIDE": "1"}])
+@pytest.mark.parametrize(
+    "variables", [{"NAMESPACES": ","}, {"NAMESPACE": "$(POD_NAMESPACE)"}, {"NAMESPACE": "a", "CLUSTERWIDE": "1"}]
+)
 def test_an_unclear_scope_is_always_rejected(run, variables):
     result = run(handlers=OPKIT, **variables)
     assert result.exit_code == 2 and result.stderr.startswith("Error: KOPF_RUN_NAMESPACE")

@@ -127,3 +127,13 @@ def test_generate_reports_an_earlier_dockerfile_that_would_downgrade_kopf(write,
     assert "downgrade" in opkit_command("generate", "--out=config").stderr
     assert "downgrade" not in opkit_command("generate", "dockerfile", "--force").stderr
     assert "downgrade" not in opkit_command("generate", "--out=config").stderr
+
+
+def test_requirements_outside_the_build_context_are_reported(opkit_command, folder):
+    (folder / "src").mkdir()
+    (folder / "src/sites.py").write_text(HANDLERS)
+    (folder / "requirements.txt").write_text("kubernetes\n")
+    result = opkit_command("generate", "dockerfile", "src/sites.py", "--out", "-")
+    assert "does not install requirements.txt, because it is outside the build context src" in result.stderr
+    result = opkit_command("generate", "dockerfile", "-m", "src.sites", "--out", "-")
+    assert "requirements.txt" in result.stdout and "build context" not in result.stderr

@@ -156,3 +156,8 @@ def test_a_relative_path_is_found_from_the_test_or_the_current_directory(project
 def test_a_dict_is_not_a_path(event_injector):
     with pytest.raises(TypeError, match=r"use apply\("):
         event_injector(opkit.Registry(), crds={"kind": "CustomResourceDefinition"})
+
+
+def test_crds_beside_a_script_that_imports_its_handlers_are_found(event_injector, project, tmp_path):
+    project({"main.py": "import webs.handlers", "webs/handlers.py": HANDLERS, "deploy/crd.yaml": DEFINITION})
+    assert size(event_injector(tmp_path / "main.py")) == 3

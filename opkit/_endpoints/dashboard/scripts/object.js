@@ -57,6 +57,7 @@ function now(row, found) {
   if (row.paused) return `Paused, because when= (${row.paused_by}) is false.`;
   if (row.state === "due") return ["Queued, waiting for other runs to finish", attempt, because, "."];
   if (row.state === "scheduled") return ["Next run ", h("b", null, until(row)), attempt, because, "."];
+  if ("handler" in row) return row.handler ? "Will not be retried." : "No handler is running or waiting for a retry.";
   if (found.deleted && found.undeclared_finalizers.length) return "The deletion waits for an undeclared finalizer.";
   if (found.shared_queue) return "This controller uses a shared queue; run opkit backlog to see its next run.";
   return "Idle until the object changes.";

@@ -8,6 +8,7 @@ from opkit._cli.explain import _text_lines
 from opkit._cli.status import status_sections
 from opkit._endpoints.status.explain import UnknownObject
 from opkit._endpoints.status.objects import Query
+from opkit.testing import NotSettled
 
 pytestmark = pytest.mark.rule("22.16")
 
@@ -66,6 +67,7 @@ def test_a_handler_that_waits_for_a_retry_is_shown_until_it_succeeds(start):
     it.op.settle()
     assert "Failing:" not in status(it) and failing(it) == 0
     assert "The handler provision ran for 0 ms (attempt 2) because the previous run failed: success" in explain(it)
+    assert explain(it).endswith("Now: no kopf handler is running or waiting for a retry.")
 
 
 def test_a_running_handler_is_shown_but_a_daemon_only_for_its_object(start):
@@ -108,6 +110,8 @@ def test_a_failing_subhandler_is_named_and_counted_under_its_parent(start):
     """)
     assert "kopf (parent/dns) default/a 1 in 1 min TemporaryError: no zone" in status(it)
     assert it.op.metric("opkit_runs_total", handler="parent", outcome="failure") == 1
+    with pytest.raises(NotSettled, match="parent/dns has failed: TemporaryError: no zone"):
+        it.op.settle(within=10)
 
 
 def test_a_permanent_failure_lasts_until_another_change_is_handled(start):
@@ -160,7 +164,7 @@ def test_an_object_with_both_kinds_of_handlers_has_one_explanation_and_counts_on
 
 def test_unknown_and_ambiguous_names_are_explained(start):
     it = start(CREATE)
-    with pytest.raises(UnknownObject, match=r"no kopf handler has been called for things\.example\.com b since"):
+    with pytest.raises(UnknownObject, match=r"things\.example\.com b not found among .* or was deleted"):
         explain(it, name="b")
     with pytest.raises(UnknownObject, match=r"no handler for pods; it handles things\.example\.com"):
         explain(it, "pods")
