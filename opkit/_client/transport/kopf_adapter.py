@@ -351,12 +351,14 @@ _patch_obj, _continuous_watch = patching.patch_obj, watching.continuous_watch
 _execute_handler_once = execution.execute_handler_once
 
 
+@functools.wraps(_continuous_watch)
 def _wrapped_watch(**options: Any) -> Any:
     events: Any = _continuous_watch(**options)
     hooks = _hooks.get()
     return events if hooks is None else hooks.wrap_watch(events, options["resource"], options["namespace"])
 
 
+@functools.wraps(_execute_handler_once)
 async def _recorded_attempt(**options: Any) -> Any:
     handler, cause, hooks = options["handler"], options["cause"], _hooks.get()
     if hooks is None or isinstance(cause, causes.ActivityCause):  # a login that inherited a worker's context
