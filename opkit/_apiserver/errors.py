@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Protocol
 
 from opkit._core.api.body import Raw
+from opkit._kubemodel.errors import DecodeError
 from opkit.errors import ApiError
 
 
@@ -124,10 +125,6 @@ def show_number(value: float) -> str:
 
 def bad_request(message: str) -> ApiError:
     return ApiError.of(400, "BadRequest", message)
-
-
-class DecodeError(Exception):
-    """Report a body that can't be decoded as its kind. The message matches kube-apiserver's."""
 
 
 def decode_failed(endpoint: Versioned, problem: str, patched: Raw | None = None) -> ApiError:

@@ -14,6 +14,7 @@ from typing import Any
 
 import click
 
+from opkit._cli.crd_validation import checked_plan
 from opkit._cli.failure import UsageFailure, report_errors
 from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Certificates, Installation
@@ -25,7 +26,6 @@ from opkit._core.config.operator_name import lease_name
 from opkit._core.config.settings import LeaderElectionMode, Settings
 from opkit._core.files import reader
 from opkit._core.files.crd_files import find_crds, named_crds
-from opkit._registry.loader import checked_plan
 from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import singular_of

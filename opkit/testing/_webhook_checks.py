@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from typing import Any
 
 from opkit._apiserver.admission import bodies
-from opkit._apiserver.errors import DecodeError
 from opkit._apiserver.merging.patches import apply_json_patch
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.exchange import Call
 from opkit._core.api.body import Raw, clone, metadata, reference
 from opkit._core.api.patches import same
+from opkit._kubemodel.errors import DecodeError
 from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._runtime.webhooks.host import WebhookHost
 from opkit.errors import NotFound

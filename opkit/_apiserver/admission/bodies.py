@@ -8,11 +8,12 @@ from typing import Any
 
 from opkit._apiserver import errors
 from opkit._apiserver.admission import builtin_rules, metadata
-from opkit._apiserver.errors import Cause, DecodeError, bad_value
+from opkit._apiserver.errors import Cause, bad_value
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.schemas.checks import same
 from opkit._apiserver.schemas.schema import Schema
 from opkit._core.api.body import Raw
+from opkit._kubemodel.errors import DecodeError
 
 
 def check_type(endpoint: Endpoint, body: Any) -> None:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from opkit._apiserver.admission import builtin_changes
-from opkit._apiserver.builtins import additions, decoding, types
+from opkit._apiserver.builtins import additions
 from opkit._apiserver.crd_validation import crd
 from opkit._apiserver.errors import Cause
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.validation import checks, objects
 from opkit._core.api.body import Raw
+from opkit._kubemodel import decoding, types
 
 
 def complete(endpoint: Endpoint, body: Raw, old: Raw | None, unknown: list[str]) -> Raw:

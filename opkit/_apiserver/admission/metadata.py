@@ -7,13 +7,14 @@ from typing import Any
 
 from opkit._apiserver import errors
 from opkit._apiserver.admission import names
-from opkit._apiserver.builtins import decoding
-from opkit._apiserver.errors import Cause, DecodeError, bad_value, forbidden_value, required
+from opkit._apiserver.errors import Cause, bad_value, forbidden_value, required
 from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.schemas.schema import identity_causes
-from opkit._apiserver.schemas.structure import SchemaValue
 from opkit._core.api.body import Raw
 from opkit._core.api.names import dns_label_problems, segment_problems
+from opkit._kubemodel import decoding
+from opkit._kubemodel.errors import DecodeError
+from opkit._kubemodel.structure import SchemaValue
 
 _TYPE = "meta.v1.ObjectMeta"
 

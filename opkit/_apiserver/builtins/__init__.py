@@ -1,1 +1,1 @@
-"""Describe the Go types of built-in kinds, and decode and default their objects."""
+"""Add server-assigned fields to the objects of built-in kinds, and validate their scalar formats."""

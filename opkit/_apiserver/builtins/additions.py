@@ -12,9 +12,9 @@ import zlib
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from opkit._apiserver.builtins.defaults import is_external
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw
+from opkit._kubemodel.defaults import is_external
 
 # The usual service CIDR (10.96.0.0/12, without its ends).
 _FIRST_ADDRESS, _ADDRESSES = (10 << 24) + (96 << 16) + 256, (1 << 20) - 512

@@ -9,8 +9,8 @@ from opkit._apiserver.errors import Cause, bad_value
 from opkit._apiserver.schemas import cel_rules
 from opkit._apiserver.schemas.checks import SchemaValidator
 from opkit._apiserver.schemas.schema import identity_causes
-from opkit._apiserver.schemas.structure import SchemaNode, plain, walk
 from opkit._core.api.body import Raw
+from opkit._kubemodel.structure import SchemaNode, plain, walk
 
 
 def causes(schema: Raw, path: str, *, is_root: bool = False) -> Iterator[Cause]:

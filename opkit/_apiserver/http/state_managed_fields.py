@@ -13,9 +13,10 @@ from typing import Any
 
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import fieldsets
-from opkit._apiserver.merging.field_rules import MergeRules, TypeRules, rules_of
+from opkit._apiserver.merging.endpoint_rules import rules_of
 from opkit._apiserver.merging.fieldsets import Fields, Path
 from opkit._core.api.body import Raw
+from opkit._kubemodel.field_rules import MergeRules, TypeRules
 
 _FORMERLY_ATOMIC = ("f:selector", "f:nodeSelector", "f:resources")
 

@@ -10,8 +10,7 @@ from __future__ import annotations
 import logging
 
 from opkit._apiserver.admission import bodies
-from opkit._apiserver.builtins import additions, decoding, types
-from opkit._apiserver.errors import DecodeError
+from opkit._apiserver.builtins import additions
 from opkit._apiserver.http.state_managed_fields import migrate_managed_fields
 from opkit._apiserver.kinds import crds
 from opkit._apiserver.kinds.builtin_kinds import autoscaler_to_v2, builtin_kinds
@@ -20,6 +19,8 @@ from opkit._apiserver.storage.node_ports import SERVICES, node_ports_of
 from opkit._apiserver.storage.storage import Key
 from opkit._apiserver.writes import node_ports
 from opkit._core.api.body import Raw, clone
+from opkit._kubemodel import decoding, types
+from opkit._kubemodel.errors import DecodeError
 
 logger = logging.getLogger("opkit.apiserver.state")
 

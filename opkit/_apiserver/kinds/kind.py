@@ -13,11 +13,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Protocol
 
 from opkit._apiserver import errors
-from opkit._apiserver.schemas import structure
 from opkit._apiserver.schemas.schema import Schema
 from opkit._apiserver.storage.records import Record, decode, encode
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, version_rank
+from opkit._kubemodel import structure
 
 ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 SUBRESOURCE_VERBS = {

@@ -11,9 +11,9 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from opkit._apiserver.merging.field_rules import MergeRules
 from opkit._apiserver.schemas.checks import same
 from opkit._core.api.body import Raw
+from opkit._kubemodel.field_rules import MergeRules
 
 Path = tuple[str, ...]
 Fields = frozenset[Path]

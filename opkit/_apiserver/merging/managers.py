@@ -12,7 +12,7 @@ from typing import Any
 
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import fieldsets, versions
-from opkit._apiserver.merging.field_rules import rules_of
+from opkit._apiserver.merging.endpoint_rules import rules_of
 from opkit._apiserver.merging.fieldsets import Fields
 from opkit._core.api.body import Raw
 

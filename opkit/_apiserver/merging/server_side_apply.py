@@ -9,10 +9,11 @@ from typing import Any
 from opkit._apiserver import errors
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import fieldsets, managers, typed, versions
-from opkit._apiserver.merging.field_rules import MergeRules, rules_of
+from opkit._apiserver.merging.endpoint_rules import rules_of
 from opkit._apiserver.merging.fieldsets import Fields, Path
 from opkit._apiserver.merging.managers import APPLY, ManagerEntry
 from opkit._core.api.body import Raw, clone
+from opkit._kubemodel.field_rules import MergeRules
 
 _METADATA = ("f:metadata",)
 

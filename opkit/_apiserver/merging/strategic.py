@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from opkit._apiserver import errors
-from opkit._apiserver.merging.field_rules import TypeRules
 from opkit._core.api.body import Raw
+from opkit._kubemodel.field_rules import TypeRules
 from opkit.errors import ApiError
 
 _ORDER, _DELETE_ITEMS = "$setElementOrder/", "$deleteFromPrimitiveList/"

@@ -6,9 +6,10 @@ from typing import Any
 
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import fieldsets
-from opkit._apiserver.merging.field_rules import MergeRules, rules_of
+from opkit._apiserver.merging.endpoint_rules import rules_of
 from opkit._apiserver.merging.fieldsets import Path
 from opkit._core.api.body import Raw
+from opkit._kubemodel.field_rules import MergeRules
 from opkit.errors import ApiError
 
 _NULL_IN_MAP = "with keys may not have a null element"

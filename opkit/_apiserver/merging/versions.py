@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import fieldsets
-from opkit._apiserver.merging.field_rules import rules_of
+from opkit._apiserver.merging.endpoint_rules import rules_of
 from opkit._apiserver.merging.fieldsets import Fields
 from opkit._core.api.body import Raw, clone, without_nulls
 

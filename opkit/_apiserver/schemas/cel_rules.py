@@ -22,9 +22,9 @@ from opkit._apiserver import errors
 from opkit._apiserver.errors import Cause, bad_value
 from opkit._apiserver.schemas import formats, patterns
 from opkit._apiserver.schemas.checks import NOTHING, same
-from opkit._apiserver.schemas.structure import SchemaNode
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw
+from opkit._kubemodel.structure import SchemaNode
 
 logger = logging.getLogger("opkit.simulation")
 

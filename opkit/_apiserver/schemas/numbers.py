@@ -1,4 +1,4 @@
-"""Validate and normalize the numbers in custom objects."""
+"""Validate the numbers in custom objects."""
 
 from __future__ import annotations
 
@@ -7,26 +7,14 @@ from typing import Any
 from opkit._apiserver import errors
 from opkit._apiserver.errors import Cause, bad_value
 from opkit._core.api.body import Raw
+from opkit._kubemodel.numbers import MAX_INT64, MAX_SAFE_INTEGER, MIN_INT64
 
-_LEAST, _MOST = -(2**63), 2**63 - 1
-# Above this, floats can't represent every integer, so none is accepted as an integer.
-_SAFE = 2.0**53 - 1
 _TOLERANCE = 1e-9
-
-
-def read(value: float) -> float:
-    """Convert an integer that overflows int64 to a float, as kube-apiserver does."""
-    return float(value) if isinstance(value, int) and not _LEAST <= value <= _MOST else value
-
-
-def stored(value: float) -> float:
-    """Convert a float such as 3.0 to an integer, as kube-apiserver does when it stores a custom object."""
-    return int(value) if isinstance(value, float) and abs(value) <= _SAFE and value == int(value) else value
 
 
 def is_whole(value: float) -> bool:
     """Return whether a float is close enough to a whole number for kube-apiserver to accept it as an integer."""
-    if not abs(value) <= _SAFE:
+    if not abs(value) <= MAX_SAFE_INTEGER:
         return False
     nearest = round(value)
     return value == nearest or (nearest != 0 and abs(value - nearest) < _TOLERANCE * abs(nearest))
@@ -57,7 +45,7 @@ def _range_causes(value: float, kind: str, format: str, what: str, path: str) ->
     elif isinstance(value, float) and value != int(value):
         fits = False
     else:
-        fits = -(2**31) <= value < 2**31 if format == "int32" else _LEAST <= value <= _MOST
+        fits = -(2**31) <= value < 2**31 if format == "int32" else MIN_INT64 <= value <= MAX_INT64
     if fits:
         return []
     known = ("int32", "int64") if kind == "integer" else ("float", "double")

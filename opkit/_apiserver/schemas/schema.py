@@ -10,9 +10,9 @@ from opkit._apiserver import errors
 from opkit._apiserver.errors import Cause, bad_value, duplicate, required
 from opkit._apiserver.schemas import cel_rules
 from opkit._apiserver.schemas.checks import NOTHING, SchemaValidator
-from opkit._apiserver.schemas.structure import SchemaNode, SchemaValue, walk
 from opkit._core.api.body import Raw, clone
 from opkit._core.api.names import kind_problem
+from opkit._kubemodel.structure import SchemaNode, SchemaValue, walk
 
 
 class Schema:

@@ -12,11 +12,11 @@ import functools
 from typing import Any
 
 from opkit._apiserver.builtins.formats import Format
-from opkit._apiserver.builtins.types import Field, named
 from opkit._apiserver.errors import bad_value, duplicate, required
 from opkit._apiserver.validation import containers, fields, objects, pods, services, workloads
 from opkit._apiserver.validation.field_errors import Check, Found, unsupported
 from opkit._core.api.body import Raw
+from opkit._kubemodel.types import Field, named
 
 _CHECKS: dict[str, Check] = {
     **containers.CHECKS,

@@ -18,6 +18,7 @@ from opkit._apiserver.storage.records import decode, encode
 from opkit._apiserver.webhooks.exchange import Call, Dispatcher, Exchange, Outcome, Pending
 from opkit._apiserver.webhooks.matching import Webhook
 from opkit._core.api.body import Raw, clone, metadata
+from opkit._kubemodel.errors import DecodeError
 from opkit.errors import ApiError
 
 _REVIEW = {"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview"}
@@ -157,7 +158,7 @@ class Admission:
             decoded = bodies.decoded(target, patched, [])
             result: Raw = decoded if target.kind.is_builtin else bodies.unpruned(patched, decoded)
             return result
-        except errors.DecodeError as error:
+        except DecodeError as error:
             raise errors.internal(str(error)) from None
         except ApiError as error:
             raise errors.internal(f"the webhook's patch does not apply: {error.message}") from None

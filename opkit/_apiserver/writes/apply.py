@@ -6,13 +6,13 @@ from opkit._apiserver import errors
 from opkit._apiserver.admission import bodies, metadata
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import server_side_apply
-from opkit._apiserver.schemas import structure
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.writes.context import WriteContext
 from opkit._apiserver.writes.create import create
 from opkit._apiserver.writes.options import Options
 from opkit._apiserver.writes.update import check_subresource, require_version, update
 from opkit._core.api.body import Raw
+from opkit._kubemodel import structure
 
 
 def apply(

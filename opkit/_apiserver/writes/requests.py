@@ -7,13 +7,13 @@ import datetime
 
 from opkit._apiserver import errors
 from opkit._apiserver.admission import metadata
-from opkit._apiserver.builtins import decoding
 from opkit._apiserver.kinds.kind import Endpoint, Kind, KindVersion
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.writes.context import WriteContext
 from opkit._apiserver.writes.options import Options
 from opkit._apiserver.writes.update import patch
 from opkit._core.api.body import Raw
+from opkit._kubemodel import decoding
 
 _V1 = (KindVersion("v1"),)
 BINDING = Kind(group="", plural="pods/binding", kind="Binding", versions=_V1).preferred

@@ -11,7 +11,6 @@ from opkit._apiserver.errors import Cause, bad_value
 from opkit._apiserver.kinds.builtin_kinds import GENERATION_METADATA, REQUIRES_RESOURCE_VERSION
 from opkit._apiserver.kinds.kind import Endpoint, Kind
 from opkit._apiserver.merging import managers, patches, strategic
-from opkit._apiserver.merging.field_rules import builtin_rules
 from opkit._apiserver.merging.managers import ManagerEntry
 from opkit._apiserver.schemas.checks import same
 from opkit._apiserver.storage.records import Record
@@ -19,6 +18,7 @@ from opkit._apiserver.writes import node_ports
 from opkit._apiserver.writes.context import NAMESPACES, WriteContext
 from opkit._apiserver.writes.options import Options
 from opkit._core.api.body import Raw
+from opkit._kubemodel.field_rules import builtin_rules
 
 _POD_SPEC_SUBRESOURCES = ("binding", "ephemeralcontainers", "resize")
 

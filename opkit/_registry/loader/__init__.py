@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from opkit._registry.loader.arguments import forget_last, load, loaded_files
-from opkit._registry.loader.crd_validation import checked_plan
 from opkit._registry.loader.errors import LoadError
 
-__all__ = ["LoadError", "checked_plan", "forget_last", "load", "loaded_files"]
+__all__ = ["LoadError", "forget_last", "load", "loaded_files"]

@@ -12,12 +12,12 @@ import datetime
 from collections.abc import Iterator
 from typing import Any
 
-from opkit._apiserver.schemas.structure import SchemaNode
 from opkit._core.api import cleanups
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata
 from opkit._core.api.patches import same
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import Resource
+from opkit._kubemodel.structure import SchemaNode
 from opkit._registry.predicates.kopf_state import KopfState
 from opkit.errors import ApiError
 

@@ -5,7 +5,7 @@ It would not if its field manager already owns exactly the manifest's fields, an
 would store. The manager's FieldsV1 tree guides the comparison: `f:name` is a field, `k:{...}` an item of a keyed list,
 `v:...` a value in a set, and `.` the node itself. Every unclear case counts as a change.
 
-The merge rules, defaults and normal forms of a kind are those of the simulated API server.
+The merge rules, defaults and normal forms of a kind come from `opkit._kubemodel`.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from opkit._apiserver.builtins import decoding, types
-from opkit._apiserver.errors import DecodeError
-from opkit._apiserver.merging.field_rules import MergeRules, SchemaRules, type_rules
-from opkit._apiserver.schemas.structure import SchemaNode
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import same
 from opkit._core.api.resource import Resource
+from opkit._kubemodel import decoding, types
+from opkit._kubemodel.errors import DecodeError
+from opkit._kubemodel.field_rules import MergeRules, SchemaRules, type_rules
+from opkit._kubemodel.structure import SchemaNode
 
 _MISSING: Any = object()
 _LEAF: Raw = {}

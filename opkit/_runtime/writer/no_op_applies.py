@@ -144,7 +144,7 @@ class CachedApply:
 
 
 def _model(resource: Resource, schema: Raw | None = None) -> KindModel:
-    # Imported lazily, because it imports parts of the simulated server, which most operators never need.
+    # Imported lazily, so that loading `_kubemodel` does not delay startup.
     from opkit._runtime.writer.apply_comparison import KindModel
 
     return KindModel(resource, schema)

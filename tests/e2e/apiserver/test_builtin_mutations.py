@@ -9,7 +9,7 @@ import re
 
 import pytest
 
-from opkit._apiserver.builtins.types import kind_type, named
+from opkit._kubemodel.types import kind_type, named
 from tests.integration.behaviour import builtin_bodies
 from tests.integration.behaviour.builtin_bodies import path_of
 from tests.support.client import unique

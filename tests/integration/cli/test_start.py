@@ -17,6 +17,15 @@ async def keep(body):
     ...
 """
 
+APPLYING_HANDLERS = """
+import opkit
+
+@opkit.reconcile("v1", "namespaces", owns=["configmaps"])
+async def keep(name, cluster):
+    child = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "namespace": name}, "data": {"a": "b"}}
+    await cluster.sync([child])
+"""
+
 LIBRARIES = {
     "asyncpg",
     "jsonpatch",
@@ -147,6 +156,17 @@ def test_importing_kopf_does_not_run_files_beside_the_handlers(tmp_path):
 def test_run_does_not_import_unused_optional_modules(loaded_by_run):
     assert "opkit._runtime.cache.reflector" in loaded_by_run
     assert sorted(loaded_by_run & OPTIONAL_MODULES) == []
+
+
+def test_skipping_an_apply_does_not_import_the_simulated_server(tmp_path):
+    (tmp_path / "handlers.py").write_text(APPLYING_HANDLERS)
+    with EmbeddedCluster() as cluster:
+        arguments = command("run", "handlers.py", "--kubeconfig", cluster.kubeconfig, "--until-idle")
+        for _ in range(2):  # the second process finds the children in its cache
+            result = subprocess.run(arguments, cwd=tmp_path, capture_output=True, text=True, timeout=60)
+            assert result.returncode == 0, result.stderr
+    assert "opkit._kubemodel.field_rules" in loaded(result.stderr)
+    assert "opkit._apiserver" not in loaded(result.stderr)
 
 
 @pytest.mark.parametrize("library", sorted(LIBRARIES - IMPORTED_BY_KOPF))

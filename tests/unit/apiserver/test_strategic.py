@@ -2,8 +2,8 @@
 
 import pytest
 
-from opkit._apiserver.merging.field_rules import type_rules
 from opkit._apiserver.merging.strategic import apply_strategic_patch
+from opkit._kubemodel.field_rules import type_rules
 from opkit.errors import ApiError
 
 POD, SERVICE, NETWORKPOLICY = (

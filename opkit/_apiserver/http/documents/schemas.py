@@ -6,9 +6,9 @@ import functools
 from collections.abc import Iterator
 from typing import Any
 
-from opkit._apiserver.builtins import types
-from opkit._apiserver.builtins.types import Field
 from opkit._core.api.body import Raw
+from opkit._kubemodel import types
+from opkit._kubemodel.types import Field
 
 PREFIXES = {2: "#/definitions/", 3: "#/components/schemas/"}
 """The `$ref` prefix of each OpenAPI version."""

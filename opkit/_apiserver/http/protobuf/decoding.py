@@ -14,12 +14,12 @@ import struct
 from collections.abc import Callable
 from typing import Any
 
-from opkit._apiserver.builtins import types
-from opkit._apiserver.builtins.types import Field, Type
 from opkit._apiserver.http import json_text
 from opkit._apiserver.http.protobuf import wire
 from opkit._core.api.body import Raw
 from opkit._core.files import limits
+from opkit._kubemodel import types
+from opkit._kubemodel.types import Field, Type
 
 MAGIC = b"k8s\x00"
 

@@ -2,7 +2,7 @@
 Generate the simulated API server's table of built-in types.
 
 Combine a running server's OpenAPI document with the Go types, which a small Go program reads, and write
-`opkit/_apiserver/builtins/types.json`. KUBEBUILDER_ASSETS must hold version 1.37:
+`opkit/_kubemodel/types.json`. KUBEBUILDER_ASSETS must hold version 1.37:
 
     python tests/e2e/prepare.py go-types
     python -m tests.e2e.kube.builtin_types.make
@@ -15,13 +15,13 @@ import ssl
 import subprocess
 import urllib.request
 
-from opkit._apiserver.builtins.types import go_name
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
+from opkit._kubemodel.types import go_name
 from opkit.testing._kube import KubeServer
 from tests.e2e.requirements import cached
 from tests.support import ROOT
 
-TARGET = ROOT / "opkit" / "_apiserver" / "builtins" / "types.json"
+TARGET = ROOT / "opkit" / "_kubemodel" / "types.json"
 
 # Kinds that clients send but that are not stored resources.
 OTHERS = (

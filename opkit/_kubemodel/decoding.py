@@ -14,11 +14,11 @@ import json
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from opkit._apiserver.builtins import defaults, scalars
-from opkit._apiserver.builtins.types import Field, Type, go_name, named
-from opkit._apiserver.errors import DecodeError
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw, clone
+from opkit._kubemodel import defaults, scalars
+from opkit._kubemodel.errors import DecodeError
+from opkit._kubemodel.types import Field, Type, go_name, named
 
 Reader = Callable[[Any, list[str]], Any]
 

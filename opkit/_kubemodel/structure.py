@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from opkit._apiserver.schemas import numbers
 from opkit._core.api.body import Raw, clone
+from opkit._kubemodel import numbers
 
 OBJECT_FIELDS = ("apiVersion", "kind", "metadata")
 """The fields that every object has, regardless of its schema."""

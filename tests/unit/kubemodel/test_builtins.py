@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from opkit._apiserver.builtins import scalars, types
-from opkit._apiserver.builtins.decoding import DecodeError, decode
 from opkit._core.api import quantities
+from opkit._kubemodel import scalars, types
+from opkit._kubemodel.decoding import DecodeError, decode
 
 
 @pytest.mark.parametrize(
@@ -90,6 +90,6 @@ def test_every_built_in_type_decodes():
 
 
 def test_type_table_is_not_loaded_on_import():
-    imported = "import opkit, opkit._apiserver.store; from opkit._apiserver.builtins import types"
+    imported = "import opkit, opkit._apiserver.store; from opkit._kubemodel import types"
     code = f"{imported}; print(types._lines.cache_info().misses)"
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "0\n"

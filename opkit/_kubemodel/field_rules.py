@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
-from opkit._apiserver.builtins import types
-from opkit._apiserver.builtins.types import Field
 from opkit._core.api.body import Raw
-
-if TYPE_CHECKING:  # an operator imports this module, and needs none of the validation that kinds import
-    from opkit._apiserver.kinds.kind import Endpoint
+from opkit._kubemodel import types
+from opkit._kubemodel.types import Field
 
 
 class MergeRules(Protocol):
@@ -175,13 +172,6 @@ _NO_FIELD = Field("", "")
 def type_rules(type: str) -> TypeRules:
     """Return the merge rules of a built-in Go type, such as `meta.v1.ObjectMeta`."""
     return TypeRules(type, _NO_FIELD)
-
-
-def rules_of(endpoint: Endpoint) -> MergeRules:
-    """Return the server-side apply merge rules of a built-in or custom kind in one API version."""
-    if endpoint.version.schema is not None:
-        return SchemaRules(endpoint.version.schema.source, is_root=True)
-    return builtin_rules(endpoint.api_version, endpoint.kind.kind)
 
 
 @functools.cache
