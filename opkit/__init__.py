@@ -31,11 +31,11 @@ from opkit._core.config.settings import (
     Settings,
     WatchStrategy,
 )
-from opkit._core.crd.objects import Object
-from opkit._core.readiness import is_ready
 from opkit._core.reconcile.results import Result, failure, success
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
+from opkit._crd.objects import Object
+from opkit._readiness import is_ready
 from opkit._registry.decorators import (
     delete,
     finalizer,
@@ -77,7 +77,7 @@ from opkit.errors import (
 )
 
 if TYPE_CHECKING:
-    from opkit._core.crd.columns import column, scale
+    from opkit._crd.columns import column, scale
     from opkit._leaderelection.custom import CustomLead, Elector
     from opkit._leaderelection.leadership import Leadership
     from opkit._leaderelection.shard_ownership import Scope, Shards
@@ -178,7 +178,7 @@ _ON_DEMAND = {
     "Elector": "opkit._leaderelection.custom",
     "Leadership": "opkit._leaderelection.leadership",
     "Operator": "opkit._runtime.operator",
-    **dict.fromkeys(("column", "scale"), "opkit._core.crd.columns"),
+    **dict.fromkeys(("column", "scale"), "opkit._crd.columns"),
     **dict.fromkeys(("Scope", "Shards"), "opkit._leaderelection.shard_ownership"),
     **dict.fromkeys(("Event", "Memo", "Patch", "Requeue", "Secondary", "Stopping"), "opkit._runtime.handlers.values"),
     "UserInfo": "opkit._runtime.handlers.values",

@@ -10,7 +10,7 @@ import importlib
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from opkit._core.crd.markers import (
+    from opkit._crd.markers import (
         anything,
         atomic,
         conditions,
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
         nullable,
         rule,
     )
-    from opkit._core.crd.string_types import Duration, Quantity
+    from opkit._crd.string_types import Duration, Quantity
 
 __all__ = [
     "Duration",
@@ -46,7 +46,7 @@ def __getattr__(name: str) -> Any:
     # Import lazily, so that operators without typed resources start faster.
     if name not in __all__:
         raise AttributeError(f"module 'opkit.schema' has no attribute {name!r}")
-    return getattr(importlib.import_module(f"opkit._core.crd.{'string_types' if name in _TEXTS else 'markers'}"), name)
+    return getattr(importlib.import_module(f"opkit._crd.{'string_types' if name in _TEXTS else 'markers'}"), name)
 
 
 def __dir__() -> list[str]:

@@ -18,7 +18,7 @@ import click
 
 import opkit
 from opkit._cli import main
-from opkit._core.crd import string_types
+from opkit._crd import string_types
 from opkit._endpoints.metrics.families import ALL
 from opkit._registry.declarations.arguments import ARGUMENTS
 from opkit._registry.declarations.declarations import FromSettings

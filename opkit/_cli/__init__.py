@@ -18,7 +18,7 @@ from typing import Any
 import click
 
 from opkit._cli.output import WHOLE_PROCESS, echo
-from opkit._core import kopf_version
+from opkit._client import kopf_version
 from opkit.errors import StartupError
 
 _COMMANDS = {

@@ -16,9 +16,9 @@ from opkit._cli.output import echo, echo_lines
 from opkit._cli.status_client import NotFoundFailure
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata, reference
-from opkit._core.api.cleanups import KOPF_FINALIZER, KOPF_MANAGER, is_cleaned_up
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.writer.field_managers import managers_of_finalizer
+from opkit._runtime.writer.kopf_cleanups import KOPF_FINALIZER, KOPF_MANAGER, is_cleaned_up
 from opkit.errors import ApiError, NotFound
 
 PREFIXES = ("kopf.zalando.org", "kopf.dev")

@@ -19,8 +19,8 @@ import click
 
 from opkit._cli.failure import Failure
 from opkit._cli.supervisor.membership import current_worker
-from opkit._core.files import reader
 from opkit._endpoints.server.address import Address, is_loopback, parse_address, parse_url
+from opkit._files import reader
 
 if TYPE_CHECKING:
     from opkit._endpoints.server.listeners import Listener

@@ -24,8 +24,8 @@ from opkit._cli.namespaces import namespace_list
 from opkit._core.api.names import DNS_LABEL, bounded
 from opkit._core.config.operator_name import lease_name
 from opkit._core.config.settings import LeaderElectionMode, Settings
-from opkit._core.files import reader
-from opkit._core.files.crd_files import find_crds, named_crds
+from opkit._files import reader
+from opkit._files.crd_files import find_crds, named_crds
 from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import singular_of

@@ -20,7 +20,7 @@ from types import ModuleType
 from typing import Any, NoReturn
 
 from opkit._cli.environment import changed_environment
-from opkit._core.files import reader
+from opkit._files import reader
 from opkit._registry.loader.errors import LoadError, problem_of
 
 _KUBECONFIG = str(Path(__file__).with_name("offline.yaml"))

@@ -14,9 +14,9 @@ from typing import Any
 import click
 
 from opkit._cli.failure import Failure, UsageFailure
-from opkit._core.files import reader
 from opkit._core.safe_text import without_credentials
 from opkit._endpoints.status import sockets
+from opkit._files import reader
 
 # The request timeout in seconds. A slower response indicates a blocked event loop.
 _TIMEOUT = 10.0

@@ -7,7 +7,7 @@ import platform
 
 import click
 
-from opkit._core import kopf_version
+from opkit._client import kopf_version
 
 
 @click.command()

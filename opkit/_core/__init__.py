@@ -1,1 +1,1 @@
-"""Define the types and pure functions that all other packages share."""
+"""Define the types and pure functions that several packages share."""

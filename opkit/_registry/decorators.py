@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 from opkit._core.api.body import Body
 from opkit._core.api.watch import Watch
 from opkit._core.config.settings import ReconcileStrategy
-from opkit._core.crd.objects import Object, bind_resource
 from opkit._core.reconcile.retry import Retry
+from opkit._crd.objects import Object, bind_resource
 from opkit._registry.declarations.declarations import (
     FROM_SETTINGS,
     Activity,
@@ -42,7 +42,7 @@ from opkit._registry.predicates.expressions import Filter, FilterKind
 from opkit._registry.registry import Registry, default_registry
 
 if TYPE_CHECKING:
-    from opkit._core.crd.columns import Column, Scale
+    from opkit._crd.columns import Column, Scale
 
 T = TypeVar("T", bound=type[Object])
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Literal
 
-from opkit._core.crd.objects import Object
+from opkit._crd.objects import Object
 from opkit._registry.declarations.declarations import ConvertDeclaration, MutateDeclaration, ValidateDeclaration
 from opkit._registry.decorators import BodyFilter, F, ResourceNamePart, Seconds, declaring, recording_mistakes
 from opkit._registry.registry import Registry

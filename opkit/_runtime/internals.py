@@ -7,7 +7,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from opkit._core.api.resource import ResourceSelector
-from opkit._core.crd.objects import resource_args_of
+from opkit._crd.objects import resource_args_of
 
 if TYPE_CHECKING:
     from opkit._core.counters import Counters

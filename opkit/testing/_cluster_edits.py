@@ -26,7 +26,7 @@ from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit._core.api.body import Body, Raw, clone, metadata, serialize
 from opkit._core.api.protocol import Propagation
 from opkit._core.api.resource import Resource
-from opkit._core.crd.objects import as_json
+from opkit._crd.objects import as_json
 from opkit._registry.plan.plan import Plan
 from opkit.errors import ApiError, NotFound
 from opkit.testing import _statuses

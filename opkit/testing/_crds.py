@@ -12,8 +12,8 @@ from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, clone
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.files.crd_files import find_crds, is_v1, named_crds
-from opkit._core.files.reader import FileError
+from opkit._files.crd_files import find_crds, is_v1, named_crds
+from opkit._files.reader import FileError
 from opkit._registry.plan.plan import Plan
 from opkit.errors import ApiError
 

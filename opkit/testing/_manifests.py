@@ -10,9 +10,9 @@ from typing import Any, TypeAlias
 
 from opkit._apiserver.writes import payloads
 from opkit._core.api.body import Raw, serialize
-from opkit._core.crd.objects import as_json
-from opkit._core.files.crd_files import only_crds
-from opkit._core.files.reader import FileError
+from opkit._crd.objects import as_json
+from opkit._files.crd_files import only_crds
+from opkit._files.reader import FileError
 
 Manifests: TypeAlias = "str | os.PathLike[str] | Mapping[str, Any] | Sequence[Manifests]"
 

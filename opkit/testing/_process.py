@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._apiserver.webhooks import exchange
 from opkit._core.config.settings import Settings
-from opkit._core.crd.status import forget_warnings
 from opkit._core.reconcile.report import Call, Outcome
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import LoopClock
+from opkit._crd.status import forget_warnings
 from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._registry.registry import Registry
 from opkit._runtime.handlers.invoker import Invoker

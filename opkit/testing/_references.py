@@ -9,7 +9,7 @@ from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.crd.objects import Object, resource_args_of
+from opkit._crd.objects import Object, resource_args_of
 from opkit._registry.plan.plan import Plan
 from opkit.errors import NotFound, OpkitError
 from opkit.testing._guesses import PlaceholderCrds, named_resources

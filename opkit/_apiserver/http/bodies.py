@@ -15,7 +15,7 @@ from opkit._apiserver.http.json_text import NotJson
 from opkit._apiserver.http.notices import YAML_ERRORS
 from opkit._apiserver.http.protobuf import decoding
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._core.files import json_yaml, limits
+from opkit._files import json_yaml, limits
 from opkit.errors import ApiError
 
 LIMIT = limits.BODY_BYTES

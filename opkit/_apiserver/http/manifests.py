@@ -16,7 +16,7 @@ from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.matching import Webhook
 from opkit._core.api.body import Raw, reference
-from opkit._core.files import limits, reader
+from opkit._files import limits, reader
 from opkit.errors import ApiError, NotFound, OpkitError
 
 _SUFFIXES = frozenset({".yaml", ".yml", ".json"})

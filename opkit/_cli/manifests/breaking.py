@@ -8,7 +8,7 @@ from opkit._cli.manifests import stored_values as stored
 from opkit._cli.manifests.breaking_schemas import INVALID, schema_changes, unknown_differences
 from opkit._cli.manifests.stored_values import Schema
 from opkit._core.api.body import Raw
-from opkit._core.crd.markers import EMBEDDED
+from opkit._crd.markers import EMBEDDED
 
 # The keys that are compared here, or that don't affect stored data.
 _SPEC_KEYS = ("scope", "names", "conversion", "versions")

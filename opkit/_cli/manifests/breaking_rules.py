@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from opkit._apiserver.schemas.cel_rules import escape, is_transition_rule
 from opkit._cli.manifests import stored_values as stored
 from opkit._cli.manifests.stored_values import Schema
-from opkit._core.crd.markers import LIST_KEYS, LIST_TYPE, RULES
+from opkit._crd.markers import LIST_KEYS, LIST_TYPE, RULES
 
 # The keys of a rule that only shape its error message.
 _WORDING = frozenset({"message", "messageExpression", "reason", "fieldPath"})

@@ -13,7 +13,7 @@ from typing import Any
 from opkit._cli.manifests import stored_values as stored
 from opkit._cli.manifests.breaking_rules import Read, changed_inputs, rule_changes
 from opkit._cli.manifests.stored_values import Schema
-from opkit._core.crd.markers import EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, RULES
+from opkit._crd.markers import EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, RULES
 
 INVALID = "so stored objects may become invalid"
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from opkit._cli.manifests.breaking import breaking_changes
 from opkit._cli.manifests.manifests import DEFINITIONS, MARK, WEBHOOKS, Part, file_of
 from opkit._core.api.body import Raw
-from opkit._core.files import reader
+from opkit._files import reader
 from opkit.errors import OpkitError
 
 # The kind and the name of an object in a generated file.

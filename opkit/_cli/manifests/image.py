@@ -28,8 +28,8 @@ from opkit._cli.manifests.requirements import (
     kopf_conflict,
 )
 from opkit._cli.manifests.wheel import DISTRIBUTION
-from opkit._core import kopf_version
-from opkit._core.files import reader
+from opkit._client import kopf_version
+from opkit._files import reader
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path
 from opkit.errors import OpkitError

@@ -14,7 +14,7 @@ from pathlib import Path
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import ResourceSelector, version_rank
-from opkit._core.files.crd_files import Warn
+from opkit._files.crd_files import Warn
 
 # The built-in resources that the simulated server lacks, by group. `signers` and the subjects of impersonation are not
 # served, but are authorized like resources.

@@ -8,8 +8,8 @@ import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
-from opkit._core import kopf_version
-from opkit._core.files import reader
+from opkit._client import kopf_version
+from opkit._files import reader
 
 # The first one that exists is used.
 LOCK, REQUIREMENTS, PROJECT = DEPENDENCY_FILES = ("uv.lock", "requirements.txt", "pyproject.toml")

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from opkit._apiserver.schemas.schema import Schema as ServerSchema
-from opkit._core.crd.markers import EMBEDDED, INT_OR_STRING, PRESERVE, RULES
+from opkit._crd.markers import EMBEDDED, INT_OR_STRING, PRESERVE, RULES
 
 Schema = Mapping[str, Any]
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from opkit._cli.manifests.kinds import RbacKind
-from opkit._core.files import reader
+from opkit._files import reader
 from opkit.errors import OpkitError
 
 Used = Mapping[tuple[str, str], frozenset[str]]

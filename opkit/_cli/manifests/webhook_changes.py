@@ -11,7 +11,7 @@ from opkit._cli.manifests.manifests import WEBHOOKS
 from opkit._cli.manifests.webhook_notes import conversion_removal_note, conversion_service
 from opkit._core.api.body import Raw
 from opkit._core.api.selector import LabelSelector
-from opkit._core.files import reader
+from opkit._files import reader
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.webhook_namespaces import NAMESPACE_LABEL, OTHER, lost_values
 

@@ -17,7 +17,7 @@ import ssl
 import tempfile
 from pathlib import Path
 
-from opkit._core.files.reader import read_bytes
+from opkit._files.reader import read_bytes
 
 _PEM_BLOCK = re.compile(rb"-----BEGIN [A-Z0-9 ]+-----[A-Za-z0-9+/=\s]+-----END [A-Z0-9 ]+-----")
 

@@ -20,7 +20,7 @@ from typing import Any, NoReturn
 from opkit._client.auth.connection_info import load_authorities
 from opkit._client.auth.plugin import run_plugin
 from opkit._client.auth.proxies import checked_proxy
-from opkit._core.files.reader import FileError, read_documents, read_text
+from opkit._files.reader import FileError, read_documents, read_text
 from opkit.errors import CredentialsError
 
 _Check = Callable[[Any, str, Path], Any]

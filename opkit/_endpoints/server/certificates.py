@@ -15,7 +15,7 @@ import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from opkit._core.files import reader
+from opkit._files import reader
 
 logger = logging.getLogger("opkit.doors")
 

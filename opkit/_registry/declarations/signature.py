@@ -18,7 +18,7 @@ import typing
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from opkit._core.crd.objects import Object, is_model
+from opkit._crd.objects import Object, is_model
 from opkit._registry.declarations.arguments import ARGUMENTS, ArgumentGroup, names
 from opkit._registry.declarations.binding import bound_names, keeps_default, parameters_of
 from opkit._registry.predicates.expressions import FilterKind, FunctionFilter, function_name
@@ -190,7 +190,7 @@ def link_to_object_class(found: Iterable[TypedArgument]) -> tuple[TypedArgument,
 def _can_validate(parameter: str, typed_dict: type) -> bool:
     """Return whether pydantic is installed and supports a TypedDict, and log a warning if not."""
     try:
-        from opkit._core.crd.models import adapter
+        from opkit._crd.models import adapter
 
         adapter(typed_dict)
     except (ImportError, TypeError) as error:

@@ -10,7 +10,7 @@ from typing import Any
 
 from opkit._core.api.body import Raw
 from opkit._core.api.names import DNS_LABEL, DOMAIN
-from opkit._core.crd.objects import resource_args_of, selector_of
+from opkit._crd.objects import resource_args_of, selector_of
 from opkit._registry.declarations.declarations import ConvertDeclaration
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan.functions import compile_handler

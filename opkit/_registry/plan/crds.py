@@ -9,7 +9,7 @@ from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import Watch
-from opkit._core.crd.objects import Object
+from opkit._crd.objects import Object
 from opkit._registry.declarations.declarations import ClassDeclaration, Declaration
 from opkit._registry.plan import options
 from opkit._registry.plan.problems import Problems
@@ -95,7 +95,7 @@ def _named(declaration: ClassDeclaration) -> ResourceSelector:
 def _compile_crd(group: str, plural: str, classes: Sequence[ClassDeclaration], problems: Problems) -> GeneratedCrds:
     """Generate the CRD of one resource, with one version per class."""
     # Imported lazily, because it imports pydantic.
-    from opkit._core.crd import builder
+    from opkit._crd import builder
 
     _check_versions(plural, classes, problems)
     first = classes[0]
@@ -135,7 +135,7 @@ def _version(one: ClassDeclaration, make: Callable[..., Any], problems: Problems
     def flag(what: str) -> bool:
         return problems.attempt(one.place, options.flag, one.options[what], what) is not False
 
-    from opkit._core.crd.columns import Column, Scale
+    from opkit._crd.columns import Column, Scale
 
     if one.scale is not None and not isinstance(one.scale, Scale):
         problems.add(one.place, f"scale must be an opkit.scale(...), not {one.scale!r}")

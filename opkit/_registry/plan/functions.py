@@ -102,7 +102,7 @@ def _typed_problems(signature: Signature, declaration: Declaration) -> Iterator[
         yield f"{name}() is annotated with {_shown(signature.typed[0].type)}: {MODELS_MISSING}"
         return
     # Imported lazily, because it imports pydantic.
-    from opkit._core.crd import models
+    from opkit._crd import models
 
     for one in signature.typed:
         if one.part:

@@ -13,7 +13,7 @@ from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import Watch
-from opkit._core.crd.objects import selector_of
+from opkit._crd.objects import selector_of
 from opkit._registry.plan.resource_names import CORE
 
 

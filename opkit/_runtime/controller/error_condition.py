@@ -15,9 +15,9 @@ from typing import Protocol
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.conditions import Conditions, applied, is_changed, stored
 from opkit._core.api.resource import TrackedResource
-from opkit._core.crd.objects import as_json
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.triggers import Trigger
+from opkit._crd.objects import as_json
 from opkit._runtime.controller.failure_events import REASON, failure_key, normalize_message
 from opkit._runtime.controller.retry_policy import is_free_retry, logger
 from opkit._workqueue.requests import Request

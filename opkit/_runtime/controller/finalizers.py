@@ -20,11 +20,11 @@ import asyncio
 from collections.abc import Callable, Collection, Sequence
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting
-from opkit._core.api.cleanups import KOPF_FINALIZER, recorded_cleanups
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import Settings
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.writer import finalizer_list
+from opkit._runtime.writer.kopf_cleanups import KOPF_FINALIZER, recorded_cleanups
 from opkit._runtime.writer.writer import ObjectGone, Writer
 
 # Removals to remember for other API versions of the kind, whose watches may lag.

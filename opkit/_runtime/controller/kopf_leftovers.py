@@ -14,11 +14,11 @@ from collections.abc import Collection
 from typing import Protocol
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
-from opkit._core.api.cleanups import KOPF_FINALIZER, KOPF_MANAGER, is_cleaned_up
 from opkit._core.api.resource import Resource
 from opkit._runtime.controller.finalizers import Finalizers, kopf_finalizer_of
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.writer.field_managers import managers_of_finalizer
+from opkit._runtime.writer.kopf_cleanups import KOPF_FINALIZER, KOPF_MANAGER, is_cleaned_up
 from opkit.errors import ApiError
 
 logger = logging.getLogger("opkit.finalizers")

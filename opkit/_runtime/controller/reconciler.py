@@ -16,7 +16,6 @@ from typing import Any, Protocol
 
 from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.conditions import are_changed, were_read
-from opkit._core.api.handler_errors import describe_failure
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Call, Outcome, Report, Subject, skipped
 from opkit._core.reconcile.results import Result, success
@@ -29,6 +28,7 @@ from opkit._runtime.cache.view import View
 from opkit._runtime.controller.current_state import CurrentState
 from opkit._runtime.controller.finalizers import Finalizers
 from opkit._runtime.controller.results import Results
+from opkit._runtime.handlers.failures import describe_failure
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, typed_values
 from opkit._runtime.observers.observer import Observer

@@ -23,8 +23,8 @@ from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.protocol import LogOptions, PatchType, Propagation, is_optional_request
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
 from opkit._core.api.watch import Watch, name_parts
-from opkit._core.crd.library_objects import LibraryObject
-from opkit._core.crd.objects import Object, ResponseSource, as_json, body_of, selector_of
+from opkit._crd.library_objects import LibraryObject
+from opkit._crd.objects import Object, ResponseSource, as_json, body_of, selector_of
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.handlers import subresources

@@ -11,8 +11,8 @@ from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.children import GROUP_LABEL, INSTALLATION_LABEL, CreateOnly, group_of, installation_of
 from opkit._core.api.resource import path_segment
 from opkit._core.api.watch import MetadataBody
-from opkit._core.crd.library_objects import is_library_object
-from opkit._core.crd.objects import Object, as_json, body_of
+from opkit._crd.library_objects import is_library_object
+from opkit._crd.objects import Object, as_json, body_of
 from opkit._runtime.writer.adoption import already_owned, controller_of, has_same_name
 
 

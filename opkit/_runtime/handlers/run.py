@@ -20,9 +20,9 @@ from opkit._core.api.body import Body, Meta, Raw, clone, metadata
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
 from opkit._core.config.settings import Settings
-from opkit._core.crd.objects import Object, read_part
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
+from opkit._crd.objects import Object, read_part
 from opkit._registry.declarations.arguments import ArgumentGroup, names
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.plan.parts import Handler

@@ -15,8 +15,8 @@ from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.watch import MetadataBody, Watch, WatchOptions, name_parts
-from opkit._core.crd.objects import ResponseSource, selector_of
 from opkit._core.reconcile.triggers import Trigger
+from opkit._crd.objects import ResponseSource, selector_of
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
 from opkit._runtime.cache.progress import version_number

@@ -11,9 +11,9 @@ from typing import Any, Protocol
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import TrackedResource
-from opkit._core.crd.objects import Object, body_of
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
+from opkit._crd.objects import Object, body_of
 from opkit._registry.plan.parts import ControllerPlan, Handler
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster, HandledObject

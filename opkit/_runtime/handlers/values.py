@@ -11,7 +11,7 @@ from typing import Any, Protocol, TypeVar, overload
 from opkit._core.api.body import Body, clone, map_at
 from opkit._core.api.placeholder import dump_as_dict
 from opkit._core.api.watch import Watch
-from opkit._core.crd.objects import Object, is_model
+from opkit._crd.objects import Object, is_model
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 
 Typed = TypeVar("Typed", bound=Object)
@@ -147,8 +147,8 @@ class Patch(dict[str, Any]):
 
     def _changes(self, part: str, model: Any) -> dict[str, Any]:
         # Imported late, because they load pydantic.
-        from opkit._core.crd.assignments import changes_after_writes
-        from opkit._core.crd.changes import changes
+        from opkit._crd.assignments import changes_after_writes
+        from opkit._crd.changes import changes
 
         if part == "status" and self._own_writes:
             written = as_known(dict(self._stored), self._own_writes).get(part)

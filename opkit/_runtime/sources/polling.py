@@ -21,13 +21,13 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.handler_errors import describe_failure
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.backoff import TokenBucket, exponential
 from opkit._registry.plan.parts import Poll
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster
+from opkit._runtime.handlers.failures import describe_failure
 from opkit._runtime.handlers.run import Calls, ObjectSource, Source
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Stopping

@@ -8,7 +8,7 @@ import http
 from typing import Any
 
 from opkit._core.api.body import Body, Raw, clone, serialize
-from opkit._core.crd.objects import as_json
+from opkit._crd.objects import as_json
 from opkit._registry.plan.parts import AdmissionWebhook, Handler
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import ObjectSource, typed_values

@@ -11,8 +11,8 @@ from opkit._core.api.body import Body, Raw, clone, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.config.settings import Settings
-from opkit._core.crd.objects import as_json
 from opkit._core.reconcile.report import object_reference
+from opkit._crd.objects import as_json
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan.parts import AdmissionWebhook, Handler
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster

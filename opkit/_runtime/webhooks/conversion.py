@@ -8,7 +8,7 @@ from typing import Any
 from opkit._core.api.body import Body, Raw, metadata, serialize
 from opkit._core.api.resource import Resource
 from opkit._core.config.settings import Settings
-from opkit._core.crd.objects import Object, as_json
+from opkit._crd.objects import Object, as_json
 from opkit._registry.plan.parts import ConversionWebhook
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.webhooks.arguments import WebhookSource

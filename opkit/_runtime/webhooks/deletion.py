@@ -12,13 +12,13 @@ import datetime
 from collections.abc import Iterator
 from typing import Any
 
-from opkit._core.api import cleanups
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata
 from opkit._core.api.patches import same
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import Resource
 from opkit._kubemodel.structure import SchemaNode
 from opkit._registry.predicates.kopf_state import KopfState
+from opkit._runtime.writer import kopf_cleanups
 from opkit.errors import ApiError
 
 _CRDS = Resource(
@@ -46,7 +46,7 @@ async def only_advances_deletion(request: Raw, kopf: KopfState | None, cluster: 
 def _is_progress(old: Raw, new: Raw, kopf: KopfState | None) -> bool:
     return (
         set(finalizers(new)) < set(finalizers(old))
-        or cleanups.recorded_cleanups(new) != cleanups.recorded_cleanups(old)
+        or kopf_cleanups.recorded_cleanups(new) != kopf_cleanups.recorded_cleanups(old)
         or (kopf is not None and kopf.state_of(new) != kopf.state_of(old))
     )
 
@@ -56,7 +56,7 @@ def _content(raw: Raw, kopf: KopfState | None) -> Raw:
     raw = raw if kopf is None else kopf.without_state(raw)
     meta = {key: value for key, value in metadata(raw).items() if key not in _BOOKKEEPING}
     annotations = meta.get("annotations") or {}
-    meta["annotations"] = {key: text for key, text in annotations.items() if key != cleanups.ANNOTATION}
+    meta["annotations"] = {key: text for key, text in annotations.items() if key != kopf_cleanups.ANNOTATION}
     return {**raw, "metadata": meta}
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from opkit._core.api.patches import same
-from opkit._core.crd.objects import as_json
+from opkit._crd.objects import as_json
 
 
 class ItemModels:

@@ -20,7 +20,7 @@ from opkit._core.api.conditions import stored
 from opkit._core.api.patches import is_safe_to_resend, would_change
 from opkit._core.api.protocol import PatchType
 from opkit._core.api.resource import Resource
-from opkit._core.crd.objects import as_json
+from opkit._crd.objects import as_json
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, Conflict, NotFound

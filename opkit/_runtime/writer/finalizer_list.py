@@ -11,8 +11,8 @@ import logging
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata, reference
-from opkit._core.api.cleanups import recording
 from opkit._core.api.resource import Resource
+from opkit._runtime.writer.kopf_cleanups import recording
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, NotFound
 

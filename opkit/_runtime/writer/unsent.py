@@ -17,8 +17,8 @@ from opkit._core.api.body import Raw, identity, metadata, without_nulls
 from opkit._core.api.conditions import Conditions, applied, stored
 from opkit._core.api.patches import same, would_change
 from opkit._core.api.resource import Resource
-from opkit._core.crd.objects import as_json
 from opkit._core.reconcile.report import Subject
+from opkit._crd.objects import as_json
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.writer.delivery import UNSENDABLE, Delivery
 from opkit._runtime.writer.own_writes import OwnWrite, as_known

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from opkit._core.crd.type_caches import clear_type_caches
+from opkit._crd.type_caches import clear_type_caches
 from opkit.testing._callers import is_user_code, location
 from opkit.testing._search import assertions
 from opkit.testing._search.attempt import AHEAD, NEEDS_OPERATOR, AttemptInjector

@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 import opkit
-from opkit._core.crd import markers
+from opkit._crd import markers
 from tests.support.client import eventually, unique
 
 from .conftest import CRDS, GROUP, Things, definition

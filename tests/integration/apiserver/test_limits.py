@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from opkit._core.files import limits
+from opkit._files import limits
 from opkit.testing._embedded import EmbeddedCluster
 from tests.support.client import APPLY, JSON, JSON_PATCH, MERGE, Api
 

@@ -14,8 +14,8 @@ from opkit._apiserver.http import manifests
 from opkit._apiserver.http.protobuf import decoding, wire
 from opkit._core.api import quantities
 from opkit._core.api.selector import FieldSelector, LabelSelector
-from opkit._core.files import limits
-from opkit._core.files.reader import FileError, read_documents
+from opkit._files import limits
+from opkit._files.reader import FileError, read_documents
 from opkit.schema import Quantity
 
 

@@ -67,7 +67,7 @@ def test_crd_beside_the_handlers_or_in_a_subfolder_is_used(injector, name):
     if name.endswith("json"):
         import json
 
-        from opkit._core.files import json_yaml
+        from opkit._files import json_yaml
 
         assert size(injector({name: json.dumps(json_yaml.load(DEFINITION)[0])})) == 3
     else:

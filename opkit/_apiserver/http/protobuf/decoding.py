@@ -17,7 +17,7 @@ from typing import Any
 from opkit._apiserver.http import json_text
 from opkit._apiserver.http.protobuf import wire
 from opkit._core.api.body import Raw
-from opkit._core.files import limits
+from opkit._files import limits
 from opkit._kubemodel import types
 from opkit._kubemodel.types import Field, Type
 

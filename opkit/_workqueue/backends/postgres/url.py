@@ -16,7 +16,7 @@ import ssl
 from pathlib import Path
 from urllib.parse import quote, unquote, urlencode
 
-from opkit._core.files import reader
+from opkit._files import reader
 from opkit.errors import BacklogError
 
 _URL = re.compile(

@@ -3,7 +3,7 @@
 import pytest
 
 from opkit._apiserver.http import json_text
-from opkit._core.files import json_yaml
+from opkit._files import json_yaml
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,8 @@ import pytest
 
 from opkit._apiserver.http import manifests, state
 from opkit._apiserver.storage.watchers import Selection
-from opkit._core.files import limits
-from opkit._core.files.json_yaml import load_all
+from opkit._files import limits
+from opkit._files.json_yaml import load_all
 from opkit.errors import ApiError
 from tests.unit.apiserver.http.conftest import DEFINITION, SHOP, new_store
 

@@ -41,6 +41,6 @@ def test_a_typed_dict_is_validated_only_with_pydantic(monkeypatch, caplog):
     def handler(spec: Spec): ...
 
     assert read_signature(handler, HandlerRole.RECONCILE).typed[0].type is Spec
-    monkeypatch.setitem(sys.modules, "opkit._core.crd.models", None)
+    monkeypatch.setitem(sys.modules, "opkit._crd.models", None)
     assert read_signature(handler, HandlerRole.RECONCILE).arguments == {"spec"}
     assert "install pydantic" in caplog.text

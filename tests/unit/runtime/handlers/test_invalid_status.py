@@ -13,8 +13,8 @@ from pydantic.alias_generators import to_camel
 from typing_extensions import TypedDict
 
 import opkit
-from opkit._core.crd import status as stored_status
-from opkit._core.crd.objects import as_json
+from opkit._crd import status as stored_status
+from opkit._crd.objects import as_json
 
 pytestmark = pytest.mark.rule("18.4")
 

@@ -11,10 +11,10 @@ import re2
 from pydantic.json_schema import GenerateJsonSchema
 from pydantic_core import PydanticOmit, SchemaValidator, core_schema
 
-from opkit._core.crd.factories import constant_result
-from opkit._core.crd.markers import RULES, JsonSchema, rules_of
-from opkit._core.crd.models import adapter, has_secret
-from opkit._core.crd.string_types import format_duration
+from opkit._crd.factories import constant_result
+from opkit._crd.markers import RULES, JsonSchema, rules_of
+from opkit._crd.models import adapter, has_secret
+from opkit._crd.string_types import format_duration
 
 NOTE = "x-opkit-note"
 PROBLEM = "x-opkit-problem"

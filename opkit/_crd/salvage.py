@@ -14,9 +14,9 @@ from typing import Any
 import pydantic
 from pydantic_core import ErrorDetails
 
-from opkit._core.crd import models
-from opkit._core.crd.partial import partial_model
-from opkit._core.crd.structural import Schema, field_schema, schema_of
+from opkit._crd import models
+from opkit._crd.partial import partial_model
+from opkit._crd.structural import Schema, field_schema, schema_of
 
 Path = tuple[int | str, ...]
 

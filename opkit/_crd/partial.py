@@ -9,8 +9,8 @@ from typing import Any
 from pydantic_core import SchemaValidator, core_schema
 
 from opkit._core.api.body import clone
-from opkit._core.crd.json_schemas import read_as
-from opkit._core.crd.models import adapter
+from opkit._crd.json_schemas import read_as
+from opkit._crd.models import adapter
 
 
 def partial_model(type_: Any, value: Any) -> Any:

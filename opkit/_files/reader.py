@@ -12,7 +12,7 @@ import os
 import re
 from typing import Any
 
-from opkit._core.files import limits
+from opkit._files import limits
 
 # UTF-32 comes first, because its little-endian mark starts with that of UTF-16.
 _ENCODINGS = (
@@ -67,7 +67,7 @@ def parse_documents(
     # Imported here, because reading a token needs no YAML parser.
     import yaml
 
-    from opkit._core.files import json_yaml
+    from opkit._files import json_yaml
 
     try:
         return json_yaml.load_all(text, allow_duplicate_keys=allow_duplicate_keys)

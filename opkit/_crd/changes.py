@@ -8,12 +8,12 @@ from collections.abc import Hashable
 from typing import Any
 
 from opkit._core.api.body import clone
-from opkit._core.crd import models
-from opkit._core.crd.json_schemas import json_schema
-from opkit._core.crd.markers import CONDITIONS, LIST_KEYS
-from opkit._core.crd.salvage import salvage
-from opkit._core.crd.structural import field_schema, schema_of
-from opkit._core.crd.type_caches import cached_by_type
+from opkit._crd import models
+from opkit._crd.json_schemas import json_schema
+from opkit._crd.markers import CONDITIONS, LIST_KEYS
+from opkit._crd.salvage import salvage
+from opkit._crd.structural import field_schema, schema_of
+from opkit._crd.type_caches import cached_by_type
 
 Schema = dict[str, Any]
 

@@ -20,9 +20,9 @@ from typing import Any
 
 import pydantic
 
-from opkit._core.crd import models
-from opkit._core.crd.model_types import is_model
-from opkit._core.crd.string_types import Quantity
+from opkit._crd import models
+from opkit._crd.model_types import is_model
+from opkit._crd.string_types import Quantity
 
 # Types whose instances depend only on the arguments of the constructor.
 _PURE = (

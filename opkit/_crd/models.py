@@ -15,7 +15,7 @@ from pydantic_core import SchemaError
 
 from opkit._core.api.body import clone
 from opkit._core.api.secret_errors import SecretText
-from opkit._core.crd.type_caches import cached_by_type
+from opkit._crd.type_caches import cached_by_type
 from opkit.errors import describe
 
 SECRETS = (pydantic.SecretStr, pydantic.SecretBytes, pydantic.Secret)

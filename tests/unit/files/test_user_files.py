@@ -6,8 +6,8 @@ import threading
 
 import pytest
 
-from opkit._core.files import limits
-from opkit._core.files.reader import FileError, read_documents, read_text, read_token
+from opkit._files import limits
+from opkit._files.reader import FileError, read_documents, read_text, read_token
 
 ENCODINGS = {
     "utf-8": lambda text: text.encode(),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from opkit._core.crd.objects import Object, body_of
+from opkit._crd.objects import Object, body_of
 
 _Map = Mapping[str, Any]
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from opkit._core.files import helm_templates, reader
+from opkit._files import helm_templates, reader
 
 Warn = Callable[[str], object]
 

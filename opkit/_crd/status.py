@@ -29,7 +29,7 @@ def read_status(type_: Any, raw: Raw) -> Any:
     if the status can't be read at all, as when it is not a map.
     """
     # Imported lazily, like `salvage`, because they import pydantic.
-    from opkit._core.crd import assignments, models
+    from opkit._crd import assignments, models
 
     stored = raw.get("status") or {}
     try:
@@ -37,7 +37,7 @@ def read_status(type_: Any, raw: Raw) -> Any:
     except models.ModelValidationError as error:
         invalid = error
 
-    from opkit._core.crd import salvage
+    from opkit._crd import salvage
 
     paths = tuple(dict.fromkeys(path for path, _ in invalid.errors))
     # opkit itself writes conditions to a new object, for example when its first reconcile fails.

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator, Sequence
 from typing import Any
 
-from opkit._core.crd.json_schemas import NOTE, PROBLEM, is_valid_re2, json_schema
-from opkit._core.crd.markers import (
+from opkit._crd.json_schemas import NOTE, PROBLEM, is_valid_re2, json_schema
+from opkit._crd.markers import (
     ATOMIC,
     EMBEDDED,
     INT_OR_STRING,
@@ -23,7 +23,7 @@ from opkit._core.crd.markers import (
     PRESERVE,
     RULES,
 )
-from opkit._core.crd.type_caches import cached_by_type
+from opkit._crd.type_caches import cached_by_type
 
 Schema = dict[str, Any]
 

@@ -8,8 +8,8 @@ from typing import Any
 import pydantic
 
 from opkit._core.api.patches import with_written_fields
-from opkit._core.crd import models
-from opkit._core.crd.changes import changes
+from opkit._crd import models
+from opkit._crd.changes import changes
 
 
 class _ReadFields(set[str]):

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Annotated, Any, TypeAlias
 
 from opkit._core.api import quantities
-from opkit._core.crd.markers import INT_OR_STRING, JsonSchema
+from opkit._crd.markers import INT_OR_STRING, JsonSchema
 
 _MICROSECONDS = {
     "w": decimal.Decimal(604_800_000_000),

@@ -11,7 +11,7 @@ import re
 import sys
 from typing import Any, Protocol
 
-from opkit._core.crd.type_caches import cached_by_type
+from opkit._crd.type_caches import cached_by_type
 
 
 class KubernetesModel(Protocol):

@@ -17,7 +17,7 @@ from typing import Any, NoReturn
 
 import yaml
 
-from opkit._core.files import limits
+from opkit._files import limits
 
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 

@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from typing import Any
 
 from opkit._core.api.body import clone
-from opkit._core.crd.columns import Column, Scale
-from opkit._core.crd.json_schemas import json_schema
-from opkit._core.crd.markers import PRESERVE, RULES, rules_of
-from opkit._core.crd.objects import Object, ObjectField, is_model
-from opkit._core.crd.structural import StructuralSchema, unbounded_rules
+from opkit._crd.columns import Column, Scale
+from opkit._crd.json_schemas import json_schema
+from opkit._crd.markers import PRESERVE, RULES, rules_of
+from opkit._crd.objects import Object, ObjectField, is_model
+from opkit._crd.structural import StructuralSchema, unbounded_rules
 
 _METADATA = {
     "apiVersion": {"type": "string"},

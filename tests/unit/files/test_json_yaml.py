@@ -3,7 +3,7 @@
 import pytest
 import yaml
 
-from opkit._core.files import json_yaml, limits
+from opkit._files import json_yaml, limits
 
 
 def read(text):

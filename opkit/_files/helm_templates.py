@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from opkit._core.files import reader
+from opkit._files import reader
 
 _VALUE = "__helm_value__"
 """The text that stands for the output of an action."""

@@ -13,9 +13,9 @@ from typing import Any, ClassVar, Protocol, TypeVar
 
 from opkit._core.api.body import Body, Meta, Raw, clone, without_nulls
 from opkit._core.api.resource import ResourceSelector
-from opkit._core.crd.library_objects import LibraryObject, is_library_object, library_json, type_meta
-from opkit._core.crd.model_types import is_model as is_model
-from opkit._core.crd.status import read_status
+from opkit._crd.library_objects import LibraryObject, is_library_object, library_json, type_meta
+from opkit._crd.model_types import is_model as is_model
+from opkit._crd.status import read_status
 from opkit.errors import InvalidObject
 
 T = TypeVar("T", bound="Object")
@@ -164,7 +164,7 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
     if not is_secret and not is_model(type(value)):
         return value
     # Imported lazily, because it imports pydantic.
-    from opkit._core.crd import models
+    from opkit._crd import models
 
     if is_secret:
         return models.reveal_secret(value)
@@ -239,7 +239,7 @@ def read_part(type_: Any, source: BodySource, name: str) -> Any:
     """
     if name == "status" and not source.proposes_status:
         return read_status(type_, source.raw)
-    from opkit._core.crd import models
+    from opkit._crd import models
 
     value = source.raw.get(name)
     try:

@@ -16,8 +16,8 @@ from pydantic import BaseModel
 import opkit
 from opkit import schema
 from opkit._apiserver.merging.patches import merge
-from opkit._core.crd.changes import changes
-from opkit._core.crd.models import may_alias_input, read
+from opkit._crd.changes import changes
+from opkit._crd.models import may_alias_input, read
 from tests.support.sizes import cases
 
 
