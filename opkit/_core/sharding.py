@@ -1,8 +1,8 @@
 """
-Define the shard map, which assigns shards (slots in the code) to replicas.
+Define the shard map, which assigns shards to replicas.
 
-An object is hashed to a shard by an immutable key. `slot_of` finds its shard, `ShardMap.share` finds a member's shards,
-and `balanced` computes the next map when members join or leave.
+An object is hashed to a shard by an immutable key. `shard_of` finds its shard, `ShardMap.share` finds a member's
+shards, and `balanced` computes the next map when members join or leave.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ class UnknownFormat(InvalidShardMap):
     """Report a shard map written by an incompatible version of opkit."""
 
 
-def slot_of(uid: str, slots: int) -> int:
+def shard_of(uid: str, count: int) -> int:
     """
     Return the shard for a UID, from the top bits of its FNV-1a hash, as the API server computes it.
 
-    `slots` is the number of shards, and must be a power of two.
+    `count` is the number of shards, and must be a power of two.
     """
-    return _fnv(uid) * slots >> 64
+    return _fnv(uid) * count >> 64
 
 
-def slot_of_text(text: str, slots: int) -> int:
+def shard_of_text(text: str, count: int) -> int:
     """
     Return the shard for an arbitrary string, such as a namespace.
 
@@ -51,7 +51,7 @@ def slot_of_text(text: str, slots: int) -> int:
     value = _fnv(text)
     for factor in (0xFF51AFD7ED558CCD, 0xC4CEB9FE1A85EC53):
         value = ((value ^ value >> 33) * factor) & _MASK
-    return (value ^ value >> 33) * slots >> 64
+    return (value ^ value >> 33) * count >> 64
 
 
 def _fnv(text: str) -> int:
@@ -69,7 +69,7 @@ class ShardMember:
     """The holder identity in the replica's Lease, which changes when the replica restarts under the same name."""
     serves: frozenset[str] = frozenset()
     """The resources that the replica has handlers for, such as `webapps.example.com`."""
-    slots: frozenset[int] = frozenset()
+    shards: frozenset[int] = frozenset()
     address: str | None = None
     """The address of the replica's HTTP endpoint for manual reconciles, such as `10.1.2.3:8090`."""
 
@@ -79,10 +79,10 @@ class ShardLayout:
     """Define how objects are hashed to shards. All replicas must use the same layout."""
 
     key: str = "uid"
-    slots: int = 128
+    count: int = 128
 
     def __str__(self) -> str:
-        return f"{_FORMAT}/{self.key}/{self.slots}"
+        return f"{_FORMAT}/{self.key}/{self.count}"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -104,32 +104,32 @@ class ShardMap:
         if resource not in self.members[name].serves:
             return frozenset()
         adopted = {
-            slot
+            shard
             for member in self.members.values()
             if resource not in member.serves
-            for slot in member.slots
-            if self._fallback_owner(slot, resource) == name
+            for shard in member.shards
+            if self._fallback_owner(shard, resource) == name
         }
-        return self.members[name].slots | adopted
+        return self.members[name].shards | adopted
 
-    def _fallback_owner(self, slot: int, resource: str) -> str:
+    def _fallback_owner(self, shard: int, resource: str) -> str:
         """
         Return the replica that takes over a shard whose owner has no handlers for `resource`.
 
         The choice is deterministic, so all replicas agree on it.
         """
         able = (name for name, member in self.members.items() if resource in member.serves)
-        return max(able, key=lambda name: (slot_of_text(f"{slot} {resource} {name}", 1 << 32), name))
+        return max(able, key=lambda name: (shard_of_text(f"{shard} {resource} {name}", 1 << 32), name))
 
-    def owner(self, slot: int, resource: str) -> str | None:
+    def owner(self, shard: int, resource: str) -> str | None:
         """
         Return the replica that reconciles a shard of a resource, or `None` if no replica has handlers for the resource.
         """
-        found = next((name for name, member in self.members.items() if slot in member.slots), None)
+        found = next((name for name, member in self.members.items() if shard in member.shards), None)
         if found is None or resource in self.members[found].serves:
             return found
         return (
-            self._fallback_owner(slot, resource)
+            self._fallback_owner(shard, resource)
             if any(resource in one.serves for one in self.members.values())
             else None
         )
@@ -146,19 +146,19 @@ def balanced(
     """
     leaving = set(leaving)
     staying = [name for name in members if name not in leaving] or list(members)
-    least, odd = divmod(layout.slots, len(staying))
+    least, odd = divmod(layout.count, len(staying))
     # The members with the most shards keep the remainder.
-    order = sorted(staying, key=lambda name: (-len(members[name].slots), name))
+    order = sorted(staying, key=lambda name: (-len(members[name].shards), name))
     shares = {name: least + (place < odd) for place, name in enumerate(order)}
-    kept = {name: frozenset(sorted(members[name].slots)[:share]) for name, share in shares.items()}
-    free = iter(sorted(set(range(layout.slots)).difference(*kept.values())))
-    slots = {
+    kept = {name: frozenset(sorted(members[name].shards)[:share]) for name, share in shares.items()}
+    free = iter(sorted(set(range(layout.count)).difference(*kept.values())))
+    shards = {
         name: kept[name].union(next(free) for _ in range(share - len(kept[name]))) for name, share in shares.items()
     }
     return ShardMap(
         layout,
         {
-            name: dataclasses.replace(member, slots=slots.get(name, frozenset()))
+            name: dataclasses.replace(member, shards=shards.get(name, frozenset()))
             for name, member in sorted(members.items())
         },
         epoch,
@@ -170,7 +170,7 @@ def written(map: ShardMap) -> str:
     members = {
         name: {
             "process": member.process,
-            "slots": ranges(member.slots),
+            "slots": ranges(member.shards),
             "serves": sorted(member.serves),
             **({"address": member.address} if member.address is not None else {}),
         }
@@ -181,7 +181,7 @@ def written(map: ShardMap) -> str:
             "format": _FORMAT,
             "epoch": map.epoch,
             "key": map.layout.key,
-            "slots": map.layout.slots,
+            "slots": map.layout.count,
             "members": members,
         },
         separators=(",", ":"),
@@ -197,8 +197,8 @@ def read(text: str) -> ShardMap:
         if isinstance(error, InvalidShardMap):
             raise
         raise InvalidShardMap(f"the shard map annotation can't be read: {type(error).__name__} {error}") from None
-    slots = sorted(slot for member in found.members.values() for slot in member.slots)
-    if len(slots) != found.layout.slots or slots != list(range(len(slots))):
+    shards = sorted(shard for member in found.members.values() for shard in member.shards)
+    if len(shards) != found.layout.count or shards != list(range(len(shards))):
         raise InvalidShardMap("a shard has no owner or has two owners")
     return found
 
@@ -220,17 +220,17 @@ def _parsed(given: dict[str, Any]) -> ShardMap:
     return ShardMap(ShardLayout(str(given["key"]), int(given["slots"])), members, int(given["epoch"]))
 
 
-def ranges(slots: Iterable[int]) -> str:
+def ranges(shards: Iterable[int]) -> str:
     """Format shard numbers as ranges, such as `0-41,64`."""
     words: list[str] = []
     first = last = None
-    for slot in sorted(slots):
-        if last is not None and slot == last + 1:
-            last = slot
+    for shard in sorted(shards):
+        if last is not None and shard == last + 1:
+            last = shard
             words[-1] = f"{first}-{last}"
         else:
-            first = last = slot
-            words.append(str(slot))
+            first = last = shard
+            words.append(str(shard))
     return ",".join(words)
 
 

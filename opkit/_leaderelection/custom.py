@@ -137,7 +137,7 @@ class CustomElection:
         self._call: asyncio.TimerHandle | None = None
         self._is_leaving = False
         self._epoch = 0
-        self._lead = CustomLead(clock, self._announce)
+        self._handle = CustomLead(clock, self._announce)
         self.running = asyncio.get_running_loop().create_task(self._run(), name="elector")
 
     def _announce(self, status: ElectionStatus) -> None:
@@ -155,11 +155,11 @@ class CustomElection:
     async def _run(self) -> None:
         while True:
             try:
-                await self._elector.run(self._lead)
+                await self._elector.run(self._handle)
                 why = "run() returned"
             except Exception as error:
                 why = describe(error)
-            self._lead.lose()
+            self._handle.lose()
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 return  # it was cancelled, and returned or raised something else
             logger.error("The custom elector has ended, so this replica is not the leader; restarting it: %s", why)
@@ -178,6 +178,6 @@ class CustomElection:
         """Cancel the custom elector, and give it time to release its lock."""
         self.running.cancel()
         await asyncio.wait({self.running}, timeout=_RELEASE)
-        self._lead.lose()
+        self._handle.lose()
         if self._call is not None:
             self._call.cancel()

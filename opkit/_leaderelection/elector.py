@@ -85,7 +85,9 @@ class ElectionStatus:
         """Return the shards that are assigned to this process, but that their previous owner has not released."""
         if self.shard_map is None or self.shares is None:
             return frozenset()
-        mine = next((one.slots for one in self.shard_map.members.values() if one.process == self.identity), frozenset())
+        mine = next(
+            (one.shards for one in self.shard_map.members.values() if one.process == self.identity), frozenset()
+        )
         return mine.difference(*self.shares.values())
 
 

@@ -81,7 +81,7 @@ def _sharding_fields(status: ElectionStatus) -> dict[str, Any]:
     return {
         "members": tuple(one.process for one in map.members.values()),
         "epoch": map.epoch,
-        "divided": map.layout.slots,
+        "divided": map.layout.count,
         "slots": len(held),
         "taking": len(status.awaited),
     }

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.sharding import InvalidShardMap, ShardMap, ShardMember, ranges, read, slot_of, slot_of_text
+from opkit._core.sharding import InvalidShardMap, ShardMap, ShardMember, ranges, read, shard_of, shard_of_text
 from opkit._leaderelection import lease_metadata
 from opkit._leaderelection.record import SHARD_MAP_ANNOTATION, LeaseRecord, annotation_of
 
@@ -60,7 +60,7 @@ def _sharding_summary(lease: Raw, members: Sequence[Raw], now: datetime.datetime
     bodies = {metadata(body)["name"]: body for body in members}
     return {
         "epoch": map.epoch if map is not None else None,
-        "slots": map.layout.slots if map is not None else None,
+        "slots": map.layout.count if map is not None else None,
         "by": map.layout.key if map is not None else None,
         "problem": problem,
         "members": list(_members(lease, map.members if map is not None else {}, bodies, now)),
@@ -80,12 +80,12 @@ def _members(
     """Describe the replicas in the shard map, and those that are waiting to be added to it."""
     for name in sorted(known.keys() | {name for name, body in bodies.items() if LeaseRecord.of(body).holder}):
         body = bodies.get(name, {})
-        slots = known[name].slots if name in known else frozenset()
+        shards = known[name].shards if name in known else frozenset()
         yield {
             "pod": _pod(lease, name),
             **_holder_summary(body, now),
-            "slots": ranges(slots),
-            "count": len(slots),
+            "slots": ranges(shards),
+            "count": len(shards),
             "serves": sorted(lease_metadata.serves_of(body)),
             "joins": name not in known,
             "leaves": lease_metadata.is_leaving(body),
@@ -98,8 +98,8 @@ def _handovers(lease: Raw, map: ShardMap, bodies: Mapping[str, Raw]) -> Iterator
     """Yield the shard handovers in progress: reassigned shards whose previous replica is still reconciling them."""
     for name, body in sorted(bodies.items()):
         for other, member in map.members.items():
-            if other != name and (slots := member.slots & lease_metadata.draining_shards_of(body)):
-                yield {"slots": ranges(slots), "from": _pod(lease, name), "to": _pod(lease, other)}
+            if other != name and (shards := member.shards & lease_metadata.draining_shards_of(body)):
+                yield {"slots": ranges(shards), "from": _pod(lease, name), "to": _pod(lease, other)}
 
 
 def _pod(lease: Raw, member: str) -> str:
@@ -117,23 +117,23 @@ def owner(lease: Raw, members: Sequence[Raw], resource: str, body: Raw) -> dict[
     if map is None:
         holder = "" if _is_sharded(lease, members) else LeaseRecord.of(lease).holder
         return {"owner": holder.rpartition("_")[0] or None, "slot": None, "waits_for": None}
-    slot = _slot(map, body)
-    found = map.owner(slot, resource)
-    late = (metadata(one)["name"] for one in members if slot in lease_metadata.draining_shards_of(one))
+    shard = _shard(map, body)
+    found = map.owner(shard, resource)
+    late = (metadata(one)["name"] for one in members if shard in lease_metadata.draining_shards_of(one))
     return {
         "owner": _pod(lease, found) if found is not None else None,
-        "slot": slot,
+        "slot": shard,
         "waits_for": next((_pod(lease, name) for name in late if name != found), None),
     }
 
 
-def _slot(map: ShardMap, body: Raw) -> int:
+def _shard(map: ShardMap, body: Raw) -> int:
     meta = metadata(body)
     match map.layout.key:
         case "uid":
-            return slot_of(meta["uid"], map.layout.slots)
+            return shard_of(meta["uid"], map.layout.count)
         case "namespace":
-            return slot_of_text(meta.get("namespace") or "", map.layout.slots)
+            return shard_of_text(meta.get("namespace") or "", map.layout.count)
     raise InvalidShardMap(
         f"the objects are sharded by the function {map.layout.key}, which only the operator can evaluate"
     )

@@ -164,9 +164,9 @@ class Membership:
                 if before is not None:  # its Lease was deleted, but it may be alive
                     members[name] = before
             elif seen.record.holder and lease_metadata.layout_of(seen.body) == str(self._layout):
-                slots = before.slots if before is not None else frozenset()
+                shards = before.shards if before is not None else frozenset()
                 serves, address = lease_metadata.serves_of(seen.body), lease_metadata.address_of(seen.body)
-                members[name] = ShardMember(seen.record.holder, serves, slots, address)
+                members[name] = ShardMember(seen.record.holder, serves, shards, address)
                 if lease_metadata.is_leaving(seen.body):
                     leaving.add(name)
         return members, leaving
@@ -245,7 +245,7 @@ class ShardMapWriter:
         map = self._membership.map
         if not self._membership.is_usable or map is None or map.layout != self._layout:
             return False
-        return desired_members == map.members and not any(desired_members[name].slots for name in leaving)
+        return desired_members == map.members and not any(desired_members[name].shards for name in leaving)
 
     def _loses_member(self, desired_members: Mapping[str, ShardMember], leaving: Collection[str]) -> bool:
         """Return whether a replica in the shard map is gone or shutting down, so that its shards need a new owner."""
@@ -255,7 +255,7 @@ class ShardMapWriter:
             name not in desired_members or desired_members[name].process != member.process
             for name, member in before.items()
         )
-        return gone or any(name in before and before[name].slots for name in leaving)
+        return gone or any(name in before and before[name].shards for name in leaving)
 
     def write(self, now: float, *, may_write: bool) -> LeaseRequest | None:
         """
@@ -497,7 +497,7 @@ class ShardElector:
         mine = map.members.get(self.member)
         is_in = mine is not None and mine.process == self._lock.identity and map.layout == self._layout
         self._assigned = {name: map.share(self.member, name) for name in self._serves} if is_in else {}
-        self._held = {name: slots & self._assigned.get(name, frozenset()) for name, slots in self._held.items()}
+        self._held = {name: shards & self._assigned.get(name, frozenset()) for name, shards in self._held.items()}
 
     def _may_take(self) -> bool:
         """
@@ -514,8 +514,8 @@ class ShardElector:
     def _take(self) -> None:
         draining_shards = self._draining | self._membership.draining_shards(besides=self.member)
         self._held = {
-            name: self._held.get(name, frozenset()) | (slots - draining_shards)
-            for name, slots in self._assigned.items()
+            name: self._held.get(name, frozenset()) | (shards - draining_shards)
+            for name, shards in self._assigned.items()
         }
 
     def due(self) -> float:

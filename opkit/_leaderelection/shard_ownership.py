@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import Protocol
 
 from opkit._core.api.body import Body, Raw, identity, metadata
-from opkit._core.sharding import MAX_SHARDS, ShardLayout, slot_of, slot_of_text
+from opkit._core.sharding import MAX_SHARDS, ShardLayout, shard_of, shard_of_text
 from opkit._leaderelection.elector import ElectionStatus
 from opkit._leaderelection.state import ElectionState
 
@@ -115,7 +115,7 @@ class ShardOwnership(Protocol):
     def has(self, kind: str, raw: Raw) -> bool:
         """Return whether this replica owns an object."""
 
-    def slot(self, raw: Raw) -> int:
+    def shard_of(self, raw: Raw) -> int:
         """Return the shard of an object."""
 
     def count(self, kind: str) -> int:
@@ -138,7 +138,7 @@ class ShardMapOwnership:
     def __init__(self, shards: Shards) -> None:
         self.shards = shards
         self._held: Mapping[str, frozenset[int]] = {}
-        self.slot = _shard_function(shards)
+        self.shard_of = _shard_function(shards)
         self.known: Mapping[str, frozenset[int]] | None = None
         """For each kind, the shards whose objects are cached and synced, or `None` if all objects are cached."""
         self.given: Mapping[str, frozenset[int]] = {}
@@ -147,7 +147,7 @@ class ShardMapOwnership:
         """
 
     def has(self, kind: str, raw: Raw) -> bool:
-        return self.slot(raw) in self._held.get(kind, _NOTHING)
+        return self.shard_of(raw) in self._held.get(kind, _NOTHING)
 
     def count(self, kind: str) -> int:
         return len(self._held.get(kind, _NOTHING))
@@ -156,13 +156,13 @@ class ShardMapOwnership:
         before, self._held = self._held, status.shares or {}
         if self.known is not None:
             known, self.given = self.known, _assigned_shards(status) or self.given
-            self._held = {kind: slots & known.get(kind, _NOTHING) for kind, slots in self._held.items()}
+            self._held = {kind: shards & known.get(kind, _NOTHING) for kind, shards in self._held.items()}
         after = self._held
 
         def change(kind: str) -> OwnershipChange:
             old, new = before.get(kind, _NOTHING), after.get(kind, _NOTHING)
             gained = new - old
-            return OwnershipChange(bool(old - new), (lambda raw: self.slot(raw) in gained) if gained else None)
+            return OwnershipChange(bool(old - new), (lambda raw: self.shard_of(raw) in gained) if gained else None)
 
         return change
 
@@ -198,7 +198,7 @@ class ScopeOwnership:
         self._known[identity(raw)] = found = self._is_held and bool(self._scope.owns(Body.of(raw)))
         return found
 
-    def slot(self, raw: Raw) -> int:
+    def shard_of(self, raw: Raw) -> int:
         return 0
 
     def count(self, kind: str) -> int:
@@ -213,13 +213,13 @@ class ScopeOwnership:
 
 
 def _shard_function(shards: Shards) -> Callable[[Raw], int]:
-    by, slots = shards.by, shards.slots
+    by, count = shards.by, shards.slots
     if callable(by):
-        return lambda raw: slot_of_text(
-            by(metadata(raw).get("namespace"), metadata(raw).get("name", ""), identity(raw)), slots
+        return lambda raw: shard_of_text(
+            by(metadata(raw).get("namespace"), metadata(raw).get("name", ""), identity(raw)), count
         )
     if by == "namespace":
-        of_text = functools.lru_cache(_REMEMBERED)(functools.partial(slot_of_text, slots=slots))
+        of_text = functools.lru_cache(_REMEMBERED)(functools.partial(shard_of_text, count=count))
         return lambda raw: of_text(metadata(raw).get("namespace") or "")
-    of_uid = functools.lru_cache(_REMEMBERED)(functools.partial(slot_of, slots=slots))
+    of_uid = functools.lru_cache(_REMEMBERED)(functools.partial(shard_of, count=count))
     return lambda raw: of_uid(identity(raw))

@@ -85,14 +85,14 @@ class Coordinator:
         limit: int,
         conflict: ConflictStrategy = ConflictStrategy.WAIT,
         requeue_delay: float = 5.0,
-        lead: LeaderState | None = None,
+        leader_state: LeaderState | None = None,
         on_bug: Callable[[BaseException], None] = lambda error: None,
     ) -> None:
         self._clock = clock
         self._limit = limit
         self._conflict = conflict
         self._requeue_delay = requeue_delay
-        self._lead = lead or LeaderState()
+        self._leader_state = leader_state or LeaderState()
         self._on_bug = on_bug
         self._loop = asyncio.get_running_loop()
         self._queues: list[ControllerQueue] = []
@@ -130,7 +130,7 @@ class Coordinator:
         The conflict strategy decides what happens to an external change while its object is being reconciled. It never
         affects retries, explicit requests, the start of a deletion or urgent queues.
         """
-        if not self._lead.is_open:
+        if not self._leader_state.is_open:
             return Added.REFUSED  # the leader sees this change too
         if self._conflict is not ConflictStrategy.WAIT and not controller_queue.urgent and self._conflicts(request):
             if self._conflict is ConflictStrategy.DISCARD:
@@ -167,7 +167,7 @@ class Coordinator:
         """
         self._awake = False
         # `None` gates all namespaces. A gate on one namespace holds its objects' keys in the queues instead.
-        if self._stopped or self._lead.is_leaving or not self._lead.is_held or None in self._closed:
+        if self._stopped or self._leader_state.is_leaving or not self._leader_state.is_held or None in self._closed:
             return
         now = self._clock.now()
         # Start all requests that are due in one loop iteration.
@@ -251,7 +251,7 @@ class Coordinator:
         again: Request | None = request
         try:
             # Shutdown may have begun between the creation of the task and its first step.
-            if not self._lead.is_leaving:
+            if not self._leader_state.is_leaving:
                 again = await controller_queue.serve(request)
         except asyncio.CancelledError:
             again = self._interrupted(request)
@@ -269,7 +269,7 @@ class Coordinator:
         If the Lease merely can't be renewed for now, the request must be kept. During shutdown, an in-memory queue is
         closed and rejects it, and a shared queue passes it to another worker.
         """
-        if not self._lead.is_open:
+        if not self._leader_state.is_open:
             return None
         request.due = self._clock.now()
         return request
@@ -289,7 +289,7 @@ class Coordinator:
         self._share.note_end(key)
         self._cancelled.discard(key)
         # Requeue before releasing the lock, so that the object never appears idle in between.
-        if again is not None and self._lead.is_open:
+        if again is not None and self._leader_state.is_open:
             if again.triggers == RESYNC_ONLY:  # the common case, which is not counted
                 controller_queue.queue.add(again)
             else:

@@ -239,10 +239,10 @@ class InMemoryQueue:
             if request.key not in self._held:  # a follow-up request arrives while its key is still held
                 self._enter(request)
             return Added.SCHEDULED
-        before, was_listed = waiting.due, waiting.listed
+        before, was_low_priority = waiting.due, waiting.listed
         earlier = merge(waiting, request)
         # It can also move later, when an event meets a backoff.
-        if waiting.due != before or waiting.listed != was_listed:
+        if waiting.due != before or waiting.listed != was_low_priority:
             self._enter(waiting)
         return Added.MERGED_EARLIER if earlier else Added.MERGED
 

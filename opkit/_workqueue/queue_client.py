@@ -86,7 +86,7 @@ class QueueClient:
         backlog: Backlog,
         *,
         clock: Clock,
-        lead: LeaderState,
+        leader_state: LeaderState,
         hold: float,
         limit: int,
         holder: str,
@@ -107,7 +107,7 @@ class QueueClient:
         self.splits_priorities = "low_limit" in inspect.signature(backlog.take).parameters
         """Whether the backend can be asked for each priority separately. A custom backend may lack that."""
         self._clock = clock
-        self._lead = lead
+        self._leader_state = leader_state
         self._hold = hold
         self._holder = holder
         self._delay = delay
@@ -194,7 +194,7 @@ class QueueClient:
             task.cancel()
         self._forget_timer()
         if not self._holds:
-            self._lead.limit(math.inf)  # later writes don't depend on a claim
+            self._leader_state.limit(math.inf)  # later writes don't depend on a claim
         with contextlib.suppress(TimeoutError, BacklogError):
             async with asyncio.timeout(_FLUSH_TIMEOUT):
                 await self._backlog.close()
@@ -254,11 +254,11 @@ class QueueClient:
         """
         if not await self._may_take():
             return Taken(())
-        sent, started = self._lead.now(), self._clock.now()
+        sent, started = self._leader_state.now(), self._clock.now()
         split = {"low_limit": low_limit} if self.splits_priorities else {}
         taken = await self._take(resource, controller, limit, holder=self._holder, hold=self._hold, **split)
         self._stats.takes.observe(self._clock.now() - started)
-        if self._lead.now() - sent > (1 - _SURE) * self._hold:
+        if self._leader_state.now() - sent > (1 - _SURE) * self._hold:
             # Release these claims: the response was so slow that they would expire before the others, which were
             # extended.
             for hold in taken.holds:
@@ -273,11 +273,11 @@ class QueueClient:
 
     async def _may_take(self) -> bool:
         """Wait until the caches are synced and this process may reconcile. Return `False` if it is shutting down."""
-        if self._begun.is_set() and self._lead.is_held:
+        if self._begun.is_set() and self._leader_state.is_held:
             return not self._leaving.is_set()
         await self._await_until_shutdown(self._begun.wait())
-        while not (self._lead.is_held or self._leaving.is_set()):
-            await self._await_until_shutdown(self._lead.wait())
+        while not (self._leader_state.is_held or self._leaving.is_set()):
+            await self._await_until_shutdown(self._leader_state.wait())
         return not self._leaving.is_set()
 
     async def wait_for_work(self, resource: str, controller: str, taken: Taken, interrupt: asyncio.Event) -> None:
@@ -305,7 +305,7 @@ class QueueClient:
     @property
     def puts(self) -> bool:
         """Return whether this process adds entries to the shared queue: it has watches, and is not a standby."""
-        return self._watches and self._lead.is_open
+        return self._watches and self._leader_state.is_open
 
     def has(self, hold: Hold) -> bool:
         """Return whether this worker's claim on a queue entry is still active."""
@@ -364,7 +364,7 @@ class QueueClient:
         await self._clock.sleep(max(_COUNTS, 100 * (self._clock.now() - begun)))
 
     async def _extend(self) -> None:
-        sent, holds = self._lead.now(), list(self._holds.values())
+        sent, holds = self._leader_state.now(), list(self._holds.values())
         lost = await self._backlog.extend(holds, self._hold) if holds else ()
         for hold in lost:
             if self.has(hold):
@@ -383,12 +383,12 @@ class QueueClient:
         """
         self._forget_timer()
         if self._holds:
-            self._lead.limit(sent + _SURE * self._hold)
-            start = self._clock.now() - (self._lead.now() - sent)
+            self._leader_state.limit(sent + _SURE * self._hold)
+            start = self._clock.now() - (self._leader_state.now() - sent)
             last = start + _LAST * self._hold
             self._timer = self._clock.call_at(start + _SURE * self._hold, self._pause_before_expiry, last)
         else:
-            self._lead.limit(math.inf)
+            self._leader_state.limit(math.inf)
         if self._is_paused:
             self._is_paused = False
             self._listener.unpause()

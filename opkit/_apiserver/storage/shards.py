@@ -7,7 +7,7 @@ import enum
 import re
 
 from opkit._apiserver.storage.records import Record
-from opkit._core.sharding import slot_of
+from opkit._core.sharding import shard_of
 from opkit.errors import ApiError
 
 
@@ -56,4 +56,4 @@ class ShardSelector:
 
 
 def _hash(text: str) -> int:
-    return slot_of(text, 1 << 64)  # with this many shards, the shard is the full hash
+    return shard_of(text, 1 << 64)  # with this many shards, the shard is the full hash

@@ -14,7 +14,7 @@ from opkit._client import kopf_version
 from opkit._registry.loader import kopf_handlers
 from opkit._registry.loader.errors import LoadError, as_load_error, no_handlers_error
 from opkit._registry.loader.isolation import Load
-from opkit._registry.loader.namesake import imports_namesake
+from opkit._registry.loader.shadowing import shadows_imported_package
 from opkit._registry.loader.source_files import default_handlers_file, file_of, files_of
 from opkit._registry.registry import Registry
 from opkit.errors import Problem, StartupError
@@ -95,7 +95,7 @@ def _run_file(file: Path, load: Load, sources: Sequence[Path | str]) -> str:
         if file_of(module) == str(file):
             return name  # already imported by another handler file
     with load.searching(folder), as_load_error(str(file)):
-        name = _free_name(stem, load, is_reserved=not is_package and imports_namesake(file, sources))
+        name = _free_name(stem, load, is_reserved=not is_package and shadows_imported_package(file, sources))
         loader = SourceFileLoader(name, str(file))
         spec = importlib.util.spec_from_file_location(name, file, loader=loader)
         assert spec is not None  # `None` only without a loader

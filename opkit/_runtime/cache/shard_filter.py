@@ -7,7 +7,7 @@ import urllib.parse
 from collections.abc import Callable, Iterable
 
 from opkit._core.api.body import Raw, identity, metadata
-from opkit._core.sharding import slot_of
+from opkit._core.sharding import shard_of
 
 # Proxies reject longer URLs. Beyond these limits, the selector is omitted and the server sends all objects.
 _MOST_RANGES, _LONGEST = 40, 4096
@@ -66,7 +66,7 @@ class ShardFilter:
 
 
 # A small cache is enough, because lookups of a UID are consecutive. Other replicas' UIDs must not fill the memory.
-_slot_of_uid = functools.lru_cache(1 << 12)(slot_of)
+_slot_of_uid = functools.lru_cache(1 << 12)(shard_of)
 
 
 def shard_selector(slots: Iterable[int], count: int) -> str | None:

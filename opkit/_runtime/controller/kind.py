@@ -72,7 +72,7 @@ class KindState:
             limit=settings.parallel.limit,
             conflict=settings.parallel.conflict,
             requeue_delay=settings.parallel.requeue_delay,
-            lead=runtime.lead,
+            leader_state=runtime.lead,
             on_bug=runtime.observer.on_bug,
         )
         self.memos: dict[str, Memo] = {}

@@ -64,7 +64,7 @@ class PruningState:
     now: Callable[[], float]
     has_shared_name: bool
     """Whether another operator may have the same field managers, because `settings.name` has its default value."""
-    has_met_namesake: bool = False
+    has_name_conflict: bool = False
     """Whether such an operator has claimed a child."""
     synced: dict[int, None] = dataclasses.field(default_factory=dict)
     """The hashed UIDs of the children that this process has listed, if the name is shared."""
@@ -166,7 +166,7 @@ class Pruner:
         """Delete the group's unlisted children, as far as that is certainly safe. Raises `ApiError`."""
         state = self._state
         for resource, raw in await self.candidates():
-            if state.has_unknown_origin(raw) and (state.has_met_namesake or identity(raw) in state.spared):
+            if state.has_unknown_origin(raw) and (state.has_name_conflict or identity(raw) in state.spared):
                 continue
             for tries_left in reversed(range(_TRIES)):
                 try:
@@ -249,9 +249,9 @@ class Pruner:
             return True
         generation, is_marked = metadata(parent.raw).get("generation"), group_of(live) != self._label
         if not is_marked and (mark := state.unmark(parent.raw, live)) and mark.owner_generation == generation:
-            self._note_namesake(live)
-        if state.has_met_namesake or is_deleting(parent.raw):
-            return not state.has_met_namesake  # no operator reconciles a terminating object, or could claim its child
+            self._record_name_conflict(live)
+        if state.has_name_conflict or is_deleting(parent.raw):
+            return not state.has_name_conflict  # no operator reconciles a terminating object, or could claim its child
         if resource.kind_key in DATA_KINDS:  # the other operator may be down
             _remember(state.spared, uid, None)
             logger.warning(
@@ -270,9 +270,9 @@ class Pruner:
             parent.requeue(remaining)
         return remaining <= 0
 
-    def _note_namesake(self, live: Raw) -> None:
-        if not self._state.has_met_namesake:
-            self._state.has_met_namesake = True
+    def _record_name_conflict(self, live: Raw) -> None:
+        if not self._state.has_name_conflict:
+            self._state.has_name_conflict = True
             logger.warning(
                 "Another operator with the default name also syncs children of %s, such as %s %s. From now on, this "
                 "process prunes only the children that it has synced itself. Give each operator its own "

@@ -40,7 +40,7 @@ class CachedShards:
         if served not in self._shard_filters:
             shards = self._slots.shards
             shard_filter = self._shard_filters[served] = ShardFilter(
-                shards.slots, self._slots.slot, by_uid=shards.by == "uid"
+                shards.slots, self._slots.shard_of, by_uid=shards.by == "uid"
             )
             self._configure_filter(served, shard_filter)
         selector = WatchOptions.of(scope)

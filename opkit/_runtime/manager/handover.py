@@ -124,7 +124,7 @@ class ShardHandover:
                 if task not in self._foreign:
                     self._foreign.add(task)
                     task.add_done_callback(functools.partial(self._end, served, identity(raw)))
-                yield self.shares.slot(raw)
+                yield self.shares.shard_of(raw)
 
     def _end(self, served: ServedResource, uid: str, task: asyncio.Task[None]) -> None:
         """

@@ -163,7 +163,7 @@ class LeadershipManager:
             return ShardMember(status.holder) if status.holder else None
         if status.shard_map is None:
             return None
-        name = status.shard_map.owner(self.sharing.shares.slot(raw), kind)
+        name = status.shard_map.owner(self.sharing.shares.shard_of(raw), kind)
         return status.shard_map.members[name] if name is not None else None
 
     async def find_owner(self, served: ServedResource, name: str, namespace: str | None) -> ShardMember | None:

@@ -603,7 +603,7 @@ class Manager:
         return QueueClient(
             backlog,
             clock=self.clock,
-            lead=self._lead,
+            leader_state=self._lead,
             hold=settings.queue.hold,
             limit=settings.queue.limit,
             holder=PodIdentity.here().identity(rng),

@@ -37,10 +37,10 @@ def match_items(new: Sequence[Any], old: Sequence[OldItem]) -> dict[int, OldItem
         groups[repr(name_of(item))][0][index] = item
     for index, one in enumerate(old):
         groups[repr(one.name)][1][index] = one
-    return {index: one for group in groups.values() for index, one in _match_namesakes(*group)}
+    return {index: one for group in groups.values() for index, one in _match_same_name(*group)}
 
 
-def _match_namesakes(items: dict[int, Any], old: dict[int, OldItem]) -> Iterator[tuple[int, OldItem]]:
+def _match_same_name(items: dict[int, Any], old: dict[int, OldItem]) -> Iterator[tuple[int, OldItem]]:
     """Match the items with one name, or without any. Each test gets the items that the stricter ones have left."""
     new, free = {index: leaves(item) for index, item in items.items()}, dict(old)
     for test in _tests(list(old.values())):

@@ -168,7 +168,7 @@ class Writer:
         self,
         cluster: ClusterApi,
         observer: Observer,
-        lead: LeaderState,
+        leader_state: LeaderState,
         counts: collections.Counter[tuple[str, str, str]] | None = None,
         ownership: ChildWriter | None = None,
     ) -> None:
@@ -176,7 +176,7 @@ class Writer:
         self._cluster = cluster
         self._observer = observer
         self._reports_writes = observer.wants("on_write")
-        self._lead = lead
+        self._leader_state = leader_state
         self._counts = counts if counts is not None else collections.Counter()
         self.pruned_status_fields: set[tuple[object, ...]] = set()
         """
@@ -210,7 +210,7 @@ class Writer:
         Return a `Writer` for the Kubernetes Events that opkit itself posts, which does not report its writes to
         observers.
         """
-        writer = Writer(self._cluster, Observer(), self._lead, self._counts)
+        writer = Writer(self._cluster, Observer(), self._leader_state, self._counts)
         writer._in_flight = self._in_flight
         return writer
 
@@ -221,8 +221,8 @@ class Writer:
         """
         writer = copy.copy(self)
         writer._skips = {}
-        if self._lead.is_elected:
-            writer._epoch = self._lead.epoch
+        if self._leader_state.is_elected:
+            writer._epoch = self._leader_state.epoch
         return writer
 
     def abandon(self) -> None:
@@ -410,7 +410,7 @@ class Writer:
         created = watched is not None and not cached
         request = functools.partial(self._cluster.apply, resource, name, namespace, body, manager=manager, force=force)
         if claim is not None:
-            fence, plan = functools.partial(self._lead.check, self._epoch), None
+            fence, plan = functools.partial(self._leader_state.check, self._epoch), None
             if comparison is not None and comparison.may_skip and claim.may_stay_unowned(resource, cached):
                 # No run follows a change of an unowned object, so only the server can show that it needs no write.
                 plan = await self.bounded(functools.partial(self._ownership.plan, resource, body, claim, fence))
@@ -423,7 +423,7 @@ class Writer:
         return await self._send(write, request, watched, origin, manager, created=created)
 
     def _skip_apply(self, write: Write, child: Raw, origin: Origin | None) -> Raw:
-        self._lead.check(self._epoch)
+        self._leader_state.check(self._epoch)
         self._skipped(self._watched(write.resource), write, child)
         for listener in self.skip_listeners:
             listener(write, origin)
@@ -480,7 +480,7 @@ class Writer:
                 # Kubernetes 1.21 and older know only the beta version.
                 if error.status != 400 or 'no kind "Eviction" is registered' not in error.message:
                     raise
-            self._lead.check(self._epoch)
+            self._leader_state.check(self._epoch)
             return await send({**body, "apiVersion": "policy/v1beta1"})
 
         return await self._send_uncached(Write("create", resource, name, namespace, subresource, body), request, None)
@@ -491,7 +491,7 @@ class Writer:
 
         Its watch event is not ignored as the operator's own write, as for a deletion.
         """
-        self._lead.check(self._epoch)
+        self._leader_state.check(self._epoch)
         if self._reports_writes:
             self._observer.on_write(write)
         if (watched := self._watched(write.resource)) is not None:
@@ -508,7 +508,7 @@ class Writer:
         created: bool = False,
         aimed: _PinnedPatch | None = None,
     ) -> Raw:
-        self._lead.check(self._epoch)
+        self._leader_state.check(self._epoch)
         begun = _now()
         if self._reports_writes:
             self._observer.on_write(write)
@@ -599,7 +599,7 @@ class Writer:
         """
         Send an API request in a way that lets opkit cancel it when leadership is lost, even for a handler in a thread.
         """
-        return self._bounded(request) if self._lead.is_elected else request()
+        return self._bounded(request) if self._leader_state.is_elected else request()
 
     async def _bounded(self, request: Callable[[], Awaitable[T]]) -> T:
         async def send() -> T:
@@ -613,7 +613,7 @@ class Writer:
         except asyncio.CancelledError:
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise
-            raise not_leading(in_doubt=self._lead.is_open) from None
+            raise not_leading(in_doubt=self._leader_state.is_open) from None
 
     def _skipped(self, watched: WatchedResource | None, write: Write, cached: Raw) -> None:
         self._settled(watched, write, cached, sent=False, why="would change nothing")

@@ -450,10 +450,10 @@ class ReplicaGroup(Harness):
 
     def _has_unowned_shards(self) -> bool:
         """Return whether any shard has no replica that owns it."""
-        shares = [slots for one in self._replicas if one.leads and (slots := one.operator.slots()) is not None]
+        shares = [counts for one in self._replicas if one.leads and (counts := one.operator.slots()) is not None]
         held: collections.Counter[str] = collections.Counter()
-        for slots in shares:
-            held.update(slots)
+        for counts in shares:
+            held.update(counts)
         return bool(shares) and (not held or min(held.values()) < self._shard_count)
 
     @property

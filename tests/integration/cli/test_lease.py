@@ -113,7 +113,7 @@ def test_owner_option_shows_the_shard_owner_or_the_leader(ring, apply, ask):
     apply(lease("one", "web-1_0123456789"))
     apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "home", "namespace": "default"}})
     found = json.loads(ask("ring", "--owner", "configmap", "home", "--json").stdout)
-    assert found["slot"] in ring.members[f"ring-{found['owner']}"].slots
+    assert found["slot"] in ring.members[f"ring-{found['owner']}"].shards
     assert ask("ring", "--owner", "cm", "home").stdout == (
         f"configmaps default/home is assigned to {found['owner']} (shard {found['slot']}).\n"
     )

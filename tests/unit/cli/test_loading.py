@@ -237,7 +237,7 @@ def test_file_keeps_its_name_beside_a_package_that_is_not_imported(write):
     assert load(["shop.py"]).declarations[0].function.__module__ == "shop"
 
 
-def test_injector_loads_and_restarts_a_file_that_imports_its_namesake(write, folder, event_injector):
+def test_injector_loads_and_restarts_a_file_that_imports_the_package_it_shadows(write, folder, event_injector):
     handlers = "@opkit.reconcile('example.com', 'v1', 'fruits')\ndef price(patch): patch.status['price'] = prices.APPLE"
     write(PACKAGE, shop=f"import opkit\nfrom shop import prices\n{handlers}")
     op = event_injector(folder / "shop.py")

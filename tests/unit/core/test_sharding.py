@@ -18,20 +18,20 @@ from opkit._core.sharding import (
     parse_ranges,
     ranges,
     read,
-    slot_of,
-    slot_of_text,
+    shard_of,
+    shard_of_text,
     written,
 )
 
 WEB, DB = "webs.example.com", "dbs.example.com"
 
 
-def ring(names, slots=128, serves=(WEB,)):
-    return balanced({name: ShardMember(f"{name}_1", frozenset(serves)) for name in names}, ShardLayout(slots=slots))
+def ring(names, count=128, serves=(WEB,)):
+    return balanced({name: ShardMember(f"{name}_1", frozenset(serves)) for name in names}, ShardLayout(count=count))
 
 
 def sizes(map):
-    return sorted(len(member.slots) for member in map.members.values())
+    return sorted(len(member.shards) for member in map.members.values())
 
 
 # Hashing.
@@ -42,19 +42,19 @@ def sizes(map):
     [("", 0xCBF29CE484222325), ("a", 0xAF63DC4C8601EC8C), ("foobar", 0x85944171F73967E8)],
 )
 def test_shard_is_the_top_bits_of_the_fnv_hash_that_the_api_server_uses(text, fnv):
-    assert slot_of(text, 1024) == fnv >> 54
-    assert slot_of(text, 16) == fnv >> 60
+    assert shard_of(text, 1024) == fnv >> 54
+    assert shard_of(text, 16) == fnv >> 60
 
 
 def test_uids_spread_evenly_over_the_shards():
-    counts = collections.Counter(slot_of(str(uuid.UUID(int=seed * 0x9E3779B97F4A7C15)), 16) for seed in range(4_000))
+    counts = collections.Counter(shard_of(str(uuid.UUID(int=seed * 0x9E3779B97F4A7C15)), 16) for seed in range(4_000))
     assert min(counts.values()) > 190
 
 
 def test_names_with_a_common_prefix_spread_evenly():
     names = [f"ns-{number}" for number in range(100)]
-    assert len({slot_of(name, 2) for name in names}) == 1  # why names need another hash
-    counts = collections.Counter(slot_of_text(name, 4) for name in names)
+    assert len({shard_of(name, 2) for name in names}) == 1  # why names need another hash
+    counts = collections.Counter(shard_of_text(name, 4) for name in names)
     assert len(counts) == 4
     assert min(counts.values()) > 12
 
@@ -68,7 +68,7 @@ def test_every_shard_has_one_owner_and_sizes_differ_by_at_most_one(rings):
     for names in rings:
         known = map.members if map is not None else {}
         members = {f"m{name}": known.get(f"m{name}", ShardMember(f"m{name}_1", frozenset({WEB}))) for name in names}
-        map = balanced(members, ShardLayout(slots=32))
+        map = balanced(members, ShardLayout(count=32))
         assert read(written(map)) == map
         assert sizes(map)[-1] - sizes(map)[0] <= 1
 
@@ -78,16 +78,16 @@ def test_join_moves_only_the_shards_of_the_new_member(number):
     before = ring([f"m{place}" for place in range(number)])
     after = balanced({**before.members, "new": ShardMember("new_1", frozenset({WEB}))}, before.layout)
     for name, member in before.members.items():
-        assert after.members[name].slots <= member.slots
-    assert len(after.members["new"].slots) <= 128 / (number + 1) + 1
+        assert after.members[name].shards <= member.shards
+    assert len(after.members["new"].shards) <= 128 / (number + 1) + 1
 
 
 def test_leaving_member_loses_its_shards_and_the_others_keep_theirs():
     before = ring("abc")
     after = balanced(before.members, before.layout, leaving={"b"})
-    assert after.members["b"].slots == frozenset()
-    assert after.members["a"].slots >= before.members["a"].slots
-    assert after.members["c"].slots >= before.members["c"].slots
+    assert after.members["b"].shards == frozenset()
+    assert after.members["a"].shards >= before.members["a"].shards
+    assert after.members["c"].shards >= before.members["c"].shards
 
 
 def test_members_keep_their_shards_if_all_are_leaving():
@@ -104,12 +104,12 @@ def test_shard_goes_to_a_member_that_serves_the_resource():
         "new": ShardMember("new_1", frozenset({WEB, DB})),
         "newer": ShardMember("newer_1", frozenset({WEB, DB})),
     }
-    map = balanced(members, ShardLayout(slots=16))
+    map = balanced(members, ShardLayout(count=16))
     for resource, names in ((WEB, members), (DB, ("new", "newer"))):
         shares = {name: map.share(name, resource) for name in members}
-        assert sorted(slot for share in shares.values() for slot in share) == list(range(16))
+        assert sorted(shard for share in shares.values() for shard in share) == list(range(16))
         assert {name for name, share in shares.items() if share} == set(names)
-        assert all(slot in shares[map.owner(slot, resource)] for slot in range(16))
+        assert all(shard in shares[map.owner(shard, resource)] for shard in range(16))
     assert map.owner(0, "unknown.example.com") is None
 
 
@@ -130,7 +130,7 @@ def test_invalid_ranges_are_rejected(text):
 
 
 def edited(**changes):
-    return json.dumps({**json.loads(written(ring("ab", slots=16))), **changes})
+    return json.dumps({**json.loads(written(ring("ab", count=16))), **changes})
 
 
 MISSING = {"a": {"process": "a_1", "slots": "0-14", "serves": []}}
@@ -161,5 +161,5 @@ def test_unknown_format_is_distinguished_from_corruption():
 
 
 def test_shard_map_round_trips():
-    map = ShardMap(ShardLayout("namespace", 16), ring("ab", slots=16).members, epoch=7)
+    map = ShardMap(ShardLayout("namespace", 16), ring("ab", count=16).members, epoch=7)
     assert read(written(map)) == map

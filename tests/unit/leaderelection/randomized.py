@@ -9,7 +9,7 @@ from opkit._leaderelection.lease_metadata import GROUP_LABEL
 from opkit._leaderelection.shard_elector import ShardElector
 from tests.unit.leaderelection.world import World
 
-SLOTS = 16
+SHARDS = 16
 
 
 def lease_locks(times, container_id=None):
@@ -22,7 +22,7 @@ def lease_locks(times, container_id=None):
     return make
 
 
-def members(times, slots=SLOTS):
+def members(times, count=SHARDS):
     """Return a factory for ring members, each in its own Pod."""
 
     def make(chance):
@@ -34,7 +34,7 @@ def members(times, slots=SLOTS):
             lambda: f"{pod}_{chance.getrandbits(40):010x}",
             times=times,
             random=chance,
-            layout=ShardLayout(slots=slots),
+            layout=ShardLayout(count=count),
             container_id=pod,
         )
 
@@ -149,7 +149,7 @@ class History:
 
     def _is_whole(self):
         work = [one.work() for one in self.world.processes]
-        wanted = SLOTS if self._ring else 1
+        wanted = SHARDS if self._ring else 1
         return sum(map(len, work)) == wanted == len(frozenset().union(*work))
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from opkit._core.sharding import read
 from opkit._leaderelection.elector import ElectionState, ElectionTimings
-from tests.unit.leaderelection.randomized import SLOTS, is_of_ring, lease_locks, members
+from tests.unit.leaderelection.randomized import SHARDS, is_of_ring, lease_locks, members
 from tests.unit.leaderelection.world import World
 
 TIMES = ElectionTimings()
@@ -27,7 +27,7 @@ class Replicas(World):
     def until_whole(self, seconds=60.0):
         """Run until every shard has an owner and every member has shards; return the seconds elapsed."""
         since = self.now
-        while sum(map(len, self.parts())) < SLOTS or not all(one.work() for one in self.living()):
+        while sum(map(len, self.parts())) < SHARDS or not all(one.work() for one in self.living()):
             assert self.now < since + seconds, "never whole"
             self.run(0.05)
         return self.now - since
@@ -74,7 +74,7 @@ def test_new_member_gets_shards_without_interrupting_the_others(replica_group):
         replica_group.run(0.01)
         kept = [known & now for known, now in zip(kept, replica_group.parts(), strict=False)]
     assert len(newcomer.work()) == 4
-    assert sum(map(len, kept)) == SLOTS - 4
+    assert sum(map(len, kept)) == SHARDS - 4
 
 
 def test_leaving_member_hands_over_immediately(replica_group):
@@ -122,7 +122,7 @@ def test_long_reconcile_delays_only_its_own_shard():
     assert still < lost
     assert not newcomer.work() & still
     replica_group.run(20)
-    assert len(newcomer.work()) == SLOTS / 2
+    assert len(newcomer.work()) == SHARDS / 2
 
 
 # The shard map.
@@ -141,7 +141,7 @@ def test_shard_map_with_duplicate_owners_is_ignored(replica_group):
     before = replica_group.parts()
     given = json.loads(replica_group.server.bodies["op"]["metadata"]["annotations"]["opkit/map"])
     for member in given["members"].values():
-        member["slots"] = f"0-{SLOTS - 1}"
+        member["slots"] = f"0-{SHARDS - 1}"
     replica_group.note("op", **{"opkit/map": json.dumps(given)})
     replica_group.run(3)
     assert replica_group.parts() == before
@@ -157,22 +157,22 @@ def test_deleted_leases_are_recreated_without_moving_shards(replica_group):
 
 
 def test_member_with_a_different_layout_waits_for_the_others_to_leave(replica_group):
-    other = replica_group.add(members(TIMES, slots=SLOTS * 2))
+    other = replica_group.add(members(TIMES, count=SHARDS * 2))
     replica_group.run(30)
     assert not other.work()
     for process in replica_group.processes[:3]:
         process.stop()
     replica_group.run(5)
-    assert len(other.work()) == SLOTS * 2
+    assert len(other.work()) == SHARDS * 2
 
 
 def test_resource_is_sharded_only_among_members_that_serve_it():
     replica_group = Replicas(2)
     other = replica_group.add(serves=("others.example.com",))
     replica_group.run(10)
-    assert len(replica_group.map.members[other.elector.member].slots) >= SLOTS // 3
+    assert len(replica_group.map.members[other.elector.member].shards) >= SHARDS // 3
     assert not other.work()
-    assert sum(map(len, replica_group.parts())) == SLOTS
+    assert sum(map(len, replica_group.parts())) == SHARDS
 
 
 # Switching between sharding and a single leader.

@@ -238,16 +238,16 @@ class Process:
         if status.epoch != self._turn_number:
             self._turn_number = status.epoch
             self._running.clear()  # reconciles end with their leadership epoch
-        for slot in sorted(lost):
+        for shard in sorted(lost):
             if drain := self.world.random.choice(self.drains):
-                self._running[slot] = True
-                self.world.at(drain, self._do, self._end_run, slot)
+                self._running[shard] = True
+                self.world.at(drain, self._do, self._end_run, shard)
         if status.map is not None and status.map != self._acted_on:
             self._acted_on = status.map
             self.world.at(self.world.random.choice((0.0, 0.0, 0.3)), self._do, self._report)
 
-    def _end_run(self, slot):
-        if self._running.pop(slot, None):
+    def _end_run(self, shard):
+        if self._running.pop(shard, None):
             self._report()
 
     def _report(self):

@@ -28,7 +28,7 @@ class Workshop:
 
     loop: VirtualLoop
     coordinator: Coordinator
-    lead: LeaderState
+    leader_state: LeaderState
     takes: float = 1.0
     running: collections.Counter = dataclasses.field(default_factory=collections.Counter)
     most: int = 0
@@ -59,11 +59,11 @@ class Workshop:
             self.ended.append((self.loop.time(), name, key))
 
     def lose_lead(self):
-        self.lead.lose()
+        self.leader_state.lose()
         self.coordinator.suspend()
 
     def gain_lead(self):
-        self.lead.gain()
+        self.leader_state.gain()
         self.coordinator.wake()
 
     def add(self, controller, key, delay=0.0, triggers=MODIFIED):
@@ -84,14 +84,14 @@ def workshop(loop):
 
 
 def make(loop, limit=2, takes=1.0, clock=LoopClock, **options):
-    lead = LeaderState()
+    leader_state = LeaderState()
 
     async def build():
-        return Coordinator(clock=clock(), limit=limit, lead=lead, **options)
+        return Coordinator(clock=clock(), limit=limit, leader_state=leader_state, **options)
 
     task = loop.create_task(build())
     loop.run_now()
-    return Workshop(loop, task.result(), lead, takes)
+    return Workshop(loop, task.result(), leader_state, takes)
 
 
 @pytest.mark.rule("5.2")
@@ -110,7 +110,7 @@ def test_nothing_is_dequeued_during_shutdown(workshop):
     shop = workshop()
     controller = shop.controller("a")
     shop.add(controller, "x")
-    shop.lead.is_leaving = True
+    shop.leader_state.is_leaving = True
     shop.loop.run_until(10)
     assert not shop.started and len(controller.queue) == 1
     assert shop.coordinator.statistics().most_running == 0

@@ -6,7 +6,7 @@ import collections
 import pytest
 
 import opkit
-from opkit._core.sharding import slot_of_text
+from opkit._core.sharding import shard_of_text
 from tests.unit.leaderelection.operators.test_randomized import copy_of
 from tests.unit.leaderelection.operators.test_single import WEBAPPS, other, until
 
@@ -233,7 +233,7 @@ def test_sharding_by_function_keeps_equal_keys_on_one_replica(ring):
     replica_group.settle()
     where = collections.defaultdict(set)
     for one in replica_group.list("webapps"):
-        where[slot_of_text(one.name[0], 16)].update(replica.name for replica in owners(replica_group)[one.uid])
+        where[shard_of_text(one.name[0], 16)].update(replica.name for replica in owners(replica_group)[one.uid])
     assert set(map(len, where.values())) == {1}
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.shards import ShardSelector
-from opkit._core.sharding import slot_of
+from opkit._core.sharding import shard_of
 from opkit._runtime.cache.shard_filter import ShardFilter, shard_selector
 
 CHANCE = random.Random(7)
@@ -23,7 +23,7 @@ def record(uid):
 
 def test_shard_hash_matches_published_fnv1a_values():
     """The API server shards by the same hash."""
-    assert {text: slot_of(text, 1 << 64) for text in PUBLISHED} == PUBLISHED
+    assert {text: shard_of(text, 1 << 64) for text in PUBLISHED} == PUBLISHED
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,9 @@ def test_adjacent_shards_merge_into_one_range(slots, count, ranges):
 def test_shard_selector_matches_exactly_the_wanted_shards(count):
     slots = set(CHANCE.sample(range(count), 10))
     shards = ShardSelector.parse(shard_selector(slots, count))
-    assert [uid for uid in UIDS if shards.selects(record(uid))] == [uid for uid in UIDS if slot_of(uid, count) in slots]
+    assert [uid for uid in UIDS if shards.selects(record(uid))] == [
+        uid for uid in UIDS if shard_of(uid, count) in slots
+    ]
 
 
 def test_no_selector_for_too_many_ranges_or_no_shards():

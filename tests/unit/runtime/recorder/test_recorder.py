@@ -63,8 +63,8 @@ class Desk:
     def __init__(self, loop, server):
         self.loop = loop
         self.server = server
-        self.lead = LeaderState()
-        writer = Writer(server, Observer(), self.lead)
+        self.leader_state = LeaderState()
+        writer = Writer(server, Observer(), self.leader_state)
         self.poster = EventRecorder(writer, LoopClock(loop), "opkit", random=random.Random(1))
 
     def post(self, *reasons, name="a", namespace="ns", message="text", **options):
@@ -113,9 +113,9 @@ def test_rejected_event_does_not_block_the_next(desk):
 def test_queued_events_are_dropped_on_leadership_loss(desk):
     one = desk(Server(takes=10))
     one.post("A", "B", "C")
-    one.lead.lose()
+    one.leader_state.lose()
     one.loop.run_until(50)
-    one.lead.gain()
+    one.leader_state.gain()
     one.post("D")
     assert [reason for _, reason in one.server.requests] == ["A", "D"]
 

@@ -42,8 +42,8 @@ class Harness(Observer):
         self.requests, self.observed, self.begun, self.ended, self.met = [], [], [], [], []
         self.observer = Notes()
         self.notes = self.observer.written
-        self.lead = LeaderState()
-        self.writer = Writer(self, self, self.lead)
+        self.leader_state = LeaderState()
+        self.writer = Writer(self, self, self.leader_state)
         self.writer.set_lookup(lambda resource: self if is_watched else None)
 
     # The server.
@@ -171,7 +171,7 @@ def test_no_op_merge_patch_is_skipped_if_all_caches_agree(type, shown, is_sent):
 @pytest.mark.parametrize("verb", ["patch", "create", "apply", "replace", "delete"])
 def test_standby_sends_no_write(verb):
     harness = Harness(webapp(), shown=[webapp()])
-    harness.lead.lose()
+    harness.leader_state.lose()
     writes = harness.writer
     with pytest.raises(Forbidden):
         match verb:

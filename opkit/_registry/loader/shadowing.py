@@ -1,4 +1,4 @@
-"""Find out whether a handler file must leave its module name to the package of the same name beside it."""
+"""Find out whether a handler file would shadow an imported package of the same name beside it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from opkit._registry.loader.source_files import parsed
 _DYNAMIC = frozenset({"import_module", "__import__"})
 
 
-def imports_namesake(file: Path, sources: Iterable[Path | str]) -> bool:
+def shadows_imported_package(file: Path, sources: Iterable[Path | str]) -> bool:
     """
     Return whether `shop.py` has a package `shop/` beside it that the sources import, directly or through a sibling.
 
