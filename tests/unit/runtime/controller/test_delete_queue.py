@@ -1,19 +1,10 @@
 """Test the delete handler for objects that are deleted, leave the selector or return to it."""
 
 import asyncio
-import types
 
 import pytest
 
 import opkit
-from opkit._core.api.resource import TrackedResource
-from opkit._core.counters import ControllerCounters
-from opkit._core.reconcile.report import Outcome, Report
-from opkit._core.timing.clock import LoopClock
-from opkit._leaderelection.leader_state import LeaderState
-from opkit._runtime.cache.store import Change, ChangeType
-from opkit._runtime.controller.delete_queue import DeleteQueue
-from opkit._workqueue.coordinator import Coordinator
 
 PRIMARY = ("example.com", "v1", "webs")
 BOTH = pytest.mark.parametrize("strategy", ["per-controller", "shared"])
@@ -332,78 +323,67 @@ def test_unselected_recreated_object_does_not_change_the_reason_deleted(story):
     assert one.handled == ["run", str(opkit.DeleteReason.DELETED)]
 
 
-# DeleteQueue in isolation, for races between event loop iterations.
+# Races between the delete handler and the object's return.
 
 
-class Harness:
-    """Drive a DeleteQueue for one object and record the handler calls, which take one second each."""
+@pytest.fixture
+def racing(event_injector, registry):
+    """Return a factory for an operator with this delete handler, and an object that it has reconciled."""
 
-    def __init__(self, loop, outcome=Outcome.SUCCESS):
-        self.loop = loop
-        self.outcome = outcome
-        self.handled = []
-        self.over = []
-        self.loop.create_task(self._build())
-        self.loop.run_now()
+    def make(bye):
+        # With two controllers, the watch is unfiltered, so no existence check precedes the delete handler.
+        for name in "on", "other":
+            opkit.reconcile(*PRIMARY, label_selector=name, controller=name, registry=registry)(nothing)
+        opkit.delete(*PRIMARY, controller="on", registry=registry)(bye)
+        settings = opkit.Settings(retry=opkit.Retry(initial=10, factor=1, jitter=0))
+        settings.watch.strategy = "shared"
+        op = event_injector(registry, settings)
+        web = op.add("webs", "a", labels={"on": ""})
+        op.settle()
+        return op, web
 
-    async def _build(self):
-        clock = LoopClock()
-        self.coordinator = Coordinator(clock=clock, limit=1)
-        self.delete_queue = DeleteQueue(
-            types.SimpleNamespace(
-                name="web",
-                stats=ControllerCounters("web", "web"),
-                note_run=lambda *_: None,
-                note_delete_done=self.over.append,
-            ),
-            resource=TrackedResource(None),
-            runtime=types.SimpleNamespace(clock=clock, lead=LeaderState()),
-            coordinator=self.coordinator,
-            reconciler=self,
-            results=self,
-            checks_existence=False,
-        )
+    return make
 
-    async def run_delete(self, request, reason):
-        self.handled.append((self.loop.time(), request.attempt))
-        await asyncio.sleep(1)
-        return Report(self.outcome)
 
-    async def send_last_patch(self, report, *, lives):
-        pass
+async def nothing():
+    pass
 
-    def delay(self, failures):
-        return 10.0
 
-    def say(self):
-        self.delete_queue.add(Change(ChangeType.DELETED, "x", {"metadata": {"name": "x", "uid": "x"}}))
-
-    def waits(self):
-        return bool(list(self.coordinator.waiting()))
+def select(op, web, is_selected):
+    op.modify(web, {"metadata": {"labels": {"on": "" if is_selected else None}}})
 
 
 @pytest.mark.rule("9.5")
-def test_cancel_before_the_handler_starts_skips_the_call(loop):
-    harness = Harness(loop)
-    harness.say()
-    harness.delete_queue.cancel("x")
-    assert not harness.waits() and "x" not in harness.delete_queue
-    harness.say()
-    loop.call_soon(harness.delete_queue.cancel, "x")
-    loop.run_until(20)
-    assert harness.handled == [] and "x" not in harness.delete_queue and not harness.waits()
+def test_return_just_before_the_delete_handler_starts_skips_the_call(racing, registry):
+    """Try each event loop iteration, because only one lies between dequeuing the call and starting it."""
+    last_events = []
+
+    async def bye():
+        last_events.append([line["type"] for line in op.explain(web) if line["what"] == "event"][-1])
+
+    @opkit.reconcile("example.com", "v1", "gadgets", registry=registry)
+    async def race(spec):
+        select(op, web, False)
+        for _ in range(spec["iterations"]):
+            await asyncio.sleep(0)
+        select(op, web, True)
+
+    op, web = racing(bye)
+    for iterations in range(10):
+        op.add("gadgets", f"race-{iterations}", spec={"iterations": iterations})
+        op.settle()
+    assert 0 < len(last_events) < 10, "the returns must fall on both sides of the call"
+    assert set(last_events) == {"DELETED"}
 
 
-def test_failure_after_a_cancel_is_neither_retried_nor_counted(loop):
-    harness = Harness(loop, Outcome.FAILURE)
-    harness.say()
-    loop.run_until(0.5)
-    harness.delete_queue.cancel("x")
-    loop.run_until(5)
-    assert not harness.waits() and harness.over == []
-    harness.say()
-    loop.run_until(5.5)
-    harness.delete_queue.cancel("x")
-    harness.say()
-    loop.run_until(100)
-    assert harness.handled == [(0, 1), (5, 1), (6, 1), (17, 2), (28, 3)] and harness.over == ["x"]
+def test_failure_after_a_return_is_neither_retried_nor_counted(racing):
+
+    async def bye():
+        await asyncio.sleep(1)
+        raise OSError("down")
+
+    op, web = racing(bye)
+    for is_selected, seconds in (False, 0.5), (True, 19.5), (False, 0.5), (True, 0), (False, 100):
+        select(op, web, is_selected)
+        op.advance(seconds)
+    assert [(call.at, call.attempt) for call in op.calls("bye")] == [(0, 1), (20, 1), (21, 1), (32, 2), (43, 3)]

@@ -1,84 +1,111 @@
 """Test the state shared by all versions of a resource, and when it is released."""
 
-import types
+import weakref
 
 import pytest
 
 import opkit
-from opkit import Settings
-from opkit._core.timing.clock import LoopClock
-from opkit._leaderelection.leader_state import LeaderState
-from opkit._runtime.controller.kind import KindState
-from opkit._runtime.observers.observer import Observer
+
+V1, V2 = (("example.com", version, "webs") for version in ("v1", "v2"))
+SECOND = pytest.mark.parametrize("second", [V2, V1], ids=["two versions", "two watches"])
+LEAVES = pytest.mark.parametrize(
+    ("leaves", "is_kept"),
+    [(["first"], True), (["second"], True), (["first", "second"], False)],
+    ids=["first", "second", "both"],
+)
 
 
-class Member:
-    """Stand in for one served version, with cached objects and pending delete handlers."""
-
-    def __init__(self, known=(), *more, pending_deletes=()):
-        self.stores = dict(enumerate((set(known), *map(set, more))))
-        self.pending_deletes = set(pending_deletes)
-
-    def has_pending_delete(self, uid):
-        return uid in self.pending_deletes
+class Connection:
+    """Stand in for a value that a handler keeps in the memo."""
 
 
 @pytest.fixture
-def kind(loop):
-    runtime = types.SimpleNamespace(
-        settings=Settings(), clock=LoopClock(loop), observer=Observer(), lead=LeaderState(), writer=None
-    )
-
-    async def make():
-        return KindState(runtime)
-
-    made = loop.run_until_complete(make())
-    made.memos["u"] = object()
-    made.cleanups.succeeded.add(("u", "example.com/cleanup"))
-    made.observer.on_event("u", "ADDED", "controller", True, "every filter")
-    return made
+def connections():
+    """Return the connections that are still in a memo."""
+    return weakref.WeakSet()
 
 
-def kept(kind):
-    """Return whether the object's memo, cleanups and decisions are still kept."""
-    return ["u" in kind.memos, bool(kind.cleanups.succeeded), len(kind.decision_log) == 1]
+@pytest.fixture
+def operator(event_injector, registry, connections):
+    """Return a factory for an operator with the controllers `first` and `second`, each with its own label and watch."""
+
+    def make(second):
+        for name, resource in ("first", V1), ("second", second):
+
+            @opkit.reconcile(*resource, controller=name, label_selector=name, registry=registry)
+            async def reconcile(memo):
+                connections.add(memo.setdefault("connection", Connection()))
+
+        settings = opkit.Settings(retry=opkit.Retry(initial=10, jitter=0))
+        settings.watch.strategy = "per-controller"
+        return event_injector(registry, settings)
+
+    return make
 
 
-@pytest.mark.parametrize(
-    "members",
-    [
-        [Member("u"), Member()],
-        [Member(), Member("u")],
-        [Member("", "u"), Member()],
-        [Member("u", ""), Member("v")],
-    ],
-    ids=["first", "second", "another watch", "one of two"],
-)
-def test_state_is_kept_while_any_version_caches_the_object(kind, members):
-    for member in members:
-        kind.join(member)
-    kind.forget("u", "default/a")
-    kind.drop_memo("u")
-    assert kept(kind) == [True, True, True]
+def add(op):
+    web = op.add(V1, "a", labels={"first": "", "second": ""})
+    op.settle()
+    return web
 
 
-def test_state_is_released_when_no_version_caches_the_object(kind):
-    kind.join(Member("v"))
-    kind.join(Member())
-    kind.forget("u", "default/a")
-    assert kept(kind) == [False, False, False]
-    assert kind.decision_log.explain_gone("default/a")
+def unlabel(op, web, labels):
+    op.modify(web, {"metadata": {"labels": dict.fromkeys(labels)}})
+    op.drain()
 
 
-def test_memo_is_kept_for_a_pending_delete_handler(kind):
-    silent, speaking = Member(), Member(pending_deletes="u")
-    kind.join(silent)
-    kind.join(speaking)
-    kind.forget("u", "default/a")
-    assert kept(kind) == [True, False, False]
-    speaking.pending_deletes.clear()
-    kind.drop_memo("u")
-    assert kept(kind) == [False, False, False]
+def events(op, web):
+    return [line["type"] for line in op.explain(web) if line["what"] == "event"]
+
+
+@SECOND
+@LEAVES
+def test_memo_is_released_with_the_last_watch_and_history_stays(operator, connections, second, leaves, is_kept):
+    op = operator(second)
+    web = add(op)
+    assert len(connections) == 1
+    unlabel(op, web, leaves)
+    assert len(connections) == is_kept
+    through = V1 if "second" in leaves else second
+    assert events(op, (through, "a")).count("DELETED") == len(leaves)
+
+
+@SECOND
+@LEAVES
+def test_finalizer_result_is_kept_while_any_watch_caches_the_object(operator, registry, second, leaves, is_kept):
+    async def cleanup():
+        pass
+
+    for resource in sorted({V1, second}):
+        opkit.finalizer(*resource, name="example.com/cleanup", registry=registry)(cleanup)
+
+    op = operator(second)
+    web = add(op)
+    op.fail("patch", "webs").times(2, status=500)  # each controller fails to remove the finalizer
+    op.delete(web)
+    op.advance(1)
+    assert op.exists(web) and len(op.calls("cleanup")) == 1
+    unlabel(op, web, leaves)
+    op.settle()
+    assert not op.exists(web) and len(op.calls("cleanup")) == (1 if is_kept else 2)
+
+
+@SECOND
+def test_memo_is_kept_for_a_pending_delete_handler(operator, registry, connections, second):
+    seen = []
+
+    @opkit.delete(*second, controller="second", registry=registry)
+    async def gone(memo):
+        seen.append(list(memo))
+
+    op = operator(second)
+    web = add(op)
+    with op.hold("gone"):
+        op.delete(web)
+        op.drain()
+        assert len(connections) == 1 and events(op, web).count("DELETED") == 2
+    op.settle()
+    assert seen == [["connection"]] and not connections
 
 
 @pytest.mark.rule("14.4")

@@ -1,19 +1,12 @@
 """Test one reconcile: the handler call, its timeout, and abnormal results and exceptions."""
 
 import asyncio
-import types
 
 import pytest
 
 import opkit
 from opkit import Settings
-from opkit._core.counters import ControllerCounters
-from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.retry import Retry
-from opkit._core.timing.clock import LoopClock
-from opkit._runtime.controller.reconciler import Reconciler, ReconcilerConfig
-from opkit._runtime.observers.observer import Observer
-from opkit._workqueue.requests import Request
 
 
 @pytest.fixture
@@ -30,76 +23,69 @@ def run_once(webapps):
     return run
 
 
-@pytest.fixture
-def reconcile(loop):
-    """Return a function that runs a Reconciler with stub collaborators and returns its report."""
-
-    def run(raw, call=nothing, matches=True, interrupted=False):
-        async def main():
-            one = types.SimpleNamespace
-            reconciler = Reconciler(
-                one(
-                    secondaries=one(is_used=False),
-                    make_run=lambda raw, request, reason: one(
-                        raw=raw, resource=None, controller="c", number=1, attempt=1
-                    ),
-                ),
-                steps=ReconcilerConfig(one(name="handler", typed=()), None, None, "manager", auto_attach=False),
-                store=one(get=lambda uid: raw, outdated={}),
-                view=one(matches_all=False, matches=lambda raw: matches),
-                predicates=None,
-                finalizers=None,
-                current=one(of=lambda raw: asyncio.sleep(0, raw)),
-                results=one(keep=lambda run, subject: None),
-                interrupts=one(is_cancelling=lambda uid: interrupted),
-                invoker=one(call=lambda *_: call()),
-                observer=Observer(),
-                stats=ControllerCounters("c", "handler"),
-                clock=LoopClock(),
-            )
-            return await reconciler.run(Request("1", 0.0, frozenset())), asyncio.current_task().cancelling()
-
-        task = loop.create_task(main())
-        loop.run_now()
-        report, cancelling = task.result()
-        assert not cancelling, "what comes after the run must not be cancelled in its place"
-        return report
-
-    return run
+def skips(op, web):
+    """Return the reason for each skipped reconcile of an object."""
+    return [line["why"] for line in op.explain(web) if line["what"] == "dropped"]
 
 
-async def nothing():
-    pass
+@pytest.mark.parametrize("is_deleted", [True, False], ids=["gone", "left"])
+def test_object_deleted_or_unselected_just_before_its_reconcile_is_skipped(webapps, is_deleted):
+
+    async def handler(patch):
+        patch.status["seen"] = True
+
+    op = webapps(handler, label_selector="on")
+    op.fail("patch", "webapps", "status").once(status=500)  # so that the retry reads the object first
+    web = op.add("webapps", "shop", labels={"on": ""})
+    op.watch("webapps").hold()
+    if is_deleted:
+        op.delete(web)
+    else:
+        op.modify(web, {"metadata": {"labels": None}})
+    op.advance(60)
+    assert len(op.calls()) == 1
+    assert skips(op, web) == ["the object is gone" if is_deleted else "the selector does not match any more"]
 
 
-@pytest.mark.parametrize(
-    "raw, matches, why",
-    [(None, True, "is gone"), ({"metadata": {"uid": "1"}}, False, "does not match any more")],
-    ids=["gone", "left"],
-)
-def test_object_deleted_or_unselected_just_before_its_reconcile_is_skipped(reconcile, raw, matches, why):
-    report = reconcile(raw, call=None, matches=matches)
-    assert report.outcome is Outcome.SKIPPED and why in report.why
+def test_object_deleted_between_dequeuing_and_reconciling_is_skipped(event_injector):
+    """Try each event loop iteration, because the gap lasts for only one."""
 
+    def skips_with_deletion_at(iteration):
+        registry = opkit.Registry()
 
-def test_cancellation_by_the_runtime_propagates(reconcile):
+        @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
+        async def reconcile():
+            pass
 
-    async def call():
-        raise asyncio.CancelledError
+        @opkit.reconcile("example.com", "v1", "gadgets", registry=registry)
+        async def race():
+            op.modify(web, {"spec": {"n": 2}})
+            for _ in range(iteration):
+                await asyncio.sleep(0)
+            op.delete(web)
 
-    with pytest.raises(asyncio.CancelledError):
-        reconcile({"metadata": {"uid": "1"}}, call, interrupted=True)
+        with event_injector(registry) as op:
+            web = op.add("webapps", "shop", spec={"n": 1})
+            op.settle()
+            op.add("gadgets", "race")
+            op.settle()
+            return skips(op, web)
+
+    assert {why for iteration in range(10) for why in skips_with_deletion_at(iteration)} == {"the object is gone"}
 
 
 @pytest.mark.parametrize("times", [1, 3])
-def test_self_cancellation_of_a_handler_does_not_outlive_the_reconcile(reconcile, times):
+def test_self_cancellation_of_a_handler_does_not_outlive_the_reconcile(run_once, times):
+    tasks = []
 
-    async def call():
+    async def handler():
+        tasks.append(asyncio.current_task())
         for _ in range(times):
             asyncio.current_task().cancel()
         await asyncio.sleep(1)
 
-    assert reconcile({"metadata": {"uid": "1"}}, call).outcome is Outcome.FAILURE
+    assert run_once(handler).outcome == "failure"
+    assert [task.cancelling() for task in tasks] == [0]
 
 
 def named(given):

@@ -1,201 +1,206 @@
 """Test the reads and writes for objects that leave their selector with our finalizers attached."""
 
-import asyncio
 import logging
-import types
 
 import pytest
 
-from opkit import Settings
-from opkit._core.api.resource import Resource, TrackedResource
-from opkit._core.config.settings import OnLeave
-from opkit._core.reconcile.report import Outcome
-from opkit._core.reconcile.retry import Retry
-from opkit._registry.plan.parts import Finalizer
-from opkit._runtime.controller.finalizers import Finalizers
-from opkit._runtime.controller.selector_exit import SelectorExit
-from opkit._runtime.writer.writer import ObjectGone
-from opkit.errors import ApiError
+import opkit
+from opkit._apiserver.cluster import SimulatedCluster
 
-WEBAPPS = Resource("example.com", "v1", "webapps")
+WEBAPPS = ("example.com", "webapps")
+CRD = ("customresourcedefinitions", "webapps.example.com")
 OURS = "example.com/cleanup"
+THEIRS = "other.io/keep"
+WANTED = {"wanted": "yes"}
 
 
-def webapp(name, *finalizers, wanted=False):
-    labels = {"wanted": "yes"} if wanted else {}
-    meta = {"name": name, "namespace": "ns", "uid": name, "labels": labels, "finalizers": list(finalizers)}
-    return {"metadata": meta}
+@pytest.fixture
+def reads(monkeypatch):
+    """Return the log of the operator's reads outside its watches, as (verb, API version, name or namespace)."""
+    log = []
+
+    def record(verb):
+        original = getattr(SimulatedCluster, verb)
+
+        async def recorded(self, resource, target, *args, **options):
+            log.append((verb, resource.version, target))
+            return await original(self, resource, target, *args, **options)
+
+        monkeypatch.setattr(SimulatedCluster, verb, recorded)
+
+    record("get")
+    record("list")
+    return log
 
 
-class Server:
-    """Hold objects by name and record every request."""
+@pytest.fixture
+def operator(event_injector, registry):
+    """Return a factory for an operator that selects `wanted=yes`, and whose finalizer fails `failures` times."""
 
-    def __init__(self, *bodies):
-        self.bodies = {body["metadata"]["name"]: body for body in bodies}
-        self.requests = []
-        self.failure = None
+    def make(on_leave="detach", *, has_finalizer=True, auto_attach=True, failures=0, **options):
+        @opkit.reconcile(*WEBAPPS, label_selector=WANTED, registry=registry)
+        async def reconcile():
+            pass
 
-    async def list(self, resource, namespace):
-        self.requests.append(("list", namespace))
-        return list(self.bodies.values())
+        async def cleanup(attempt):
+            if attempt <= failures:
+                raise OSError("down")
 
-    async def fresh(self, resource, raw):
-        name, self.asked_of = raw["metadata"]["name"], resource
-        self.requests.append(("get", name))
-        if self.failure is not None:
-            raise self.failure
-        if name not in self.bodies:
-            raise ObjectGone.was(raw)
-        return self.bodies[name]
+        if has_finalizer:
+            opkit.finalizer(*WEBAPPS, name=OURS, registry=registry)(cleanup)
+        settings = opkit.Settings(retry=opkit.Retry(initial=1, factor=2, jitter=0))
+        settings.finalizers.on_leave = on_leave
+        settings.finalizers.auto_attach = auto_attach
+        return event_injector(registry, settings, **options)
 
-    async def patch(self, resource, name, namespace, patch, *, type, manager):
-        self.requests.append(("patch", name))
-        self.bodies[name]["metadata"]["finalizers"].remove(patch[-2]["value"])
-        return self.bodies[name]
+    return make
 
 
-class Harness:
-    """Wrap a SelectorExit with a fake controller and a manually driven coordinator."""
-
-    def __init__(self, *bodies, policy=OnLeave.DETACH, declared=(OURS,), outcome=Outcome.SUCCESS):
-        self.server = Server(*bodies)
-        settings = Settings(retry=Retry(jitter=0))
-        settings.finalizers.on_leave = policy
-        runtime = types.SimpleNamespace(
-            settings=settings,
-            writer=self.server,
-            cluster=self.server,
-            clock=types.SimpleNamespace(now=lambda: 100.0),
-            random=types.SimpleNamespace(random=lambda: 0.0),
-        )
-        self.waiting, self.finalized = [], []
-        self.outcome = outcome
-        self.served_as = TrackedResource(WEBAPPS)
-        self.leaving = SelectorExit(
-            self,
-            resource=self.served_as,
-            runtime=runtime,
-            finalizers=Finalizers(self.served_as, [Finalizer(name, None, None) for name in declared], self.server),
-            coordinator=self,
-        )
-
-    def is_ours(self, raw):
-        return True
-
-    def is_wanted(self, raw):
-        return "wanted" in raw["metadata"]["labels"]
-
-    def join(self, controller_queue):
-        self.controller_queue = controller_queue
-
-    def add(self, controller_queue, request):
-        assert controller_queue is self.controller_queue
-        self.waiting.append(request)
-
-    def attached(self, raw):
-        return [name for name in raw["metadata"]["finalizers"] if name == OURS]
-
-    async def finalize(self, raw, request, only):
-        self.finalized.append((raw["metadata"]["name"], request.attempt))
-        return types.SimpleNamespace(outcome=self.outcome, requeue_after=None)
-
-    def serve(self):
-        """Process all queued requests and return those to be retried later."""
-
-        async def main():
-            later = []
-            while self.waiting:
-                later.append(await self.controller_queue.serve(self.waiting.pop(0)))
-            return [request for request in later if request is not None]
-
-        return asyncio.run(main())
+def add(op, name="a", namespace="default", **fields):
+    web = op.add("webapps", name, namespace, labels=WANTED, **fields)
+    op.settle()
+    return web
 
 
-def test_leaving_removes_only_our_finalizers():
-    harness = Harness(webapp("a", "other.io/keep", OURS))
-    harness.leaving.note(webapp("a", "other.io/keep", OURS))
-    assert not harness.serve()
-    assert harness.server.requests == [("get", "a"), ("patch", "a")]
-    assert harness.server.bodies["a"]["metadata"]["finalizers"] == ["other.io/keep"]
+def leave(op, web):
+    op.modify(web, {"metadata": {"labels": None}})
+
+
+def finalizers(op, web):
+    return op.get(web).metadata.get("finalizers", [])
+
+
+def records(caplog):
+    return [record for record in caplog.records if record.name == "opkit.finalizers"]
+
+
+def test_leaving_removes_only_our_finalizers(operator, reads):
+    op = operator()
+    web = add(op, finalizers=[THEIRS])
+    assert finalizers(op, web) == [THEIRS, OURS]
+    reads.clear()
+    before = len(op.writes())
+    leave(op, web)
+    op.settle()
+    assert finalizers(op, web) == [THEIRS]
+    assert reads == [("get", "v1", "a")] and [write.verb for write in op.writes()[before:]] == ["patch"]
 
 
 @pytest.mark.parametrize(
-    "harness",
-    [Harness(webapp("a", OURS), policy=OnLeave.KEEP), Harness(webapp("a", "other.io/keep"))],
+    ("options", "expected"),
+    [({"on_leave": "keep"}, [THEIRS, OURS]), ({"auto_attach": False}, [THEIRS])],
     ids=["kept", "not ours"],
 )
-def test_leaving_needs_no_request_when_no_finalizer_is_to_be_removed(harness):
-    harness.leaving.note(harness.server.bodies["a"])
-    assert not harness.waiting
+def test_leaving_needs_no_request_when_no_finalizer_is_to_be_removed(operator, reads, options, expected):
+    op = operator(**options)
+    web = add(op, finalizers=[THEIRS])
+    reads.clear()
+    before = op.writes()
+    leave(op, web)
+    op.settle()
+    assert finalizers(op, web) == expected
+    assert not reads and op.writes() == before
 
 
 @pytest.mark.parametrize(
-    "harness",
-    [Harness(webapp("a", OURS), policy=OnLeave.KEEP), Harness(webapp("a", OURS), declared=())],
-    ids=["kept", "none declared"],
+    ("options", "expected"),
+    [({"on_leave": "keep"}, []), ({"has_finalizer": False}, []), ({}, [("list", "v1", None)])],
+    ids=["kept", "none declared", "detached"],
 )
-def test_sweep_is_skipped_when_no_finalizer_is_to_be_removed(harness):
-    harness.leaving.sweep("ns")
-    assert not harness.waiting
+def test_sweep_is_skipped_when_no_finalizer_is_to_be_removed(operator, reads, options, expected):
+    operator(**options).settle()
+    assert reads == expected
 
 
 @pytest.mark.parametrize("namespace", ["ns", None])
-def test_sweep_finds_unselected_objects_with_our_finalizer(namespace):
-    harness = Harness(webapp("left", OURS), webapp("wanted", OURS, wanted=True), webapp("foreign", "other.io/keep"))
-    harness.leaving.sweep(namespace)
-    assert not harness.serve()
-    assert harness.server.requests == [("list", namespace), ("get", "left"), ("patch", "left")]
+def test_sweep_finds_unselected_objects_with_our_finalizer(operator, reads, namespace):
+    op = operator(namespaces=[namespace] if namespace else [])
+    left, wanted = add(op, "left", "ns"), add(op, "wanted", "ns")
+    foreign = op.add("webapps", "foreign", "ns", finalizers=[THEIRS])
+    op.restart(kill=True)
+    leave(op, left)
+    reads.clear()
+    before = len(op.writes())
+    op.settle()
+    assert [finalizers(op, web) for web in (left, wanted, foreign)] == [[], [OURS], [THEIRS]]
+    assert reads == [("list", "v1", namespace), ("get", "v1", "left")]
+    assert [(write.verb, write.name) for write in op.writes()[before:]] == [("patch", "left")]
 
 
-def test_object_is_read_through_the_currently_served_version():
-    harness = Harness(webapp("a", OURS))
-    harness.leaving.note(webapp("a", OURS))
-    harness.served_as.move(now := Resource("example.com", "v2", "webapps"))
-    harness.serve()
-    assert harness.server.asked_of == now
+def test_object_is_read_through_the_currently_served_version(operator, reads):
+    op = operator()
+    web = add(op)
+    reads.clear()
+    op.fail("get", "webapps").once(status=500)
+    leave(op, web)
+    op.drain()
+    (v1,) = op.get(*CRD).spec["versions"]
+    op.modify(CRD, {"spec": {"versions": [v1, {**v1, "name": "v2", "storage": False}]}})
+    op.settle()
+    assert reads == [("get", "v1", "a"), ("get", "v2", "a")] and not finalizers(op, web)
 
 
-@pytest.mark.parametrize("became", [None, webapp("a", OURS, wanted=True)], ids=["gone", "wanted again"])
-def test_deleted_or_reselected_object_is_left_unchanged(became, caplog):
-    caplog.set_level(logging.INFO)
-    harness = Harness(*([became] if became else []))
-    harness.leaving.note(webapp("a", OURS))
-    assert not harness.serve()
-    assert harness.server.requests == [("get", "a")] and not caplog.messages
+@pytest.mark.parametrize("is_deleted", [True, False], ids=["gone", "wanted again"])
+def test_deleted_or_reselected_object_is_left_unchanged(operator, reads, caplog, is_deleted):
+    caplog.set_level(logging.INFO, "opkit.finalizers")
+    op = operator()
+    web = add(op)
+    reads.clear()
+    before = op.writes()
+    op.fail("get", "webapps").delay(5)
+    leave(op, web)
+    op.advance(1)
+    if is_deleted:
+        op.modify(web, {"metadata": {"finalizers": None}})
+        op.delete(web)
+    else:
+        op.modify(web, {"metadata": {"labels": WANTED}})
+    op.settle()
+    assert reads == [("get", "v1", "a")] and op.writes() == before and not records(caplog)
 
 
-def test_removing_finalizers_without_running_them_is_logged(caplog):
-    caplog.set_level(logging.INFO)
-    harness = Harness(webapp("a", OURS))
-    harness.leaving.note(webapp("a", OURS))
-    harness.serve()
-    (message,) = caplog.messages
-    assert "ns/a" in message and "without calling them" in message
+def test_removing_finalizers_without_running_them_is_logged(operator, caplog):
+    caplog.set_level(logging.INFO, "opkit.finalizers")
+    op = operator()
+    leave(op, add(op))
+    op.settle()
+    (record,) = records(caplog)
+    assert "default/a" in record.message and "without calling them" in record.message
+    assert not op.calls("cleanup")
 
 
-def test_api_error_is_logged_and_retried_with_backoff(caplog):
-    harness = Harness(webapp("a", OURS))
-    harness.server.failure = ApiError("no", status=403)
-    harness.leaving.note(webapp("a", OURS))
-    pauses = []
-    for attempt in (2, 3, 4):
-        (again,) = harness.serve()
-        assert (again.key, again.attempt, again.body) == ("a", attempt, webapp("a", OURS))
-        pauses.append(again.due - 100.0)
-        harness.waiting.append(again)
-    assert pauses == sorted(set(pauses))
-    assert len(caplog.messages) == 3 and "; will retry: 403" in caplog.text
-    harness.server.failure = None
-    assert not harness.serve()
-    assert harness.server.bodies["a"]["metadata"]["finalizers"] == []
+def test_api_error_is_logged_and_retried_with_backoff(operator, caplog):
+    op = operator()
+    web = add(op)
+    op.fail("get", "webapps").times(3, status=403)
+    leave(op, web)
+    op.advance(0.5)
+    for failures, pause in enumerate((1, 2, 4), start=1):
+        op.advance(pause - 1)
+        assert len(records(caplog)) == failures and finalizers(op, web) == [OURS]
+        op.advance(1)
+    assert not finalizers(op, web)
+    assert caplog.text.count("; will retry: 403") == 3
 
 
 @pytest.mark.parametrize(
-    ("outcome", "done"), [(Outcome.SUCCESS, True), (Outcome.SKIPPED, True), (Outcome.FAILURE, False)]
+    ("failures", "expected"), [(0, [(1, "success")]), (2, [(1, "failure"), (2, "failure"), (3, "success")])]
 )
-def test_finalize_policy_retries_finalizers_until_they_succeed(outcome, done):
-    harness = Harness(webapp("a", OURS), policy=OnLeave.FINALIZE, outcome=outcome)
-    harness.leaving.note(webapp("a", OURS))
-    again = harness.serve()
-    assert harness.finalized == [("a", 1)] and harness.server.requests == [("get", "a")]
-    assert [request.attempt for request in again] == ([] if done else [2])
+def test_finalize_policy_retries_finalizers_until_they_succeed(operator, reads, failures, expected):
+    op = operator("finalize", failures=failures)
+    web = add(op)
+    reads.clear()
+    leave(op, web)
+    op.settle()
+    assert [(call.attempt, call.outcome) for call in op.calls("cleanup")] == expected
+    assert reads == [("get", "v1", "a")] * len(expected) and not finalizers(op, web)
+
+
+def test_finalize_policy_does_not_retry_if_another_client_removed_the_finalizer(operator, reads):
+    op = operator("finalize")
+    web = add(op)
+    reads.clear()
+    leave(op, web)
+    op.modify(web, {"metadata": {"finalizers": None}})
+    op.settle()
+    assert reads == [("get", "v1", "a")] and not op.calls("cleanup")
