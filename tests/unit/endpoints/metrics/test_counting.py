@@ -138,8 +138,7 @@ def test_internal_error_counts_as_a_panic_and_an_error(event_injector, monkeypat
     async def fail(*_):
         raise RuntimeError("a bug")
 
-    served = next(iter(op._process.operator._internals.resources()))
-    monkeypatch.setattr(served.controllers[0]._reconciler, "run", fail)
+    monkeypatch.setattr("opkit._runtime.controller.results.Results.settle", fail)
     op.add("widgets", "a")
     with pytest.raises(RuntimeFailed, match="a bug"):
         op.drain()
