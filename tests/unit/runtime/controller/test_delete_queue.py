@@ -337,7 +337,7 @@ def racing(event_injector, registry):
         opkit.delete(*PRIMARY, controller="on", registry=registry)(bye)
         settings = opkit.Settings(retry=opkit.Retry(initial=10, factor=1, jitter=0))
         settings.watch.strategy = "shared"
-        op = event_injector(registry, settings)
+        op = event_injector(registry, settings, seed=0)
         web = op.add("webs", "a", labels={"on": ""})
         op.settle()
         return op, web
@@ -347,6 +347,11 @@ def racing(event_injector, registry):
 
 async def nothing():
     pass
+
+
+async def fail_slowly():
+    await asyncio.sleep(1)
+    raise OSError("down")
 
 
 def select(op, web, is_selected):
@@ -376,14 +381,20 @@ def test_return_just_before_the_delete_handler_starts_skips_the_call(racing, reg
     assert set(last_events) == {"DELETED"}
 
 
+@pytest.mark.parametrize(("returns_at", "idle_at"), [(0.5, 1), (5, 5)], ids=["during the call", "during the backoff"])
+def test_return_leaves_no_retry_in_the_queue(racing, returns_at, idle_at):
+    op, web = racing(fail_slowly)
+    select(op, web, False)
+    op.advance(returns_at)
+    select(op, web, True)
+    op.settle()
+    assert op.now == idle_at and len(op.calls("fail_slowly")) == 1
+
+
 def test_failure_after_a_return_is_neither_retried_nor_counted(racing):
-
-    async def bye():
-        await asyncio.sleep(1)
-        raise OSError("down")
-
-    op, web = racing(bye)
+    op, web = racing(fail_slowly)
     for is_selected, seconds in (False, 0.5), (True, 19.5), (False, 0.5), (True, 0), (False, 100):
         select(op, web, is_selected)
         op.advance(seconds)
-    assert [(call.at, call.attempt) for call in op.calls("bye")] == [(0, 1), (20, 1), (21, 1), (32, 2), (43, 3)]
+    calls = [(call.at, call.attempt) for call in op.calls("fail_slowly")]
+    assert calls == [(0, 1), (20, 1), (21, 1), (32, 2), (43, 3)]

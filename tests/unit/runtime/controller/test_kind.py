@@ -60,7 +60,15 @@ def events(op, web):
 
 @SECOND
 @LEAVES
-def test_memo_is_released_with_the_last_watch_and_history_stays(operator, connections, second, leaves, is_kept):
+def test_memo_is_released_with_the_last_watch_and_history_stays(
+    operator, registry, connections, second, leaves, is_kept
+):
+
+    # The end of a delete handler call is another occasion to release the memo.
+    @opkit.delete(*V1, controller="first", registry=registry)
+    async def gone():
+        pass
+
     op = operator(second)
     web = add(op)
     assert len(connections) == 1

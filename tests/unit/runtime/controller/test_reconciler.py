@@ -64,7 +64,7 @@ def test_object_deleted_between_dequeuing_and_reconciling_is_skipped(event_injec
                 await asyncio.sleep(0)
             op.delete(web)
 
-        with event_injector(registry) as op:
+        with event_injector(registry, seed=0) as op:
             web = op.add("webapps", "shop", spec={"n": 1})
             op.settle()
             op.add("gadgets", "race")
