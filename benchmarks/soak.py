@@ -545,9 +545,9 @@ def _leftovers(operator: opkit.Operator) -> list[str]:
                 found.append(f"{served.resource}: {statistics}")
         for controller in served.controllers:
             if controller.results.last_run.keys() - known:
-                found.append(f"{controller.full_name}: results of objects that are gone")
+                found.append(f"{controller.scheduler.full_name}: results of objects that are gone")
             if {request.key for request in controller.controller_queue.queue.waiting()} - known:
-                found.append(f"{controller.full_name}: requests of objects that are gone")
+                found.append(f"{controller.scheduler.full_name}: requests of objects that are gone")
         if served.coordinator.statistics().running:
             found.append(f"{served.resource}: runs that have not ended")
     return found

@@ -11,9 +11,9 @@ from opkit._crd.objects import resource_args_of
 
 if TYPE_CHECKING:
     from opkit._core.counters import Counters
-    from opkit._runtime.controller.served_resource import ServedResource
     from opkit._runtime.kopf.host import KopfHost
     from opkit._runtime.manager.manager import Manager
+    from opkit._runtime.manager.served_resource import ServedResource
     from opkit._runtime.webhooks.host import WebhookHost
     from opkit._workqueue.queue_client import QueueClient
 

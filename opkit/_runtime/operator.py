@@ -30,12 +30,12 @@ from opkit._registry.declarations.binding import protect_bound
 from opkit._registry.plan.plan import Plan
 from opkit._registry.registry import Registry, default_registry
 from opkit._runtime.cache.reflector import WatchStatistics
-from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.internals import Internals, ResourceName, selector_of
 from opkit._runtime.manager.leadership import GiveUp, LeadershipManager
 from opkit._runtime.manager.manager import MakeInvoker, Manager
+from opkit._runtime.manager.served_resource import ServedResource
 from opkit._runtime.manager.watches import Watches
 from opkit._runtime.observers.observer import GuardedObserver, Observer, Observers
 from opkit._workqueue.requests import Request

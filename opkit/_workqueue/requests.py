@@ -85,6 +85,15 @@ class Request:
     """The time when this request was queued, if known. `merge` tells by it whether a request is already due."""
 
     @property
+    def low_priority(self) -> bool:
+        """Return whether this request has low priority. This is another name for `listed`."""
+        return self.listed
+
+    @low_priority.setter
+    def low_priority(self, value: bool) -> None:
+        self.listed = value
+
+    @property
     def in_backoff(self) -> bool:
         """Return whether this request is the retry of a failed reconcile."""
         return Trigger.RETRY in self.triggers

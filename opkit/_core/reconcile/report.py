@@ -165,3 +165,10 @@ class Report:
 
 def skipped(why: str) -> Report:
     return Report(Outcome.SKIPPED, why=why)
+
+
+def failed_request(what: str, error: BaseException, *, finalizing: bool = False) -> Report:
+    """Return the report of a run that failed in one of opkit's own API requests, which `what` describes."""
+    return Report(
+        Outcome.FAILURE, why=f"{what}: {error}", error=error, by_runtime=True, handler=what, finalizing=finalizing
+    )

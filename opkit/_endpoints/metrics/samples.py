@@ -28,8 +28,8 @@ from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
 from opkit._endpoints.status.hosted import HostedSnapshot
 
 if TYPE_CHECKING:
-    from opkit._runtime.controller.served_resource import ServedResource
     from opkit._runtime.kopf.objects import KopfObject
+    from opkit._runtime.manager.served_resource import ServedResource
     from opkit._runtime.operator import Operator
 
 

@@ -20,8 +20,7 @@ from opkit._workqueue.queue import InMemoryQueue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 
 if TYPE_CHECKING:
-    from opkit._runtime.controller.controller import Controller
-    from opkit._runtime.controller.served_resource import ServedResource
+    from opkit._runtime.manager.served_resource import Controller, ServedResource
     from opkit._runtime.operator import Operator
 
 

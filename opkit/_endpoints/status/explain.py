@@ -13,11 +13,11 @@ from opkit._core.config.settings import Role
 from opkit._endpoints.status.controllers import snapshots_of
 from opkit._endpoints.status.hosted import HostedSnapshot
 from opkit._endpoints.status.objects import row
-from opkit._runtime.controller.undeclared_finalizers import describe
+from opkit._runtime.resource.undeclared_finalizers import describe
 
 if TYPE_CHECKING:
-    from opkit._runtime.controller.served_resource import ServedResource
     from opkit._runtime.kopf.objects import KopfObject
+    from opkit._runtime.manager.served_resource import ServedResource
     from opkit._runtime.operator import Operator
 
 # The maximum number of namespaces or resources named in a message.
@@ -135,7 +135,7 @@ async def _explain_own(
         "controllers": [
             row(one, identity(raw), raw, clock)
             for one in snapshots_of(served, clock.now())
-            if raw is not None and identity(raw) in one.controller.store and one.controller.view.matches(raw)
+            if raw is not None and identity(raw) in one.controller.store and one.controller.selector.view.matches(raw)
         ],
         "decisions": [_with_display_name(one, served) for one in decisions],
     }
@@ -147,7 +147,7 @@ def _other_owner(operator: Operator, served: ServedResource, raw: Raw | None) ->
 
     Return `None` if this replica reconciles the object or the object is gone, and `""` if no replica does.
     """
-    if raw is None or (operator.leads and any(controller.is_ours(raw) for controller in served.controllers)):
+    if raw is None or (operator.leads and served.controllers and served.selection.is_ours(raw)):
         return None
     return operator.owner(served.resource.kind_name, metadata(raw)["name"], metadata(raw).get("namespace")) or ""
 

@@ -192,7 +192,7 @@ def group_id(message: str) -> str:
 def _matches(snapshot: ControllerSnapshot, query: Query, uid: str, raw: Raw) -> bool:
     if not _has_text(query, raw):
         return False
-    if query.is_ours and snapshot.request(uid) is None and not snapshot.controller.is_ours(raw):
+    if query.is_ours and snapshot.request(uid) is None and not snapshot.served.selection.is_ours(raw):
         return False
     if query.state is ObjectState.TERMINATING and not is_deleting(raw):
         return False
@@ -202,11 +202,11 @@ def _matches(snapshot: ControllerSnapshot, query: Query, uid: str, raw: Raw) -> 
         request = snapshot.request(uid)
         if request is None or snapshot.state_of(request) is not ObjectState.SCHEDULED:
             return False
-    return snapshot.controller.view.shows_all or snapshot.controller.view.matches(raw)
+    return snapshot.controller.selector.view.shows_all or snapshot.controller.selector.view.matches(raw)
 
 
 def _paused_by(snapshot: ControllerSnapshot, uid: str, raw: Raw) -> str | None:
-    return snapshot.controller.paused_by(raw) if uid in snapshot.controller.store else None
+    return snapshot.controller.selector.paused_by(raw) if uid in snapshot.controller.store else None
 
 
 def _has_text(query: Query, raw: Raw) -> bool:

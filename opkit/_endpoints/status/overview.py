@@ -16,7 +16,7 @@ from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
 from opkit._endpoints.status.hosted import HostedSnapshot
 from opkit._endpoints.status.recent import RecentCounters, RecentRates
 from opkit._registry.plan.printing import short_path
-from opkit._runtime.controller.undeclared_finalizers import describe
+from opkit._runtime.resource.undeclared_finalizers import describe
 from opkit.errors import shortened
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ async def overview(operator: Operator, recent: RecentCounters, lag: float) -> di
     selected = {
         snapshot.name: await _selected(snapshot)
         for snapshot in snapshots(operator)
-        if not snapshot.controller.view.shows_all
+        if not snapshot.controller.selector.view.shows_all
     }
     # A resource that is no longer served keeps its controllers, in case it returns.
     watched = {stream.scope.resource for stream in operator.streams()}
@@ -137,7 +137,7 @@ def _rates(rates: RecentRates) -> dict[str, Any]:
 
 async def _selected(snapshot: ControllerSnapshot) -> int:
     """Count the cached objects that match a controller's selectors, regularly yielding to the event loop."""
-    store, view, count = snapshot.controller.store, snapshot.controller.view, 0
+    store, view, count = snapshot.controller.store, snapshot.controller.selector.view, 0
     uids = list(store)
     for start in range(0, len(uids), _SLICE):
         bodies = map(store.get, uids[start : start + _SLICE])
@@ -165,7 +165,7 @@ def _undeclared_finalizers(operator: Operator) -> Iterator[dict[str, Any]]:
     versions = [served for served in operator._internals.resources() if served.controllers]
     for kind, served in {served.kind: served for served in versions}.items():
         for name, objects, terminating, uid in kind.undeclared_finalizers.counts():
-            if example := next(filter(None, (one.store.get(uid) for one in kind.controllers())), None):
+            if example := next(filter(None, (one.store.get(uid) for one in kind.selectors())), None):
                 yield {
                     "resource": served.resource.kind_name,
                     "finalizer": name,

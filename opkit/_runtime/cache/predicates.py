@@ -58,30 +58,91 @@ class _UnreconciledChanges:
     """Whether the object's changes passed the event filters, but the work queue then dropped the reconcile request."""
 
 
+class FilterEvaluator:
+    """Call one controller's filters and `when=` conditions, and report the exceptions that they raise."""
+
+    def __init__(
+        self,
+        controller: str,
+        now: Callable[[], float],
+        errors: collections.Counter[str] | None = None,
+        when: Filter | None = None,
+    ) -> None:
+        """Create the evaluator. `errors` counts the exceptions by filter name."""
+        self.controller = controller
+        self.when = when
+        self._now = now
+        self._errors = errors if errors is not None else collections.Counter()
+        self._logged: dict[str, float] = {}
+
+    def ends_pause(self, new: Raw, old: Raw) -> bool:
+        """Return whether the controller's `when=` condition was false for the old body and is true for the new one."""
+        return self.when is not None and not self.admits(old).accepted and self.admits(new).accepted
+
+    def wants(self, finalizer: Finalizer, raw: Raw) -> bool:
+        """Return whether an object meets a finalizer's `when=` condition. A condition that raises counts as met."""
+        return self.run((finalizer.when, (raw,))).accepted
+
+    def admits(self, raw: Raw) -> PredicateResult:
+        """Evaluate the controller's `when=` condition, which an object must meet to be reconciled."""
+        return self.run((self.when, (raw,)))
+
+    def run(
+        self, *checks: tuple[Filter | None, tuple[Raw, ...]], final_state_unknown: bool | None = None
+    ) -> PredicateResult:
+        """Evaluate the filters in order, each with its own copies of the bodies, until one rejects."""
+        for filter_, bodies in checks:
+            if filter_ is None:
+                continue
+            try:
+                arguments: list[object] = [Body.of(raw) for raw in bodies]
+            except RecursionError:
+                return _ACCEPTED  # too deep to copy: fail its reconcile, not the whole watch
+            if final_state_unknown is not None:
+                arguments.append(final_state_unknown)
+            decision = filter_.decide(*arguments)
+            if decision.error is not None:
+                self._report(str(decision.by), decision.error, bodies[0])
+            if not decision.accepted:
+                return PredicateResult(False, str(decision.by))
+        return _ACCEPTED
+
+    def _report(self, name: str, error: BaseException, raw: Raw) -> None:
+        self._errors[name] += 1
+        now = self._now()
+        if now - self._logged.get(name, -_ERROR_LOG_INTERVAL) < _ERROR_LOG_INTERVAL:
+            return
+        self._logged[name] = now
+        logger.error(
+            "Filter %s of %s raised an exception for %s, so the event is accepted. Filters must handle missing fields.",
+            name,
+            self.controller,
+            reference(raw),
+            exc_info=error,
+        )
+
+
 class PredicateChain:
     """Evaluate one controller's event filters (predicates), for its primary resource or for one secondary resource."""
 
     def __init__(
         self,
+        evaluator: FilterEvaluator,
         *,
-        controller: str,
         filters: Filters,
         strategy: ReconcileStrategy,
         default_filters: bool = True,
         finalizers: Collection[Finalizer] = (),
         inherited: Callable[[Raw], Collection[Finalizer]] = lambda raw: (),
         kopf_state: KopfState | None = None,
-        when: Filter | None = None,
-        now: Callable[[], float],
-        errors: collections.Counter[str] | None = None,
     ) -> None:
         """
-        Create the chain of event filters. `errors` counts the exceptions that they raise, by filter name.
+        Create the chain of event filters.
 
         `inherited` returns the finalizers for which kopf's finalizer stands in on a terminating object.
         `kopf_state` is given if kopf handlers are hosted.
         """
-        self._controller = controller
+        self._evaluator = evaluator
         self._filters = filters
         self._accepts = default_filter(strategy)
         if kopf_state is not None:
@@ -91,10 +152,6 @@ class PredicateChain:
         self._always = tuple(finalizer.name for finalizer in finalizers if finalizer.when is None)
         self._conditional = tuple(finalizer for finalizer in finalizers if finalizer.when is not None)
         self._inherited = inherited
-        self._when = when
-        self._now = now
-        self._logged: dict[str, float] = {}
-        self._errors = errors if errors is not None else collections.Counter()
         self.unreconciled: dict[str, _UnreconciledChanges] = {}
         """
         By UID: the objects with changes that were filtered out or dropped by the work queue, and so never reconciled.
@@ -105,10 +162,10 @@ class PredicateChain:
         Apply the event filters to a change, and return whether it needs a reconcile, or else which filter rejected it.
         """
         # A controller ignores only its own writes to the object that it was reconciling.
-        if change.origin is not None and change.origin in (EVERYONE, (self._controller, change.uid)):
+        if change.origin is not None and change.origin in (EVERYONE, (self._evaluator.controller, change.uid)):
             return _BY_ECHO
         if change.type is ChangeType.DELETED:
-            return self._run_filters(
+            return self._evaluator.run(
                 (self._filters.generic, (change.body,)),
                 (self._filters.delete, (change.body,)),
                 final_state_unknown=change.final_state_unknown,
@@ -139,20 +196,20 @@ class PredicateChain:
         if old is None:
             if (filters.generic is None and filters.add is None) or self._awaits_our_finalizers(new):
                 return _ACCEPTED
-            return self._run_filters((filters.generic, (new,)), (filters.add, (new,)))
+            return self._evaluator.run((filters.generic, (new,)), (filters.add, (new,)))
         if self._ours and is_deleting(new) and self._inherited(new) and not self._inherited(old):
             return _ACCEPTED
         if self._default_filters:
             wanted = self._required_finalizers(new) if self._conditional else self._always
-            if not self._accepts(new, old, wanted) and not self.ends_pause(new, old):
+            if not self._accepts(new, old, wanted) and not self._evaluator.ends_pause(new, old):
                 return _BY_DEFAULT
         if filters.generic is None and filters.update is None:
             return _ACCEPTED
         if self._awaits_our_finalizers(new) and advances_deletion(new, old):
             return _ACCEPTED
         # The update filter can't judge the end of a pause, because it does not see what happened during the pause.
-        update = None if filters.update is None or self.ends_pause(new, old) else filters.update
-        return self._run_filters((filters.generic, (new,)), (update, (new, old)))
+        update = None if filters.update is None or self._evaluator.ends_pause(new, old) else filters.update
+        return self._evaluator.run((filters.generic, (new,)), (update, (new, old)))
 
     def _awaits_our_finalizers(self, raw: Raw) -> bool:
         """
@@ -168,19 +225,7 @@ class PredicateChain:
         """
         if is_deleting(raw):
             return self._always
-        return self._always + tuple(one.name for one in self._conditional if self.wants(one, raw))
-
-    def ends_pause(self, new: Raw, old: Raw) -> bool:
-        """Return whether the controller's `when=` condition was false for the old body and is true for the new one."""
-        return self._when is not None and not self.admits(old).accepted and self.admits(new).accepted
-
-    def wants(self, finalizer: Finalizer, raw: Raw) -> bool:
-        """Return whether an object meets a finalizer's `when=` condition. A condition that raises counts as met."""
-        return self._run_filters((finalizer.when, (raw,))).accepted
-
-    def admits(self, raw: Raw) -> PredicateResult:
-        """Evaluate the controller's `when=` condition, which an object must meet to be reconciled."""
-        return self._run_filters((self._when, (raw,)))
+        return self._always + tuple(one.name for one in self._conditional if self._evaluator.wants(one, raw))
 
     def seen(self, uid: str) -> None:
         """Forget an object's filtered-out and dropped changes, because a reconcile is about to see its newest body."""
@@ -203,37 +248,3 @@ class PredicateChain:
     def forget(self, uid: str) -> None:
         """Forget the filtered-out and dropped changes of a deleted object."""
         self.unreconciled.pop(uid, None)
-
-    def _run_filters(
-        self, *checks: tuple[Filter | None, tuple[Raw, ...]], final_state_unknown: bool | None = None
-    ) -> PredicateResult:
-        """Evaluate the filters in order, each with its own copies of the bodies, until one rejects."""
-        for filter_, bodies in checks:
-            if filter_ is None:
-                continue
-            try:
-                arguments: list[object] = [Body.of(raw) for raw in bodies]
-            except RecursionError:
-                return _ACCEPTED  # too deep to copy: fail its reconcile, not the whole watch
-            if final_state_unknown is not None:
-                arguments.append(final_state_unknown)
-            decision = filter_.decide(*arguments)
-            if decision.error is not None:
-                self._report(str(decision.by), decision.error, bodies[0])
-            if not decision.accepted:
-                return PredicateResult(False, str(decision.by))
-        return _ACCEPTED
-
-    def _report(self, name: str, error: BaseException, raw: Raw) -> None:
-        self._errors[name] += 1
-        now = self._now()
-        if now - self._logged.get(name, -_ERROR_LOG_INTERVAL) < _ERROR_LOG_INTERVAL:
-            return
-        self._logged[name] = now
-        logger.error(
-            "Filter %s of %s raised an exception for %s, so the event is accepted. Filters must handle missing fields.",
-            name,
-            self._controller,
-            reference(raw),
-            exc_info=error,
-        )

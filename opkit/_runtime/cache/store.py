@@ -17,7 +17,7 @@ import dataclasses
 import enum
 import logging
 import marshal
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from opkit._client.undecodable import UNDECODABLE, reason_of
@@ -126,6 +126,10 @@ class ChangeType(enum.StrEnum):
     DELETED = "DELETED"
 
 
+EVENT_TYPES = {ChangeType.ADDED: "ADDED", ChangeType.UPDATED: "MODIFIED", ChangeType.DELETED: "DELETED"}
+"""The name of each type of change in a watch event."""
+
+
 @dataclasses.dataclass(eq=False, slots=True)
 class Change:
     """Describe one observed change of an object."""
@@ -144,7 +148,7 @@ class Change:
     """
     left: bool = False
     """Whether the object still exists, and only stopped matching the controller's selector."""
-    listed: bool = False
+    is_initial: bool = False
     """Whether an initial list found the object, so that nothing is known to have changed."""
     precedes_takeover: bool = False
     """Whether a deletion may have happened while another replica was responsible for the object."""
@@ -582,3 +586,8 @@ def describe(raw: Any) -> str:
         name = reference(raw) if isinstance(meta, dict) else "without metadata"
         return f"{raw.get('kind') or 'object'} {name}"
     return f"a {type(raw).__name__} instead of an object"
+
+
+def first_body(stores: Iterable[Store], uid: str) -> Raw | None:
+    """Return an object's body from the first of these caches that has it."""
+    return next((raw for store in stores if (raw := store.get(uid)) is not None), None)

@@ -1,1 +1,1 @@
-"""Turn cached changes into reconciles: filter and queue them, run handlers and finalizers, and schedule retries."""
+"""Turn cached changes into reconciles: filter them, call the handlers and finalizers, and send the results."""

@@ -11,28 +11,25 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import logging
+import random
 from collections.abc import Callable
-from typing import Protocol
 
 from opkit._core.api.body import Raw, reference
 from opkit._core.api.resource import TrackedResource
 from opkit._core.counters import ControllerCounters
-from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.store import Change
-from opkit._runtime.controller.reconciler import Reconciler
+from opkit._runtime.controller.calls import HandlerCalls
+from opkit._runtime.controller.reporter import Reporter
 from opkit._runtime.controller.results import Results
-from opkit._runtime.handlers.runtime import Runtime
-from opkit._runtime.writer.writer import ObjectGone
+from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import Added, InMemoryQueue
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError
 
 logger = logging.getLogger("opkit.objects")
-
-# Retries of a failed delete handler, which is best effort.
-_RETRIES = 2
 
 # Attempts to check whether an object that vanished from a watch with a selector still exists. If all fail, the handler
 # gets `DeleteReason.UNKNOWN`.
@@ -50,58 +47,47 @@ class _PendingCall:
     failed_checks: int = 0
 
 
-class DeleteQueueOwner(Protocol):
-    """Define the controller attributes and callbacks that the queue of delete handler calls uses."""
-
-    name: str
-    stats: ControllerCounters
-
-    def note_run(self, request: Request, report: Report, again: Request | None, now: float) -> None:
-        """Record a finished delete handler call. `again` is the request for its retry, if any."""
-
-    def note_delete_done(self, uid: str) -> None:
-        """Record that the delete handler call for an object has finished or was dropped."""
-
-
 class DeleteQueue:
     """Queue and run the pending calls of one controller's delete handler."""
 
     def __init__(
         self,
-        controller: DeleteQueueOwner,
+        name: str,
         *,
         resource: TrackedResource,
-        runtime: Runtime,
-        coordinator: Coordinator,
-        reconciler: Reconciler,
-        results: Results,
         checks_existence: bool,
+        coordinator: Coordinator,
+        calls: HandlerCalls,
+        results: Results,
+        reporter: Reporter,
+        stats: ControllerCounters,
+        on_done: Callable[[str], None],
+        writer: Writer,
+        leader_state: LeaderState,
+        now: Callable[[], float],
+        random: random.Random,
     ) -> None:
         """
-        Create the queue. `checks_existence` confirms each deletion with a GET, in case the object only stopped matching
-        a selector.
+        Create the queue of the controller with this name. `on_done` gets the UID of each finished or dropped call.
+
+        `checks_existence` confirms each deletion with a GET, in case the object only stopped matching a selector.
         """
-        self._controller = controller
+        self._name = name
         self._resource = resource
-        self._runtime = runtime
-        self._coordinator = coordinator
-        self._reconciler = reconciler
-        self._results = results
         self._checks_existence = checks_existence
-        self._pending: dict[str, _PendingCall] = {}
+        self._coordinator = coordinator
+        self._calls = calls
+        self._results = results
+        self._reporter = reporter
+        self._on_done = on_done
+        self._writer = writer
+        self._leader_state = leader_state
+        self._now = now
+        self._random = random
+        self.pending: dict[str, _PendingCall] = {}
         # A separate, urgent queue, so that the call precedes the reconciles of a recreated object with the same name.
-        self._queue = ControllerQueue(
-            f"{controller.name} (delete)", InMemoryQueue(), self._serve, urgent=True, stats=controller.stats
-        )
+        self._queue = ControllerQueue(f"{name} (delete)", InMemoryQueue(), self._serve, urgent=True, stats=stats)
         coordinator.join(self._queue)
-
-    def __contains__(self, uid: str) -> bool:
-        return uid in self._pending
-
-    @property
-    def has_pending(self) -> bool:
-        """Return whether any delete handler call is pending."""
-        return bool(self._pending)
 
     def add(self, change: Change) -> None:
         """Queue a delete handler call for a deletion."""
@@ -112,21 +98,21 @@ class DeleteQueue:
             if change.final_state_unknown
             else DeleteReason.DELETED
         )
-        self._pending[change.uid] = _PendingCall(reason)
+        self.pending[change.uid] = _PendingCall(reason)
         # Bypass the conflict strategy, which applies only to changes of a running object.
-        request = Request(change.uid, self._runtime.clock.now(), _MODIFIED, body=change.body, afresh=True)
+        request = Request(change.uid, self._now(), _MODIFIED, body=change.body, afresh=True)
         # This replica is a standby or is stopping.
         if self._coordinator.add(self._queue, request) is Added.REFUSED:
             self._drop(change.uid)
 
     def cancel(self, uid: str) -> None:
         """Cancel the pending delete handler call for an object that has reappeared."""
-        if self._pending.pop(uid, None) is not None:
+        if self.pending.pop(uid, None) is not None:
             self._queue.queue.cancel(uid)
 
     def drop_all(self) -> None:
         """Drop all pending delete handler calls, because this replica is no longer the leader."""
-        for uid in list(self._pending):
+        for uid in list(self.pending):
             self._drop(uid)
 
     def drop_reassigned(self, is_ours: Callable[[Raw], bool]) -> None:
@@ -139,11 +125,11 @@ class DeleteQueue:
                 self._drop(request.key)
 
     def _drop(self, uid: str) -> None:
-        self._pending.pop(uid, None)
-        self._controller.note_delete_done(uid)
+        self.pending.pop(uid, None)
+        self._on_done(uid)
 
     async def _serve(self, request: Request) -> Request | None:
-        call = self._pending.get(request.key)
+        call = self.pending.get(request.key)
         if call is None:
             return None
         again: Request | None = None
@@ -151,39 +137,30 @@ class DeleteQueue:
         try:
             again = await self._call_handler(request, call)
         except asyncio.CancelledError:
-            is_kept = self._runtime.lead.is_open  # leadership is uncertain: call it again once the Lease is renewed
+            is_kept = self._leader_state.is_open  # leadership is uncertain: call it again once the Lease is renewed
             raise
         finally:
             # If the object reappeared meanwhile, this call is obsolete and is not retried.
-            is_current = self._pending.get(request.key) is call
+            is_current = self.pending.get(request.key) is call
             if is_current and again is None and not is_kept:
                 self._drop(request.key)
         return again if is_current else None
 
     async def _call_handler(self, request: Request, call: _PendingCall) -> Request | None:
         """Call the delete handler, and return a queue request for its retry, or `None` if no retry is needed."""
+        policy = self._results.policy
         if not await self._confirm_deletion(request, call):
-            return self._again(request, call.failed_checks, request.attempt)
-        if self._pending.get(request.key) is not call:
+            return policy.after_failed_check(request, call.failed_checks, self._now(), self._random)
+        if self.pending.get(request.key) is not call:
             return None
-        # Use the reconciler, so that its timeout and observers apply.
-        epoch = self._runtime.lead.epoch
-        report = await self._reconciler.run_delete(request, call.reason)
-        if not self._runtime.lead.is_held_since(epoch):
+        epoch = self._leader_state.epoch
+        report = await self._calls.delete(request, call.reason)
+        if not self._leader_state.is_held_since(epoch):
             raise asyncio.CancelledError
         await self._results.send_last_patch(report, lives=call.reason is DeleteReason.LEFT_SELECTOR)
-        again: Request | None = None
-        if report.outcome is Outcome.FAILURE:
-            if request.attempt <= _RETRIES:
-                again = self._again(request, request.attempt, request.attempt + 1)
-            else:
-                logger.warning("The delete handler failed and will not be retried: %s", report.why)
-        self._controller.note_run(request, report, again, self._runtime.clock.now())
+        again = policy.after_delete(request, report, self._now(), self._random)
+        self._reporter.on_run(request, report, again, self._now())
         return again
-
-    def _again(self, request: Request, failures: int, attempt: int) -> Request:
-        due = self._runtime.clock.now() + self._results.delay(failures)
-        return dataclasses.replace(request, due=due, attempt=attempt, entry=None)
 
     async def _confirm_deletion(self, request: Request, call: _PendingCall) -> bool:
         """
@@ -197,7 +174,7 @@ class DeleteQueue:
         if call.reason is DeleteReason.LEFT_SELECTOR or not self._checks_existence:
             return True
         try:
-            await self._runtime.writer.fresh(self._resource.now, body)
+            await self._writer.fresh(self._resource.now, body)
         except ObjectGone:
             return True
         except ApiError as error:
@@ -216,7 +193,7 @@ class DeleteQueue:
         logger.warning(
             "Cannot determine whether %s was deleted or only left the selector of %s: %s",
             reference(body),
-            self._controller.name,
+            self._name,
             error,
         )
         return True

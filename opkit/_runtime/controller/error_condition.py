@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import dataclasses
 import datetime
+import logging
 from collections.abc import Callable
-from typing import Protocol
 
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.conditions import Conditions, applied, is_changed, stored
@@ -19,9 +19,13 @@ from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.triggers import Trigger
 from opkit._crd.objects import as_json
 from opkit._runtime.controller.failure_events import REASON, failure_key, normalize_message
-from opkit._runtime.controller.retry_policy import is_free_retry, logger
+from opkit._runtime.resource.selection import ControllerSelector
+from opkit._runtime.scheduling.retry_policy import is_free_retry, rerun
+from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, is_permanent, is_temporary, shortened
+
+logger = logging.getLogger("opkit.objects")
 
 REASON_INVALID = "InvalidSpec"
 
@@ -29,18 +33,6 @@ REASON_INVALID = "InvalidSpec"
 _LONGEST_ERROR, _LONGEST_MESSAGE = 1024, 32768
 
 _CHANGED_BY_EVERY_WRITE = ("resourceVersion", "generation", "managedFields")
-
-
-class ErrorOwner(Protocol):
-    """Define the controller attributes and methods that `ErrorCondition` uses."""
-
-    name: str
-
-    def reconciles(self, raw: Raw) -> bool:
-        """Return whether an object matches the controller's selectors and its `when=` condition."""
-
-    def schedule(self, uid: str, after: float, trigger: Trigger) -> bool:
-        """Queue a reconcile of a cached object in `after` seconds, and return whether it was queued."""
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -63,7 +55,7 @@ class ErrorConditions:
         if len(members) == 1:
             return {members[0]: message}
         lines = dict(line.partition(": ")[::2] for line in message.split("\n"))
-        return {one: lines[one.owner.name] for one in members if one.owner.name in lines}
+        return {one: lines[one.name] for one in members if one.name in lines}
 
 
 class ErrorCondition:
@@ -71,18 +63,22 @@ class ErrorCondition:
 
     def __init__(
         self,
-        owner: ErrorOwner,
+        name: str,
         type: str | None,
         group: ErrorConditions,
+        *,
         resource: TrackedResource,
-        body_of: Callable[[str], Raw | None],
+        selector: ControllerSelector,
+        scheduler: Scheduler,
         now: Callable[[], datetime.datetime],
     ) -> None:
-        """Create the tracker and add it to `group`. `body_of` returns an object's newest cached body by UID."""
-        self.owner = owner
+        """Create the tracker for the controller with this name, and add it to `group`."""
+        self.name = name
         self.type = type
         self.group = group
-        self.body_of = body_of
+        self.selector = selector
+        self.scheduler = scheduler
+        self.body_of = selector.store.get
         self.now = now
         self._resource = resource
         self.kept: dict[str, tuple[int, int]] = {}
@@ -115,7 +111,7 @@ class ErrorCondition:
         if not has_error and not (self.type is not None and (has_failed or may_fail)):
             self.forget(request.key)
             return None
-        subject = report.subject or Subject(raw, self._resource.now, self.owner.name)
+        subject = report.subject or Subject(raw, self._resource.now, self.name)
         return ErrorEdit(self, request, report, subject, saw_failure=saw_failure)
 
     def is_echo(self, new: Raw, old: Raw | None) -> bool:
@@ -148,7 +144,7 @@ class ErrorCondition:
             logger.warning(
                 "%s can't set its error_condition %s, because the API server drops status.conditions from %s. Add "
                 "that field to the CRD's schema and restart the operator, or remove the option.",
-                self.owner.name,
+                self.name,
                 self.type,
                 self._resource.now.kind_name,
                 extra=subject.log_fields(),
@@ -163,7 +159,7 @@ class ErrorCondition:
             logger.warning(
                 "%s can't set its error_condition %s, because the CRD of %s requires %s. Make that optional in the "
                 "CRD, as `opkit generate` does for a typed resource, and apply the CRD.",
-                self.owner.name,
+                self.name,
                 self.type,
                 self._resource.now.kind_name,
                 " and ".join(missing),
@@ -232,9 +228,9 @@ class ErrorEdit:
             errors = self._source.group.errors(held, self._uid)
             # A controller that no longer reconciles the object could never clear its error.
             others = {
-                one.owner.name: text
+                one.name: text
                 for one, text in errors.items()
-                if one is not self._source and one.owner.reconciles(self.subject.body)
+                if one is not self._source and one.selector.reconciles(self.subject.body)
             }
             if type_ == self._source.type:
                 after = self._with_own(after, type_, held, others, is_claimed=bool(errors))
@@ -304,7 +300,7 @@ class ErrorEdit:
         reason = REASON_INVALID if report.is_invalid or report.validation_error else REASON
         message = shortened(report.validation_error or report.why, _LONGEST_ERROR)
         if len(self._source.group.by_type[type_]) > 1:
-            message = _lines({**others, self._source.owner.name: message})
+            message = _lines({**others, self._source.name: message})
         if held is not None and _is_error(held):
             reason = held["reason"] if others else reason  # or the controllers would take turns
             is_similar = normalize_message(str(held.get("message"))) == normalize_message(message)
@@ -321,12 +317,8 @@ class ErrorEdit:
     def _has_subresource(self) -> bool:
         return "status" in self.subject.resource.subresources
 
-    def follow_up(self, again: Request | None, now: float, *, low: bool) -> Request | None:
-        """
-        Return the object's next request, given the one that the retry policy chose. Call this after the write.
-
-        `low` is whether the finished run had low priority.
-        """
+    def follow_up(self, again: Request | None, now: float) -> Request | None:
+        """Return the object's next request, given the one that the retry policy chose. Call this after the write."""
         source, report = self._source, self._report
         if (raw := source.body_of(self._uid)) is None:
             return again
@@ -341,11 +333,8 @@ class ErrorEdit:
         # The error may have replaced another controller's condition, or kept this handler from setting its own.
         for other in source.group.members:
             if other is not source:
-                other.owner.schedule(self._uid, 0.0, Trigger.MODIFIED)
-        if not report.saw_conditions:
-            return again
-        generation = metadata(raw).get("generation")
-        return Request(self._uid, now, frozenset({Trigger.MODIFIED}), generation=generation, listed=low)
+                other.scheduler.schedule(self._uid, 0.0, Trigger.MODIFIED)
+        return rerun(self._request, raw, now) if report.saw_conditions else again
 
 
 def _find(conditions: list[Raw], type_: str) -> Raw | None:

@@ -17,13 +17,15 @@ from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._runtime.controller.error_condition import ErrorCondition, ErrorEdit
 from opkit._runtime.controller.failure_events import FailureEvents
-from opkit._runtime.controller.retry_policy import RetryPolicy, is_free_retry, logger
 from opkit._runtime.handlers.run import Run
+from opkit._runtime.scheduling.retry_policy import RetryPolicy, is_free_retry
 from opkit._runtime.writer.delivery import UNSENDABLE, ConditionsEdit, Delivery
 from opkit._runtime.writer.unsent import UnsentPatch, UnsentPatches
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, Invalid, NotFound, describe, is_not_leading, is_permanent, is_temporary, shortened
+
+logger = logging.getLogger("opkit.objects")
 
 
 class Results:
@@ -100,7 +102,7 @@ class Results:
         again = self.policy.after(request, report, now, self._random)
         if report.outcome is Outcome.FAILURE and self._failures is not None and not is_free_retry(request, report):
             self._failures.post(request.key, report)
-        return again if edit is None else edit.follow_up(again, now, low=request.listed)
+        return again if edit is None else edit.follow_up(again, now)
 
     def clear_failure(self, uid: str) -> None:
         """Stop counting an object as failing."""
@@ -252,10 +254,6 @@ class Results:
                 "to an object before its deletion.",
                 report.handler,
             )
-
-    def delay(self, failures: int) -> float:
-        """Return the backoff in seconds before the next retry, after this many consecutive failures."""
-        return self.policy.retry.delay(failures, self._random.random())
 
     def forget(self, uid: str) -> None:
         """Forget a deleted object's last reconcile time and error."""

@@ -9,17 +9,20 @@ rule 8.11 in docs/reference/guarantees.md.
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection
-from typing import Protocol
+import random
+from collections.abc import Callable
 
 from opkit._core.api.body import Raw, identity, is_deleting, reference
+from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
-from opkit._core.config.settings import OnLeave
-from opkit._core.reconcile.report import Outcome, Report
+from opkit._core.config.settings import OnLeave, Settings
 from opkit._core.reconcile.triggers import Trigger
-from opkit._runtime.controller.finalizers import Finalizers
-from opkit._runtime.handlers.runtime import Runtime
-from opkit._runtime.writer.writer import ObjectGone
+from opkit._runtime.cache.store import Change, ChangeType
+from opkit._runtime.controller.finalizer_calls import FinalizerCalls
+from opkit._runtime.resource.finalizers import Finalizers
+from opkit._runtime.resource.selection import Selection
+from opkit._runtime.scheduling.retry_policy import RetryPolicy
+from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import InMemoryQueue
 from opkit._workqueue.requests import Request
@@ -33,42 +36,39 @@ _FINALIZER = frozenset({Trigger.FINALIZER})
 _SWEEP = "sweep "
 
 
-class SelectorExitOwner(Protocol):
-    """Define the controller methods needed to remove finalizers from objects that no longer match any selector."""
-
-    def is_wanted(self, raw: Raw) -> bool:
-        """Return whether any controller of the resource handles an object."""
-
-    def is_ours(self, raw: Raw) -> bool:
-        """Return whether an object is in this replica's shards. This is always true without sharding."""
-
-    def attached(self, raw: Raw) -> list[str]:
-        """Return the finalizers that this operator installation attached to an object."""
-
-    async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
-        """
-        Call this operator's finalizer handlers for an object, and remove its finalizers. `only` limits them by name.
-        """
-
-
 class SelectorExit:
     """Remove our finalizers from the objects of one resource that no longer match any controller's selector."""
 
     def __init__(
         self,
-        controller: SelectorExitOwner,
-        *,
         resource: TrackedResource,
-        runtime: Runtime,
+        *,
+        selection: Selection,
         finalizers: Finalizers,
+        finalizer_calls: FinalizerCalls,
+        finalizes_here: bool,
         coordinator: Coordinator,
+        settings: Settings,
+        cluster: ClusterApi,
+        writer: Writer,
+        now: Callable[[], float],
+        random: random.Random,
     ) -> None:
-        self._controller = controller
+        """Create the component. `finalizes_here` is false if shared-queue workers finalize terminating objects."""
         self._resource = resource
-        self._runtime = runtime
+        self._selection = selection
         self._finalizers = finalizers
-        self._policy = runtime.settings.finalizers.on_leave
+        self._finalizer_calls = finalizer_calls
+        self._finalizes_here = finalizes_here
         self._coordinator = coordinator
+        self._policy = settings.finalizers.on_leave
+        self._retries = RetryPolicy(settings.retry, resync=None)
+        self._field_manager = settings.name
+        self._cluster = cluster
+        self._writer = writer
+        self._now = now
+        self._random = random
+        self._swept: set[str | None] = set()
         # Urgent, like the delete handlers, which concern the same objects.
         self._queue = ControllerQueue(f"{resource.now.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
         coordinator.join(self._queue)
@@ -78,28 +78,62 @@ class SelectorExit:
         removal.
         """
 
-    def note(self, body: Raw, *, was_selected: bool = True, was_deleting: bool = False) -> None:
+    def on_change(self, may_leave_unseen: bool, change: Change) -> None:
+        """
+        Queue the removal of our finalizers if a change may mean that an object no longer matches any selector.
+
+        `may_leave_unseen` means that the watch has a selector, and so reports such an object as deleted.
+        """
+        body, old = change.body, change.old
+        if change.type is ChangeType.DELETED:
+            if may_leave_unseen:
+                self._note(body, was_deleting=is_deleting(body))
+        elif change.type is ChangeType.UPDATED and old is not None and not self._selection.is_selected(body):
+            if self._selection.is_selected(old):
+                if self._policy is OnLeave.KEEP:
+                    self._selection.kept.attached[change.uid] = True
+                self._note(body, was_deleting=is_deleting(old))
+            elif is_deleting(body) and not is_deleting(old):
+                self._note(body, was_selected=False)
+
+    def on_listed(self, namespace: str | None) -> None:
+        """After the first list of a namespace, search it for unselected objects. Later, the watch reports them."""
+        if namespace not in self._swept:
+            self._swept.add(namespace)
+            self._queue_sweep(namespace)
+
+    def on_unwatched(self, namespace: str | None) -> None:
+        """Require a new search of a namespace, because objects can leave unobserved until it is watched again."""
+        self._swept.discard(namespace)
+
+    def sweep_again(self) -> None:
+        """Search all listed namespaces for unselected objects, because another replica may have missed some."""
+        for namespace in self._swept:
+            self._queue_sweep(namespace)
+
+    def _note(self, body: Raw, *, was_selected: bool = True, was_deleting: bool = False) -> None:
         """
         Queue the removal of our finalizers from an object that no selector matches.
 
         Without `was_selected`, the object may belong to another installation of the operator, so only the finalizers
         that this installation attached are removed.
         """
-        if self._finalizers.of(body) and self._policy is not OnLeave.KEEP and self._controller.is_ours(body):
+        if self._finalizers.of(body) and self._policy is not OnLeave.KEEP and self._selection.is_ours(body):
             if was_deleting:
                 self._terminating.add(identity(body))
             self._add(identity(body), body, was_selected)
 
-    def sweep(self, namespace: str | None) -> None:
+    def _queue_sweep(self, namespace: str | None) -> None:
         """
         Queue a search of a namespace (or all) for objects that have this operator's finalizers but match no selector.
         """
-        if self._finalizers.declared and self._policy is not OnLeave.KEEP:
+        if self._policy is not OnLeave.KEEP:
             self._add(f"{_SWEEP}{namespace or ''}", {}, False)
 
     def _add(self, key: str, body: Raw, was_selected: bool) -> None:
-        # `listed` survives a merge only if both requests have it.
-        request = Request(key, self._runtime.clock.now(), _FINALIZER, body=body, listed=not was_selected)
+        request = Request(key, self._now(), _FINALIZER, body=body)
+        # Low priority marks an object that may be another installation's, and survives a merge only if both have it.
+        request.low_priority = not was_selected
         self._coordinator.add(self._queue, request)
 
     async def _serve(self, request: Request) -> Request | None:
@@ -114,13 +148,7 @@ class SelectorExit:
             logger.warning(
                 "Failed to remove the finalizers of unselected %s; will retry: %s", self._resource.now, error
             )
-            return self._again(request, request.attempt + 1)
-
-    def _again(self, request: Request, attempt: int, delay: float | None = None) -> Request:
-        if delay is None:
-            delay = self._runtime.settings.retry.delay(request.attempt, self._runtime.random.random())
-        due = self._runtime.clock.now() + delay
-        return Request(request.key, due, _FINALIZER, attempt=attempt, body=request.body, listed=request.listed)
+            return self._retries.after_selector_exit(request, None, self._now(), self._random)
 
     async def _remove_finalizers(self, request: Request) -> Request | None:
         """
@@ -129,17 +157,17 @@ class SelectorExit:
         """
         assert request.body is not None
         try:
-            raw = await self._runtime.writer.fresh(self._resource.now, request.body)
+            raw = await self._writer.fresh(self._resource.now, request.body)
         except ObjectGone:
             return None
         # It is selected again, or belongs to another replica.
-        if self._controller.is_wanted(raw) or not self._controller.is_ours(raw):
+        if self._selection.is_wanted(raw) or not self._selection.is_ours(raw):
             return None
-        only = self._controller.attached(raw) if request.listed else None
+        only = self._selection.attached(raw) if request.low_priority else None
         if only is not None and not only:
             return None
         is_pending = request.key in self._terminating
-        if is_pending and self._runtime.queue_client is not None:
+        if is_pending and not self._finalizes_here:
             logger.warning(
                 "%s left its selector during its deletion, so no shared-queue worker can finish its "
                 "finalizers. Make it match the selector again, or skip the cleanup and remove them with "
@@ -148,16 +176,14 @@ class SelectorExit:
             )
             return None
         if is_pending or self._policy is OnLeave.FINALIZE:
-            report = await self._controller.finalize(raw, request, only)
-            if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED):
-                return self._again(request, request.attempt + 1, report.requeue_after)
-            return None if report.requeue_after is None else self._again(request, 1, report.requeue_after)
+            report = await self._finalizer_calls.finalize(raw, request, only)
+            return self._retries.after_selector_exit(request, report, self._now(), self._random)
         level = logging.WARNING if is_deleting(raw) else logging.INFO
         logger.log(level, "%s is no longer selected: its finalizers are removed without calling them.", reference(raw))
-        await self._finalizers.strip(raw, self._runtime.settings.name, only)
+        await self._finalizers.strip(raw, self._field_manager, only)
         return None
 
     async def _sweep(self, namespace: str | None) -> None:
-        for raw in await self._runtime.cluster.list(self._resource.now, namespace):
-            if not self._controller.is_wanted(raw) and self._controller.is_ours(raw) and self._controller.attached(raw):
+        for raw in await self._cluster.list(self._resource.now, namespace):
+            if not self._selection.is_wanted(raw) and self._selection.is_ours(raw) and self._selection.attached(raw):
                 self._add(identity(raw), raw, False)

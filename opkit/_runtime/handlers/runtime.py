@@ -16,7 +16,6 @@ from opkit._core.config.settings import Settings
 from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
-from opkit._runtime.cache.low_runs import LowPriorityRuns
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
 from opkit._runtime.handlers.pruning import PruningState
 from opkit._runtime.handlers.run import current_run
@@ -60,7 +59,6 @@ class Runtime:
     """The client of the shared queue, if one is configured."""
     kopf: KopfHost | None = None
     """The host of the operator's kopf handlers, if it has any."""
-    low_runs: LowPriorityRuns = dataclasses.field(default_factory=LowPriorityRuns)
     _client_writes: collections.deque[tuple[ClientWrite, Origin | None]] = dataclasses.field(
         default_factory=collections.deque
     )

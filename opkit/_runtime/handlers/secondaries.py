@@ -15,7 +15,6 @@ from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.watch import MetadataBody, Watch, WatchOptions, name_parts
-from opkit._core.reconcile.triggers import Trigger
 from opkit._crd.objects import ResponseSource, selector_of
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
@@ -24,11 +23,9 @@ from opkit._runtime.cache.store import Origin, Store
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Secondary
 from opkit._runtime.observers.observer import Write
+from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.writer.no_op_applies import OwnedCache
 from opkit.errors import ApiError, NotSynced
-
-# Seconds until a failed refresh is repeated, for handlers that catch NotSynced and so are not retried.
-_REFRESH_RETRY = 10.0
 
 # The default of `name`. It is not `None`, which an unset field of a spec would turn into a request for a list.
 _ALL: Any = object()
@@ -41,6 +38,7 @@ class ObjectReader(Protocol):
 
     options: WatchOptions
     is_owned: bool
+    is_cached: bool
 
     @property
     def resource(self) -> Resource: ...
@@ -64,23 +62,15 @@ class ObjectReader(Protocol):
     def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None: ...
 
 
-class SecondariesOwner(Protocol):
-    """Define the controller attributes and methods that `secondary()` uses to requeue primary objects."""
-
-    name: str
-    plan: ControllerPlan
-    store: Store
-
-    def schedule(self, uid: str, after: float, trigger: Trigger, *, afresh: bool = False) -> bool: ...
-
-
 class Secondaries:
     """Provide the secondary objects of one controller to its handlers."""
 
     def __init__(
         self,
-        controller: SecondariesOwner,
-        handlers: Iterable[Handler | None],
+        plan: ControllerPlan,
+        *,
+        store: Store,
+        scheduler: Scheduler,
         finalizers: Collection[Handler],
         group: list[Secondaries],
         runtime: Runtime,
@@ -89,12 +79,15 @@ class Secondaries:
         Set up `secondary()` for one controller, and add this instance to `group`, the list for all controllers of the
         resource.
         """
-        self._controller = controller
+        self._plan = plan
+        self._store = store
+        self._scheduler = scheduler
         self._finalizers = finalizers
         self._group = group
         group.append(self)
         self._runtime = runtime
-        readers = {"secondary", "cluster"} if controller.plan.owned else {"secondary"}
+        handlers = (plan.reconcile, plan.on_invalid, plan.delete)
+        readers = {"secondary", "cluster"} if plan.owned else {"secondary"}
         self.is_used = any(
             one is not None and (one.takes_all or bool(readers & one.arguments)) for one in (*handlers, *finalizers)
         )
@@ -115,7 +108,6 @@ class Secondaries:
         By the UID of each object being reconciled: the secondary resources that may be stale for it, each with the
         reason.
         """
-        self._waiting: dict[str, None] = {}
         if self.is_used:
             runtime.writer.listeners.append(self._on_write)
 
@@ -131,9 +123,7 @@ class Secondaries:
     def wake(self) -> None:
         """Reconcile the objects whose handlers got `NotSynced`, regardless of their backoff."""
         for member in self._group:
-            waiting, member._waiting = member._waiting, {}
-            for uid in waiting:
-                member._controller.schedule(uid, 0.0, Trigger.SECONDARY, afresh=True)
+            member._scheduler.on_synced()
 
     def invalidate(self) -> None:
         """Make the next `secondary()` call list from the API server, because the caches may be stale."""
@@ -142,7 +132,7 @@ class Secondaries:
 
     def forget(self, uid: str) -> None:
         """Forget a primary object's pending `NotSynced` retry and its writes with an unknown outcome."""
-        self._waiting.pop(uid, None)
+        self._scheduler.stop_waiting(uid)
         for reader in self._readers:
             reader.forget(uid)
 
@@ -173,7 +163,7 @@ class Secondaries:
             self._unrefreshed.pop(uid, None)
             for reader in readers:
                 reader.release(uid)
-            if uid not in self._controller.store:
+            if uid not in self._store:
                 self.forget(uid)
 
     def bind(self, handler: Handler, primary: Raw) -> Secondary:
@@ -193,7 +183,7 @@ class Secondaries:
 
     def owned(self, handler: Handler) -> list[Watched]:
         """Return the watches of the resources whose objects a handler may write with `cluster.sync`."""
-        return [one for member in self._visible_to(handler) for one in member._controller.plan.owned]
+        return [one for member in self._visible_to(handler) for one in member._plan.owned]
 
     def caches_of(self, resource: Resource) -> list[OwnedCache]:
         """Return the caches with which an apply to this resource may be compared."""
@@ -216,17 +206,16 @@ class Secondaries:
                     found[identity(raw)] = (reader.resource, raw)
             except (NotSynced, ApiError) as error:
                 logger.info("Not pruning the %s of %s yet: %s", reader.resource.kind_name, reference(primary), error)
-                self._retry(uid, is_timed=self._runtime.queue_client is not None)
-        if any(member._unserved.get(one) for member in members for one in member._controller.plan.owns):
+                self._retry(uid, is_timed=not reader.is_cached)
+        if any(member._unserved.get(one) for member in members for one in member._plan.owns):
             self._retry(uid, is_timed=False)
         return list(found.values())
 
     def _retry(self, uid: str, *, is_timed: bool) -> None:
         """Reconcile an object again when a cache has synced, and with `is_timed` also after a delay."""
         if is_timed:
-            self._controller.schedule(uid, _REFRESH_RETRY, Trigger.SECONDARY)
-        if self._runtime.queue_client is None:
-            self._waiting[uid] = None
+            self._scheduler.schedule_refresh(uid)
+        self._scheduler.wait_for_sync(uid)
 
     def _visible_to(self, handler: Handler | None) -> list[Secondaries]:
         """
@@ -247,7 +236,7 @@ class Secondaries:
             readers = [one for one in readers if one.options == wanted]
         unserved = [one for one in reasons if one.may_equal(selector)]
         if not readers and not unserved:
-            name = self._controller.name
+            name = self._plan.name
             watched = sorted({one.resource.plural for one in available} | {one.name for one in reasons})
             if not watched:
                 raise LookupError(f"{name} watches no secondary resources; name them in owns=[...]")
@@ -278,7 +267,7 @@ class Secondaries:
             if selector.select([write.resource]):
                 self._unserved[selector] = self._unserved[selector] or ("the resource's CRD has just been installed")
         uid = origin[1] if origin is not None else None
-        primary = uid if any(uid in member._controller.store for member in self._group) else None
+        primary = uid if any(uid in member._store for member in self._group) else None
         readers = [reader for reader in self._readers if reader.resource.kind_key == write.resource.kind_key]
         for reader in readers:
             reader.on_write(write, response, primary)

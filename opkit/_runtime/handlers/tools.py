@@ -6,7 +6,7 @@ import asyncio
 import datetime
 import functools
 from collections.abc import Mapping, Sequence
-from typing import Any, Protocol
+from typing import Any
 
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.conditions import Conditions
@@ -24,47 +24,41 @@ from opkit._runtime.handlers.secondaries import Secondaries
 from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary
 from opkit._runtime.recorder.recorder import event as make_event
 from opkit._runtime.recorder.recorder import event_action_of
+from opkit._runtime.resource.finalizers import Finalizers
+from opkit._runtime.resource.kind import KindState
+from opkit._runtime.resource.selection import ControllerSelector, Selection
+from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.writer.own_writes import OwnWrite
-
-
-class ToolsOwner(Protocol):
-    """Define the controller attributes and methods that handler arguments such as `cluster` and `requeue` use."""
-
-    name: str
-    full_name: str
-    plan: ControllerPlan
-    manager: str
-    finalizer_manager: str
-    secondaries: Secondaries
-
-    def schedule(self, uid: str, after: float, trigger: Trigger) -> bool:
-        """Queue a reconcile of a cached object in `after` seconds, and return whether it was queued."""
-
-    def schedule_named(self, name: str, namespace: str | None, after: float, trigger: Trigger) -> bool:
-        """
-        Queue a reconcile of the cached object with this name in `after` seconds, and return whether it was queued.
-        """
-
-    def other_managers(self, raw: Raw) -> list[str]:
-        """Return the field managers of the kind's other controllers that reconcile an object."""
-
-    def is_wanted(self, raw: Raw) -> bool:
-        """Return whether any controller of the resource handles an object."""
-
-    def cleanup_record(self, raw: Raw, name: str) -> dict[str, bool] | None:
-        """Return the cleanup record to store in an object when a finalizer is removed, if it needs one."""
 
 
 class HandlerTools:
     """Build the arguments of one controller's handlers."""
 
     def __init__(
-        self, controller: ToolsOwner, resource: TrackedResource, runtime: Runtime, memos: dict[str, Memo]
+        self,
+        plan: ControllerPlan,
+        *,
+        full_name: str,
+        resource: TrackedResource,
+        selector: ControllerSelector,
+        selection: Selection,
+        finalizers: Finalizers,
+        scheduler: Scheduler,
+        secondaries: Secondaries,
+        kind: KindState,
+        runtime: Runtime,
     ) -> None:
-        self._controller = controller
+        """Create the factory. `full_name` identifies the controller in the origin of its writes."""
+        self._plan = plan
+        self._full_name = full_name
         self._resource = resource
+        self._selector = selector
+        self._selection = selection
+        self._finalizers = finalizers
+        self._scheduler = scheduler
+        self._secondaries = secondaries
+        self._kind = kind
         self._runtime = runtime
-        self._memos = memos
 
     def now(self) -> datetime.datetime:
         """Return the current time in UTC."""
@@ -77,10 +71,10 @@ class HandlerTools:
     def memo(self, run: Run) -> Memo:
         """Return a handler's `memo` argument: the object's in-memory dict, which is kept between reconciles."""
         uid = identity(run.raw)
-        memo = self._memos.get(uid)
+        memo: Memo | None = self._kind.memos.get(uid)
         if memo is None:
             # Start with the values that startup handlers have stored.
-            memo = self._memos[uid] = Memo(self._runtime.memo)
+            memo = self._kind.memos[uid] = Memo(self._runtime.memo)
         return memo
 
     def cluster(self, run: Run) -> Cluster | BlockingCluster:
@@ -88,60 +82,65 @@ class HandlerTools:
         cluster = Cluster(
             self._runtime.cluster,
             self._runtime.writer.for_run(),
-            manager=self._controller.manager,
+            manager=self._selector.field_manager,
             namespace=run.namespace,
-            origin=(self._controller.full_name, identity(run.raw)),
+            origin=(self._full_name, identity(run.raw)),
             handled=HandledObject(
                 self._resource.now,
                 run.raw,
-                self._controller.is_wanted,
-                self._controller.finalizer_manager,
-                self._controller.cleanup_record,
+                self._selection.is_wanted,
+                self._selector.finalizer_manager,
+                self._finalizers.record,
             ),
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.
             parent=functools.partial(self._parent, run.handler, run.raw, run.own_writes),
-            owned_caches=self._controller.secondaries.caches_of,
+            owned_caches=self._secondaries.caches_of,
             # A finalizer or a delete handler may be the last run, so no later event could correct a stale cache.
-            may_skip=run.handler is self._controller.plan.reconcile and Trigger.RESYNC not in run.trigger,
+            may_skip=run.handler is self._plan.reconcile and Trigger.RESYNC not in run.trigger,
         )
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
     def _parent(self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite]) -> Parent:
-        controller, uid = self._controller, identity(raw)
+        uid = identity(raw)
         return Parent(
             resource=self._resource.now,
             raw=raw,
             own_writes=own_writes,
-            controller=controller.name,
-            manager=controller.manager,
-            origin=(controller.full_name, uid),
-            is_reconciling=handler is controller.plan.reconcile,
-            owned=controller.secondaries.owned(handler),
-            other_managers=functools.partial(controller.other_managers, raw),
-            find=functools.partial(controller.secondaries.children, handler, raw),
-            requeue=lambda after: controller.schedule(uid, after, Trigger.REQUEUE),
+            controller=self._plan.name,
+            manager=self._selector.field_manager,
+            origin=(self._full_name, uid),
+            is_reconciling=handler is self._plan.reconcile,
+            owned=self._secondaries.owned(handler),
+            other_managers=functools.partial(self._other_managers, raw),
+            find=functools.partial(self._secondaries.children, handler, raw),
+            requeue=lambda after: self._scheduler.schedule(uid, after, Trigger.REQUEUE),
             pruning=self._runtime.pruning,
         )
 
+    def _other_managers(self, raw: Raw) -> list[str]:
+        """Return the field managers of the kind's other controllers that reconcile an object."""
+        others = (selector for selector in self._kind.selectors() if selector is not self._selector)
+        return [selector.field_manager for selector in others if selector.reconciles(raw)]
+
     def secondary(self, run: Run) -> Secondary:
         """Return a handler's `secondary` argument: a function that reads the handled object's secondary objects."""
-        return self._controller.secondaries.bind(run.handler, run.raw)
+        return self._secondaries.bind(run.handler, run.raw)
 
     def requeue(self, run: Run) -> Requeue:
         """Return a handler's `requeue` argument: a function that queues another reconcile."""
-        controller = self._controller
+        scheduler = self._scheduler
 
         def requeue(after: float = 0, name: str | None = None, namespace: str | None = None) -> bool:
             wait = seconds(after, "requeue(after=...)") or 0.0
             if name is None or (name == run.name and namespace in (None, run.namespace)):
                 run.requeue_after = wait
             if name is None:
-                return self._runtime.in_loop(controller.schedule, identity(run.raw), wait, Trigger.REQUEUE)
+                return self._runtime.in_loop(scheduler.schedule, identity(run.raw), wait, Trigger.REQUEUE)
             # The namespace defaults to the handled object's, as in `cluster`.
             where = namespace if namespace is not None else run.namespace
             by = identity(run.raw)
-            return self._runtime.in_loop(controller.schedule_named, name, where, wait, Trigger.REQUEUE, by)
+            return self._runtime.in_loop(scheduler.schedule_named, name, where, wait, Trigger.REQUEUE, by)
 
         return requeue
 

@@ -33,6 +33,15 @@ def check_modes(settings: Settings) -> None:
         raise _mode_error("a shared queue")
 
 
+def finalizer_error(name: str, resource: Resource) -> StartupError:
+    """Return the error for a finalizer of opkit's that has the name of kopf's."""
+    return StartupError(
+        f"the finalizer {name} of {resource.kind_name} has the name of kopf's, so the hosted kopf "
+        "handlers would keep removing it; remove name= from @opkit.finalizer, which then takes over from "
+        "kopf's, or skip the kopf handlers with --ignore-kopf-handlers"
+    )
+
+
 def relies_on_peering(settings: Settings) -> bool:
     """Return whether only kopf's peering, which opkit does not run, would keep replicas from working at once."""
     return settings.leader_election.mode is LeaderElectionMode.NONE and not settings.kopf.peering.standalone

@@ -15,12 +15,15 @@ import logging
 from collections.abc import Iterator, Mapping
 from typing import Any, Protocol
 
-from opkit._core.api.body import Raw, is_deleting, reference
+from opkit._core.api.body import Raw, identity, is_deleting, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.timing.backoff import backoff
 from opkit._core.timing.clock import Clock
 from opkit._runtime.kopf.tasks import adopting
+from opkit._runtime.resource.finalizers import Finalizers
+from opkit._runtime.resource.selection import Selection
+from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError
 
 logger = logging.getLogger("opkit.finalizers")
@@ -36,11 +39,12 @@ class Served(Protocol):
     def resource(self) -> Resource: ...
 
     @property
-    def has_finalizers(self) -> bool: ...
+    def selection(self) -> Selection: ...
 
-    async def take_over_from_kopf(self, raw: Raw) -> bool: ...
+    @property
+    def finalizers(self) -> Finalizers: ...
 
-    async def attach_for_kopf(self, raw: Raw) -> bool: ...
+    def body(self, uid: str) -> Raw | None: ...
 
 
 class ServedResources(Protocol):
@@ -66,7 +70,7 @@ class FinalizerGuard:
         for served in await self._with_finalizers(kind):
             # The cache may be behind kopf's watch.
             raw = await self._cluster.get(served.resource, name, namespace)
-            if await served.take_over_from_kopf(raw):
+            if await _take_over(served, raw):
                 raise ApiError("opkit's finalizers have not taken over yet", status=422, reason="Invalid")
 
     async def protect(self, resource: Any, body: Mapping[str, Any]) -> bool:
@@ -79,7 +83,7 @@ class FinalizerGuard:
                     with adopting(None):
                         if served.resource.version != resource.version:
                             raw = await self._cluster.get(served.resource, *_name_of(raw))
-                        if not await served.attach_for_kopf(raw):
+                        if not await _attach_before_handler(served, raw):
                             return False
                     break
                 except ApiError as error:
@@ -94,7 +98,46 @@ class FinalizerGuard:
     async def _with_finalizers(self, kind: tuple[str, str]) -> list[Served]:
         while not self._resources.is_known:
             await self._clock.sleep(_DISCOVERY_POLL)
-        return [served for served in self._resources if served.resource.kind_key == kind and served.has_finalizers]
+        return [served for served in self._resources if served.resource.kind_key == kind and served.finalizers.declared]
+
+
+async def _take_over(served: Served, raw: Raw) -> bool:
+    """
+    Attach the missing finalizers to a live object from which hosted kopf is about to remove its own.
+
+    Return whether kopf must wait for the object's next change. Raises `ApiError`.
+    """
+    ours = served.finalizers
+    if is_deleting(raw):
+        return any(not ours.has_succeeded(raw, one.name) for one in ours.inherited(raw))
+    if not ours.unattached(raw):
+        return False
+    await _attach_missing(served, raw)
+    return True
+
+
+async def _attach_before_handler(served: Served, raw: Raw) -> bool:
+    """
+    Attach the missing finalizers to a live object for which hosted kopf is about to call a handler.
+
+    Return `False` if the object's deletion began without them. Raises `ApiError`.
+    """
+    ours, cached = served.finalizers, served.body(identity(raw))
+    missing = set(ours.unattached(raw))
+    if not missing or (cached is not None and missing.issubset(ours.of(cached))):
+        return True
+    try:
+        newest = await _attach_missing(served, raw)
+    except ObjectGone:
+        return False
+    return not is_deleting(newest) or not ours.unattached(newest)
+
+
+async def _attach_missing(served: Served, raw: Raw) -> Raw:
+    # Not left to the reconcile, which may be filtered out or queued for long: kopf's handlers wait meanwhile.
+    ours = served.finalizers
+    manager = next(one.finalizer_manager for one in served.selection.selectors if one.reconciles(raw))
+    return await ours.attach(raw, lambda body: [one.name for one in ours.unattached(body)], manager)
 
 
 def _name_of(raw: Raw) -> tuple[str, str | None]:

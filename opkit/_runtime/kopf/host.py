@@ -322,6 +322,11 @@ class KopfHost:
             for selector in (one.source.handler.selector for one in self._watching())
         )
 
+    def check_finalizers(self, resource: Resource, names: Collection[str]) -> None:
+        """Raise `StartupError` if one of opkit's finalizers has the name of kopf's, on a resource that kopf serves."""
+        if (name := str(self.settings.persistence.finalizer)) in names and self.serves(resource):
+            raise conflicts.finalizer_error(name, resource)
+
     def _watching(self) -> list[KopfHandler]:
         return [one for one in self.handlers if one.needs_watch]
 

@@ -11,9 +11,9 @@ import asyncio
 from collections.abc import Iterable, Mapping
 
 from opkit._core.api.protocol import WatchScope
-from opkit._runtime.controller.grouping import ResourceKey
-from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.manager.grouping import ResourceKey
+from opkit._runtime.manager.served_resource import ServedResource
 
 # Seconds to wait for a list to finish or fail. After that, the first reconciles start without it.
 _SYNC_TIMEOUT = 30.0

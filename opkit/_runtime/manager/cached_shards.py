@@ -17,15 +17,16 @@ from opkit._leaderelection.shard_ownership import ShardMapOwnership
 from opkit._runtime.cache.reflector import Reflector
 from opkit._runtime.cache.shard_filter import ShardFilter
 from opkit._runtime.cache.sharded_reflector import ShardedReflector
-from opkit._runtime.controller.served_resource import ServedResource
+from opkit._runtime.manager.served_resource import ServedResource
+from opkit._runtime.manager.takeover import evict_reassigned
 
 
 class CachedShards:
     """Limit the caches of all resources to the shards that are assigned to this replica."""
 
-    def __init__(self, slots: ShardMapOwnership) -> None:
-        self._slots = slots
-        slots.known = {}
+    def __init__(self, ownership: ShardMapOwnership) -> None:
+        self._ownership = ownership
+        ownership.known = {}
         self._shard_filters: dict[ServedResource, ShardFilter] = {}
         self._wanted: dict[str, frozenset[int]] = {}
         """By primary kind: the shards whose objects this replica keeps in its cache."""
@@ -38,9 +39,9 @@ class CachedShards:
     def stream(self, served: ServedResource, scope: WatchScope, **options: Any) -> ShardedReflector:
         """Create a watch (reflector) of a resource that caches only the objects in this replica's shards."""
         if served not in self._shard_filters:
-            shards = self._slots.shards
+            shards = self._ownership.shards
             shard_filter = self._shard_filters[served] = ShardFilter(
-                shards.slots, self._slots.shard_of, by_uid=shards.by == "uid"
+                shards.slots, self._ownership.shard_of, by_uid=shards.by == "uid"
             )
             self._configure_filter(served, shard_filter)
         selector = WatchOptions.of(scope)
@@ -48,7 +49,7 @@ class CachedShards:
             scope,
             shard_filter=self._shard_filters[served],
             store=served.stores[selector],
-            evict=functools.partial(served.evict_reassigned, selector),
+            evict=functools.partial(evict_reassigned, served, selector),
             **options,
         )
 
@@ -57,8 +58,9 @@ class CachedShards:
         Compute which shards of a resource to cache: its own shards if it is primary, and its owners' shards if it is
         secondary.
         """
-        owners = served.owners()
-        shards, own = self._slots.shards, {served.resource.kind_name} if served.controllers else set()
+        # `None` stands for a mapper or a references function.
+        owners = {one.owner for informer in served.caches.informers.values() for one in informer.dependents}
+        shards, own = self._ownership.shards, {served.resource.kind_name} if served.controllers else set()
         # Only the UID in an owner reference reliably maps a secondary object to a shard.
         shard_filter.is_whole = None in owners or (bool(owners) and shards.by != "uid")
         shard_filter.has_primaries, shard_filter.has_owners = bool(own), bool(owners)
@@ -80,7 +82,7 @@ class CachedShards:
         self._busy = self._busy if busy is None else busy
         before, nothing = self._wanted, frozenset[int]()
         self._wanted = {
-            kind: given | (self._busy & before.get(kind, nothing)) for kind, given in self._slots.given.items()
+            kind: given | (self._busy & before.get(kind, nothing)) for kind, given in self._ownership.given.items()
         }
         for served, shard_filter in self._shard_filters.items():
             had = shard_filter.wanted
@@ -94,8 +96,8 @@ class CachedShards:
     def _clear(self, served: ServedResource, shard_filter: ShardFilter) -> None:
         """Evict the cached objects of shards that this replica no longer owns."""
         for selector, store in served.stores.items():
-            served.evict_reassigned(
-                selector, [uid for uid in store if not shard_filter.should_cache(store.get(uid) or {})]
+            evict_reassigned(
+                served, selector, [uid for uid in store if not shard_filter.should_cache(store.get(uid) or {})]
             )
 
     def progress(self) -> None:
@@ -108,13 +110,13 @@ class CachedShards:
 
     def _recompute_synced(self) -> bool:
         """Recompute which shards have synced caches, and return whether that has changed."""
-        before, streams = self._slots.known or {}, list(self._streams())
+        before, streams = self._ownership.known or {}, list(self._streams())
         known = {}
         for kind, wanted in self._wanted.items():
             listed = [stream.known for stream in streams if kind in stream.shard_filter.kinds]
             # A synced shard stays synced, so that a CRD that is installed later does not block its reconciles.
             known[kind] = wanted & (before.get(kind, frozenset()) | wanted.intersection(*listed))
-        self._slots.known = known
+        self._ownership.known = known
         return known != before
 
     def _streams(self) -> Iterable[ShardedReflector]:

@@ -12,13 +12,15 @@ import functools
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator
 
-from opkit._core.api.body import identity
+from opkit._core.api.body import Raw, identity, reference
 from opkit._core.counters import LeaseCounters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.elector import ElectionStatus
 from opkit._leaderelection.shard_ownership import ShardOwnership
-from opkit._runtime.controller.served_resource import ServedResource
+from opkit._runtime.manager import takeover
 from opkit._runtime.manager.cached_shards import CachedShards
+from opkit._runtime.manager.served_resource import ServedResource
+from opkit._runtime.manager.watches import Watches
 
 logger = logging.getLogger("opkit.lease")
 
@@ -64,30 +66,33 @@ class ShardHandover:
         self._status = ElectionStatus()
         self._map: str | None = None
         self._acknowledged: tuple[str | None, frozenset[int]] | None = None
+        self._watches: Watches | None = None
         self._served: Iterable[ServedResource] = ()
         self._foreign: set[asyncio.Task[None]] = set()
         """The tasks of the active reconciles whose shards have moved to another replica."""
         self._timer: asyncio.TimerHandle | None = None
 
-    def follow(self, status: ElectionStatus, served: Iterable[ServedResource]) -> None:
+    def follow(self, status: ElectionStatus, watches: Watches | None) -> None:
         """
         Apply a new assignment of shards to replicas: release the shards that moved away, take over new ones, and
         confirm it.
         """
         if status.epoch != self._epoch:
             self._epoch, self._acknowledged = status.epoch, None  # nothing is acknowledged yet in a new epoch
-        self._status, self._map, self._served = status, status.map, list(served)
+        self._status, self._map, self._served = status, status.map, list(watches or ())
+        self._watches = watches
         self._apply_assignment()
         self._measure(is_waiting=bool(status.awaited))
 
     def _apply_assignment(self) -> None:
         change_of = self.shares.follow(self._status)
-        for one in self._served:
-            change = change_of(one.resource.kind_name)
+        for served in self._served:
+            change = change_of(served.resource.kind_name)
             if change.has_lost:
-                one.drop_reassigned()
-            if change.is_new is not None:
-                one.take(change.is_new)
+                takeover.drop_reassigned(served)
+            if change.is_new is not None and self._watches is not None:
+                self._watches.relist(served)
+                takeover.take(served, change.is_new)
         self._acknowledge()
 
     def _measure(self, *, is_waiting: bool) -> None:
@@ -120,7 +125,7 @@ class ShardHandover:
     def _busy_lost_shards(self) -> Iterator[int]:
         """Yield the shards that moved to another replica but still have active reconciles here."""
         for served in self._served:
-            for raw, task in served.foreign_runs():
+            for raw, task in _foreign_runs(served):
                 if task not in self._foreign:
                     self._foreign.add(task)
                     task.add_done_callback(functools.partial(self._end, served, identity(raw)))
@@ -132,7 +137,7 @@ class ShardHandover:
         it.
         """
         self._foreign.discard(task)
-        served.drop_reassigned([uid])
+        takeover.drop_reassigned(served, [uid])
         self._acknowledge()
 
     def _cancel_overdue(self) -> None:
@@ -143,5 +148,15 @@ class ShardHandover:
         """
         self._timer = self._clock.call_at(self._clock.now() + _REMINDER, self._cancel_overdue)
         for served in self._served:
-            for name in served.cancel_foreign_runs():
+            overdue = [raw for raw, _ in _foreign_runs(served)]
+            served.coordinator.cancel_runs([identity(raw) for raw in overdue])
+            for name in map(reference, overdue):
                 logger.warning("The reconcile of %s has not finished, and another replica is waiting for it.", name)
+
+
+def _foreign_runs(served: ServedResource) -> Iterator[tuple[Raw, asyncio.Task[None]]]:
+    """Yield the object body and the task of each active reconcile whose shard has moved to another replica."""
+    for request, task in served.coordinator.running_tasks():
+        raw = served.body(request.key) or request.body
+        if raw and served.controllers and not served.selection.is_ours(raw):
+            yield raw, task

@@ -19,8 +19,9 @@ from opkit._core.config.settings import LeaderElectionMode, OnStuck
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._leaderelection.leadership import Leadership
 from opkit._leaderelection.state import ElectionState
-from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.manager import takeover
+from opkit._runtime.manager.served_resource import ServedResource
 from opkit._runtime.manager.watches import Watches
 from opkit.errors import LeadershipLost
 
@@ -114,7 +115,7 @@ class LeadershipManager:
                 self._log(logging.INFO, "Waiting for leader lease, held by %s.", status.holder)
             self._check_holder(status)
         if self.sharing is not None:
-            self.sharing.follow(status, self._watches or ())
+            self.sharing.follow(status, self._watches)
             if status.shard_map is not None and status.map is not None and status.map.isdigit():
                 self.lead.term = int(status.map)  # increases with every reassignment of shards
 
@@ -225,13 +226,17 @@ class LeadershipManager:
         self._is_in_doubt = False
         self._stop_work()
         for served in self._watches or ():
-            served.suspend()
+            takeover.suspend(served)
 
     def gain(self, epoch: int = 0, term: int | None = None) -> None:
         """Start working as the leader, and reconcile every cached object."""
         self.lead.gain(epoch, term)
-        for served in self._watches or ():
-            served.resume()
+        if self._watches is None:
+            return
+        for served in self._watches:
+            if self.lead.shares is None or self.lead.shares.count(served.resource.kind_name):
+                self._watches.relist(served)
+            takeover.resume(served)
 
     def _interrupt(self) -> None:
         """Pause reconciles and writes, because the Lease can't be renewed."""
@@ -263,7 +268,7 @@ class LeadershipManager:
         """Queue a reconcile of every cached object, because the shared queue may have lost entries."""
         if self.lead.is_open:
             for served in self._watches or ():
-                served.reconcile_all()
+                takeover.reconcile_all(served)
 
     def cancel(self, resource: str, uid: str) -> None:
         """

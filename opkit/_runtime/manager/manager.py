@@ -470,7 +470,7 @@ class Manager:
             for served in self.watches
             for controller in served.controllers[:1]
             for uid in served.kind.unsent
-            if controller.is_ours(served.kind.unsent.body_of(uid) or {})
+            if served.selection.is_ours(served.kind.unsent.body_of(uid) or {})
         ]
         # Flush Events only now, because handlers may post some as they end.
         events = self.runtime.events.flush(_LAST_EVENTS)

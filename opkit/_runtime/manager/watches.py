@@ -18,17 +18,18 @@ from typing import TYPE_CHECKING
 from opkit._core.api.protocol import Topology, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.watch import WatchOptions
-from opkit._core.config.settings import Role
 from opkit._core.timing.backoff import Backoff
 from opkit._registry.plan.parts import Poll
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.cache.reflector import Reflector
-from opkit._runtime.controller.grouping import ResourceKey, WatchedVersions, refers_to, resource_key_of
-from opkit._runtime.controller.kind import KindState
-from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.cache_sync import CacheSync
-from opkit._runtime.sources.links import links_of
+from opkit._runtime.manager.grouping import ResourceKey, refers_to, resource_key_of
+from opkit._runtime.manager.links import links_of
+from opkit._runtime.manager.modes import choose_mode
+from opkit._runtime.manager.served_resource import ServedResource
+from opkit._runtime.manager.wiring import Wiring
+from opkit._runtime.resource.caches import WatchedVersions
 from opkit._runtime.sources.polling import Poller
 from opkit._runtime.writer.writer import WatchedResource
 from opkit.errors import ApiError
@@ -71,7 +72,8 @@ class Watches:
         self._runtime = runtime
         self._namespaces = namespaces
         self._clusterwide = clusterwide
-        self._kinds: dict[tuple[str, str], KindState] = {}
+        self._mode = choose_mode(runtime.settings, runtime.queue_client, runtime.clock)
+        self._wiring = Wiring(runtime, self._mode)
         self._served: dict[ResourceKey, ServedResource] = {}
         self._found: dict[Resource, WatchedResource | None] = {}
         self._running: dict[_WatchKey, _Running] = {}
@@ -86,8 +88,6 @@ class Watches:
         self._reported = False
         self._announced = False
         self._on_listed = on_listed
-        self._is_worker = runtime.settings.queue.role is Role.WORK
-        """Whether this is a shared-queue worker, which has no watches and reads each object from the API server."""
         self._cached_shards = cached_shards
         if cached_shards is not None:
             cached_shards.streams = self.streams
@@ -105,7 +105,8 @@ class Watches:
 
     def _look_up(self, resource: Resource) -> WatchedResource | None:
         kind = [served for resource_key, served in self._served.items() if resource_key[:2] == resource.kind_key]
-        found = [served for served in kind if served.resource.version == resource.version] or kind
+        versions = [served for served in kind if served.resource.version == resource.version] or kind
+        found = [served.caches for served in versions]
         return found[0] if len(found) == 1 else WatchedVersions(found) if found else None
 
     def find(self, selector: ResourceSelector) -> ServedResource | None:
@@ -194,8 +195,8 @@ class Watches:
         wanted = {
             (resource_key, scope): self._served[resource_key]
             for resource_key in resources
-            if not self._is_worker
-            for scope in self._served[resource_key].scopes(topology.namespaces)
+            if self._mode.has_watches
+            for scope in _scopes(self._served[resource_key], topology.namespaces)
         }
         # Stop the old watches first, so that their last batches can't follow those of their replacements.
         await self._end(
@@ -207,8 +208,8 @@ class Watches:
                 self._start(watch_key, served)
         self._gates.set(self._served, wanted, topology.namespaces)
         for resource_key, served in self._served.items():
-            served.follow(topology, is_served=resource_key in resources)
-        self._adjust_polls({} if self._is_worker else resources)
+            _follow_topology(served, topology, is_served=resource_key in resources)
+        self._adjust_polls(resources if self._mode.has_watches else {})
 
     def _resources(self, topology: Topology) -> dict[ResourceKey, Resource]:
         """
@@ -225,14 +226,12 @@ class Watches:
         served = self._served.get(resource_key)
         if served is None:
             plans = [plan for plan in self._plan.resources if refers_to(plan.resource, resource_key, resource)]
-            kind = self._kinds.setdefault(resource.kind_key, KindState(self._runtime))
-            served = self._served[resource_key] = ServedResource(resource, plans, self._runtime, kind)
-            served.relist = functools.partial(self._relist, resource_key)
+            self._served[resource_key] = self._wiring.resource(resource, plans)
             logger.debug("Serving %s.", resource)
         elif served.resource.shape != resource.shape:
             if served.resource != resource:
                 logger.info("%s is now served as %s.", served.resource, resource)
-            served.move(resource)
+            served.served_as.move(resource)  # active reconciles keep using the old version
 
     def _relate(self, topology: Topology) -> None:
         """Link each primary resource to those of its secondary resources that the API server serves."""
@@ -249,14 +248,14 @@ class Watches:
                 key = (resource_key, link.controller.name, source, link.options, link.relation)
                 if key not in self._links:
                     self._links.add(key)
-                    link.connect(self._runtime)
+                    link.connect(self._runtime, self._mode)
                     self._gates.add_source(resource_key, source)
 
     def _adjust_polls(self, resources: dict[ResourceKey, Resource]) -> None:
         """Start the poll handlers of these resources, and stop those of any other resource."""
         for key in [key for key in self._polls if key[0] not in resources]:
             poller, task = self._polls.pop(key)
-            self._served[key[0]].remove_poll(poller)
+            self._served[key[0]].pollers.remove(poller)
             task.cancel()
             self._cleaning_up.add(task)
             task.add_done_callback(self._cleaning_up.discard)
@@ -264,8 +263,15 @@ class Watches:
             served = self._served[resource_key]
             for poll in (poll for plan in served.plans for poll in plan.polls):
                 if (resource_key, poll) not in self._polls:
-                    poller = Poller(poll, served, self._runtime)
-                    served.add_poll(poller)
+                    poller = Poller(
+                        poll,
+                        resource=served.served_as,
+                        selection=served.selection,
+                        schedulers=[controller.scheduler for controller in served.controllers],
+                        coordinator=served.coordinator,
+                        runtime=self._runtime,
+                    )
+                    served.pollers.append(poller)
                     task = self._runtime.loop.create_task(poller.run(), name=f"poll {poller.name}")
                     self._polls[resource_key, poll] = (poller, task)
 
@@ -278,6 +284,7 @@ class Watches:
 
     def _start(self, watch_key: _WatchKey, served: ServedResource) -> None:
         runtime, (resource_key, scope) = self._runtime, watch_key
+        informer = served.caches.informers[WatchOptions.of(scope)]
         make = Reflector if self._cached_shards is None else functools.partial(self._cached_shards.stream, served)
         stream: Reflector = make(
             scope,
@@ -285,21 +292,22 @@ class Watches:
             clock=runtime.clock,
             random=runtime.random,
             settings=runtime.settings.watch,
-            sink=functools.partial(served.apply, scope),
+            sink=functools.partial(informer.apply, scope.namespace),
             stats=runtime.counters.resource(scope.resource.kind_name),
             on_progress=lambda: self._progress(watch_key, served, stream),
             # A list from the server's cache could lack children that the previous process has just created.
-            is_continuation=served.count() > 0 or bool(served.watch(WatchOptions.of(scope)).progress.listeners),
+            is_continuation=served.count() > 0 or bool(informer.progress.listeners),
         )
-        served.watch(WatchOptions.of(scope)).progress.health_checks[scope.namespace] = stream.is_watching
+        informer.progress.health_checks[scope.namespace] = stream.is_watching
         task = runtime.loop.create_task(stream.run(), name=f"watch of {scope}")
         self._running[watch_key] = _Running(stream, task)
         self._gates.expect(resource_key, scope)
 
-    def _relist(self, resource_key: ResourceKey, options: Collection[WatchOptions]) -> None:
-        """Restart a resource's watches that have these options with a list, and delay its reconciles until then."""
+    def relist(self, served: ServedResource) -> None:
+        """Restart the watches that feed a resource's controllers with a list, and delay its reconciles until then."""
+        options = {controller.watch for controller in served.controllers}
         for (key, scope), running in self._running.items():
-            if key == resource_key and WatchOptions.of(scope) in options:
+            if self._served[key] is served and WatchOptions.of(scope) in options:
                 running.stream.relist()
                 self._gates.expect_again(key, scope)
 
@@ -309,9 +317,9 @@ class Watches:
         for it.
         """
         resource_key, scope = watch_key
-        if stream.statistics().listed:
-            served.listed(scope)
-        served.watch(WatchOptions.of(scope)).progress.set_synced(scope.namespace, stream.is_synced)
+        if served.selector_exit is not None and stream.statistics().listed:
+            served.selector_exit.on_listed(scope.namespace)
+        served.caches.informers[WatchOptions.of(scope)].progress.set_synced(scope.namespace, stream.is_synced)
         self._gates.settle(resource_key, scope)
         self._announce()
         if self._cached_shards is not None:
@@ -325,7 +333,7 @@ class Watches:
         if self._announced or not self._plan.resources:  # there may be only kopf handlers
             return
         self._announced = True
-        if self._is_worker:
+        if not self._mode.has_watches:
             _operator_logger.info(
                 "Processing the shared queue for: %s.", ", ".join(sorted(self.kinds())) or "no resources yet"
             )
@@ -351,7 +359,10 @@ class Watches:
             running.task.cancel()
             tasks.append(running.task)
             if _versionless_key(watch_key) not in continued:
-                self._served[watch_key[0]].drop(watch_key[1])
+                served, scope = self._served[watch_key[0]], watch_key[1]
+                served.caches.informers[WatchOptions.of(scope)].drop(scope.namespace)
+                if served.selector_exit is not None:
+                    served.selector_exit.on_unwatched(scope.namespace)
                 self._gates.forget(*watch_key)
         if tasks:
             await asyncio.wait(tasks)
@@ -366,6 +377,25 @@ class Watches:
         for task in tasks:
             task.cancel()
         return [*tasks, *self._cleaning_up]
+
+
+def _scopes(served: ServedResource, namespaces: Iterable[str | None]) -> Iterator[WatchScope]:
+    """Yield the parameters of each watch that a resource needs: one per selector in each of these namespaces."""
+    wanted = set(namespaces) if served.resource.namespaced else {None}
+    for (labels, fields, metadata_only), store in served.stores.items():
+        flags = {"metadata_only": metadata_only, "managed_fields": store.keeps_applied_fields}
+        for namespace in sorted(wanted, key=str):  # set order varies between processes
+            yield WatchScope(served.resource, namespace, labels, fields, None, **flags)
+
+
+def _follow_topology(served: ServedResource, topology: Topology, *, is_served: bool) -> None:
+    """Record the namespaces in which a resource is watched, and which of its secondary resources exist."""
+    served.selection.namespaces = scopes = topology.namespaces if served.resource.namespaced else frozenset({None})
+    for informer in served.caches.informers.values():
+        informer.progress.set_scopes(scopes if is_served else frozenset())
+    related = [relation.resource for plan in served.plans for relation in plan.relations]
+    for controller in served.controllers:
+        controller.secondaries.follow([*controller.plan.owns, *related], topology)
 
 
 _VersionlessKey = tuple[ResourceKey, str | None, WatchOptions]

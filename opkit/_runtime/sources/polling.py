@@ -17,22 +17,25 @@ import dataclasses
 import heapq
 import itertools
 import logging
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.backoff import TokenBucket, exponential
 from opkit._registry.plan.parts import Poll
-from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster
 from opkit._runtime.handlers.failures import describe_failure
 from opkit._runtime.handlers.run import Calls, ObjectSource, Source
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Stopping
+from opkit._runtime.resource.selection import Selection
+from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.sources.secondary import named
 from opkit._runtime.writer.field_managers import field_manager
+from opkit._workqueue.coordinator import Coordinator
 from opkit.errors import describe
 
 # A poll that starts within this many seconds after a reconcile is assumed to show the state that the reconcile left.
@@ -62,7 +65,7 @@ class PolledValues:
     """
     failed: bool = False
     """Whether the poll handler has failed, or was in backoff, since the object's last reconcile."""
-    is_listed: bool = False
+    is_initial: bool = False
     """Whether the object existed before this process handled it, so that its first value is not known to be new."""
 
     def note_run(self, now: Moment, *, is_in_backoff: bool = False) -> None:
@@ -155,10 +158,22 @@ class _Schedule:
 class Poller:
     """Call one `@opkit.poll` handler on a timer, and reconcile the objects for which its result has changed."""
 
-    def __init__(self, poll: Poll, served: ServedResource, runtime: Runtime) -> None:
+    def __init__(
+        self,
+        poll: Poll,
+        *,
+        resource: TrackedResource,
+        selection: Selection,
+        schedulers: Sequence[Scheduler],
+        coordinator: Coordinator,
+        runtime: Runtime,
+    ) -> None:
         self.name = poll.handler.name
         self._poll = poll
-        self._served = served
+        self._resource = resource
+        self._selection = selection
+        self._schedulers = schedulers
+        self._coordinator = coordinator
         self._runtime = runtime
         self._polled: dict[str, PolledValues] = {}
         self._schedules: dict[str, _Schedule] = {}
@@ -175,9 +190,9 @@ class Poller:
 
     async def run(self) -> None:
         """Call the poll handler whenever it is due, until cancelled."""
-        for controller in self._served.controllers:
-            for uid in controller.store:
-                self.note_first_seen(uid, is_listed=True)
+        for selector in self._selection.selectors:
+            for uid in selector.store:
+                self.note_first_seen(uid, is_initial=True)
         if not self._poll.each:
             self._request_poll(_ALL)
         try:
@@ -201,10 +216,10 @@ class Poller:
                 await self._end_calls()
                 raise
 
-    def note_first_seen(self, uid: str, *, is_listed: bool) -> None:
+    def note_first_seen(self, uid: str, *, is_initial: bool) -> None:
         """Schedule an immediate poll handler call for an object that is seen for the first time."""
         if uid not in self._polled:
-            self._polled[uid] = PolledValues(is_listed=is_listed)
+            self._polled[uid] = PolledValues(is_initial=is_initial)
             self._request_poll(uid if self._poll.each else _ALL)
 
     def note_run(self, uid: str) -> None:
@@ -332,7 +347,7 @@ class Poller:
 
     async def _fetch_all(self, schedule: _Schedule) -> None:
         # Let a burst of reconciles finish, such as at startup, so that one poll covers them all.
-        await self._served.coordinator.wait_idle(_CALM)
+        await self._coordinator.wait_idle(_CALM)
         begun, schedule.is_repeat_requested = self._moment(), False
         result = await self._call(None)
         if not isinstance(result, Mapping):
@@ -352,34 +367,34 @@ class Poller:
         """Yield a poll handler's results, keyed by namespace and name. An invalid key is logged and skipped."""
         for primary, value in result.items():
             try:
-                for key in named(primary, "default", namespaced=self._served.resource.namespaced):
+                for key in named(primary, "default", namespaced=self._resource.now.namespaced):
                     yield key, value
             except TypeError as error:
                 logger.error("The poll %s returned a key that names no primary object: %s", self.name, error)
 
     def _take(self, uid: str, value: Any, begun: Moment) -> None:
         try:
-            can_wait = self._polled[uid].is_listed and self._polled[uid].polled is _UNKNOWN
+            can_wait = self._polled[uid].is_initial and self._polled[uid].polled is _UNKNOWN
             is_changed = self._polled[uid].take(None if value is _MISSING else (value,), begun)
         except Exception as error:  # a value that can't be copied
             logger.error("The value that the poll %s returned can't be stored: %s", self.name, describe(error))
             return
         if is_changed:
-            for controller in self._served.controllers:
-                if controller.schedule(uid, 0.0, Trigger.POLL, low=can_wait) and self._runtime.queue_client is not None:
+            for scheduler in self._schedulers:
+                if scheduler.schedule(uid, 0.0, Trigger.POLL, low=can_wait) and not scheduler.runs_here:
                     self._polled[uid].note_queued()
 
     def _is_paused(self, raw: Raw) -> bool:
         """Return whether every controller that selects an object has paused it."""
-        return all(one.paused_by(raw) for one in self._served.controllers if one.wants(raw))
+        return all(one.paused_by(raw) for one in self._selection.selectors if one.wants(raw))
 
     def _body(self, uid: str) -> Raw | None:
         """
         Return the newest cached body with this UID, or `None` unless a controller on this replica handles the object.
         """
-        for controller in self._served.controllers:
-            raw = controller.store.get(uid)
-            if raw is not None and controller.view.matches(raw) and controller.is_ours(raw):
+        for selector in self._selection.selectors:
+            raw = selector.store.get(uid)
+            if raw is not None and selector.view.matches(raw) and self._selection.is_ours(raw):
                 return raw
         return None
 
@@ -403,7 +418,7 @@ class Poller:
         if raw is None:
             source = Source(self.name, **arguments)
         else:
-            source = ObjectSource(raw, self._served.resource, f"{self.name} on {reference(raw)}", **arguments)
+            source = ObjectSource(raw, self._resource.now, f"{self.name} on {reference(raw)}", **arguments)
         is_retry = raw is not None and self._schedules[identity(raw)].failures > 0
         if is_retry and source.what in runtime.invoker.pool.activities.working():
             raise TimeoutError("its previous call is still running in a thread; give blocking calls a timeout")

@@ -2,8 +2,8 @@
 Read the objects of one secondary resource for a handler's `secondary()`.
 
 The result is the cache plus the responses to this process's writes. If that could miss a write, the API server is
-queried before the handler is called: after a write with an unknown outcome, after a takeover from another replica, and
-for every reconcile from a shared queue. See rules 13.8 and 13.9 in docs/reference/guarantees.md.
+queried before the handler is called: after a write with an unknown outcome, and after a takeover from another replica.
+See rules 13.8 and 13.9 in docs/reference/guarantees.md.
 """
 
 from __future__ import annotations
@@ -19,9 +19,8 @@ from opkit._core.api.names import dns_label_problems
 from opkit._core.api.protocol import Mark, WatchScope
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions, cached_metadata
-from opkit._runtime.cache.progress import Scope, WatchProgress, version_number
-from opkit._runtime.cache.store import Store
-from opkit._runtime.controller.watch_listeners import WatchListeners
+from opkit._runtime.cache.informer import Informer
+from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.sources.overlay import Overlay, is_removed
@@ -40,26 +39,17 @@ _Query = tuple[str | None, str | None]
 class SecondaryReader:
     """Read the objects of one secondary resource for the `secondary()` function of one controller's handlers."""
 
-    def __init__(
-        self, dependents: Dependents, watch: WatchListeners, runtime: Runtime, wake: Callable[[], None]
-    ) -> None:
+    is_cached = True
+    """Whether a watch keeps the objects current, and triggers a reconcile for each one that arrives."""
+
+    def __init__(self, dependents: Dependents, watch: Informer, runtime: Runtime, wake: Callable[[], None]) -> None:
         self.options = watch.options
         self.is_owned = dependents.owner is not None
         self._dependents = dependents
         self._progress = watch.progress
         self._runtime = runtime
         self._wake = wake
-        self._is_shared = runtime.queue_client is not None
         self._overlay = Overlay(watch.store, watch.progress)
-        self._snapshots: dict[str, Overlay] = {}
-        """
-        With a shared queue: the secondary objects listed from the API server for each active reconcile, by primary UID.
-        """
-        self._listed_for: dict[str, list[str | None]] = {}
-        """
-        With a shared queue: the namespaces whose secondary objects were listed for each active reconcile, by primary
-        UID.
-        """
         self._unknown: dict[str, set[_Query]] = {}
         """
         By primary UID: the secondary objects to list again, because a handler's write to them may or may not have
@@ -88,11 +78,9 @@ class SecondaryReader:
             raise NotSynced(
                 f"a write to {kind} failed with an unknown outcome; they are listed again before the next reconcile"
             )
-        if (snapshot := self._snapshots.get(uid)) is not None:
-            return snapshot.merge((), self._dependents.keys_of(primary))
-        return self._read_cache(primary)
+        return self._read_known(primary)
 
-    def _read_cache(self, primary: Raw) -> list[Raw]:
+    def _read_known(self, primary: Raw) -> list[Raw]:
         kind = self.resource.kind_name
         for namespace in self._namespaces(primary):
             scope = self._progress.scope_of(namespace)
@@ -111,15 +99,7 @@ class SecondaryReader:
 
         A child that the cache lacks triggers another reconcile when it arrives. Raises `NotSynced` or `ApiError`.
         """
-        if not self._is_shared:
-            return self._read_cache(primary)
-        if is_refreshed and identity(primary) not in self._unknown:
-            return self.read(primary)
-        found: list[Raw] = []
-        options = WatchOptions(_both(self.options.label_selector, labels), self.options.field_selector, True)
-        for namespace in self._namespaces(primary):
-            await self._stream((namespace, None), options, lambda raw: found.extend(self._belonging(raw, primary)))
-        return found
+        return self._read_known(primary)
 
     def _belonging(self, raw: Raw, primary: Raw) -> Iterable[Raw]:
         return () if set(self._dependents.keys_of(primary)).isdisjoint(self._dependents.lookup_keys(raw)) else (raw,)
@@ -133,22 +113,11 @@ class SecondaryReader:
         Return whether a primary object's secondary objects must be listed from the API server before its handler reads
         them.
         """
-        return self._is_shared or bool(self._stale) or self._refreshing.locked() or identity(primary) in self._unknown
+        return bool(self._stale) or self._refreshing.locked() or identity(primary) in self._unknown
 
     async def refresh(self, primary: Raw) -> None:
         """List from the API server any secondary objects of `primary` that the cache may lack. Raises `ApiError`."""
         uid, namespaces = identity(primary), self._namespaces(primary)
-        if self._is_shared:
-            snapshot = self._snapshots[uid] = Overlay(Store(), WatchProgress())
-            self._listed_for[uid] = namespaces
-            names = self._dependents.names(primary)
-            if names is None:
-                for namespace in namespaces:
-                    await self._list((namespace, None), snapshot, primary)
-            for name in names or ():
-                if name[0] in namespaces:
-                    await self._list(name, snapshot)
-            return
         async with self._refreshing:
             for query in sorted(self._stale, key=str):
                 if None in (query[0], *namespaces) or query[0] in namespaces:
@@ -163,11 +132,7 @@ class SecondaryReader:
         self._unknown.pop(uid, None)
 
     def release(self, uid: str) -> None:
-        """Drop the secondary objects that were listed from the API server for one reconcile, after it has ended."""
-        if self._is_shared:
-            self._snapshots.pop(uid, None)
-            self._listed_for.pop(uid, None)
-            self.forget(uid)
+        """Drop the secondary objects that were listed for only one reconcile. This reader lists none."""
 
     def forget(self, uid: str) -> None:
         """Forget the writes with an unknown outcome that a primary object's handler has sent."""
@@ -185,9 +150,7 @@ class SecondaryReader:
         namespace, scopes = metadata(primary).get("namespace"), self._progress.scopes
         if scopes and namespace and self.is_owned and self.resource.namespaced:
             return [namespace]
-        if self._is_shared and scopes and None not in scopes:
-            # Shared-queue workers also reconcile objects from outside their configured namespaces.
-            scopes |= self._unwatched | ({namespace} if namespace else set())
+        scopes = self._scopes(namespace)
         if (names := self._dependents.names(primary)) is None or not scopes:
             return sorted(scopes, key=str)
         # The names come from a spec, so they may be invalid.
@@ -196,6 +159,10 @@ class SecondaryReader:
             self._warn_of_reference(primary, min(map(str, wanted - scopes)))
             wanted &= scopes
         return sorted(wanted, key=str)
+
+    def _scopes(self, namespace: str | None) -> frozenset[Scope]:
+        """Return the namespaces in which to look for the secondary objects of a primary object in `namespace`."""
+        return self._progress.scopes
 
     def _warn_of_reference(self, primary: Raw, namespace: str) -> None:
         if not self._has_warned_of_reference:
@@ -230,7 +197,7 @@ class SecondaryReader:
         """List secondary objects from the API server, pass each to `take`, and return the list's resource version."""
         namespace, name = query
         by_name = "metadata.name=" + re.sub(r"[\\,=]", r"\\\g<0>", name) if name else None
-        fields = _both(options.field_selector, by_name)
+        fields = both_selectors(options.field_selector, by_name)
         scope = WatchScope(
             self.resource, namespace, options.label_selector, fields, metadata_only=options.metadata_only
         )
@@ -259,12 +226,11 @@ class SecondaryReader:
             return
         if response is None:
             queries = self._stale if primary is None else self._unknown.setdefault(primary, set())
-            if primary is not None or not self._is_shared:
-                queries.add((write.namespace, write.name or None))
+            queries.add((write.namespace, write.name or None))
             if len(self._stale) > _MAX_STALE + len(self._progress.scopes):
                 self._stale = {(self._progress.scope_of(namespace), None) for namespace, _ in self._stale}
             return
-        for overlay in self._snapshots.values() if self._is_shared else (self._overlay,):
+        for overlay in self._overlays():
             if not is_removed(write.verb, response):
                 self._put(overlay, response, is_selected=self.options.selects(response))
                 continue
@@ -277,14 +243,12 @@ class SecondaryReader:
         Return whether a write affects what `secondary()` returns. Warn about secondary objects that no watch covers.
         """
         scope = self._progress.scope_of(write.namespace)
-        if scope in self._progress.scopes or scope in self._listed_for.get(primary or "", ()):
+        if scope in self._progress.scopes:
             return True
         if response is None or not self._progress.scopes:
             return False
         if write.verb == "delete" or not self._dependents.related(response):
-            return self._is_shared or bool(
-                self._overlay.uids(write.namespace, metadata(response).get("name", write.name))
-            )
+            return self._may_have(write.namespace, metadata(response).get("name", write.name))
         if scope not in self._unwatched:
             self._unwatched.add(scope)
             logger.warning(
@@ -294,6 +258,14 @@ class SecondaryReader:
                 reference(response),
             )
         return True
+
+    def _overlays(self) -> Iterable[Overlay]:
+        """Return the stores of responses that a write must update."""
+        return (self._overlay,)
+
+    def _may_have(self, namespace: str | None, name: str | None) -> bool:
+        """Return whether a response for the object with this name may be stored."""
+        return bool(self._overlay.uids(namespace, name))
 
     def _put(self, overlay: Overlay, raw: Raw, *, is_selected: bool = True) -> None:
         if not metadata(raw).get("name") or not overlay.is_ahead(raw):
@@ -328,6 +300,6 @@ class SecondaryReader:
                 queries -= {query for query in queries if scope in (None, query[0])}
 
 
-def _both(one: str | None, other: str | None) -> str | None:
+def both_selectors(one: str | None, other: str | None) -> str | None:
     """Return a selector that requires both of two optional selectors."""
     return ",".join(filter(None, (one, other))) or None

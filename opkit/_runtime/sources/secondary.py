@@ -12,13 +12,13 @@ import logging
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
-from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.safe_text import safe_repr
 from opkit._runtime.cache.predicates import PredicateChain
-from opkit._runtime.cache.store import Change, ChangeType, Origin, Store
-from opkit._runtime.controller.controller import Controller
+from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType, Origin, Store
 from opkit._runtime.observers.observer import Refusal
+from opkit._runtime.scheduling.scheduler import Scheduler
 
 if TYPE_CHECKING:
     from opkit._registry.predicates.kopf_state import KopfState
@@ -36,8 +36,6 @@ Key = str | Name
 
 Relate = Callable[[Raw], Iterable[Key]]
 """A function that returns the primary objects of a secondary object."""
-
-_WIRE = {ChangeType.ADDED: "ADDED", ChangeType.UPDATED: "MODIFIED", ChangeType.DELETED: "DELETED"}
 
 
 def owners(resource: Resource) -> Relate:
@@ -91,9 +89,10 @@ class Dependents:
         *,
         resource: TrackedResource,
         store: Store,
-        controller: Controller,
+        scheduler: Scheduler,
         relate: Relate,
         predicates: PredicateChain,
+        on_refusal: Callable[[Refusal], None],
         owner: str | None = None,
         kopf_state: KopfState | None = None,
     ) -> None:
@@ -103,7 +102,8 @@ class Dependents:
         """
         self._resource = resource
         self._store = store
-        self._controller = controller
+        self._scheduler = scheduler
+        self._on_refusal = on_refusal
         self._relate = relate
         self._predicates = predicates
         self._kopf_state = kopf_state
@@ -128,9 +128,9 @@ class Dependents:
         """
         for uid in self._store:
             if (raw := self._store.get(uid)) is not None:
-                self.offer(Change(ChangeType.ADDED, uid, raw, listed=True))
+                self.on_change(Change(ChangeType.ADDED, uid, raw, is_initial=True))
 
-    def offer(self, change: Change) -> None:
+    def on_change(self, change: Change) -> None:
         """Index a change of a secondary object, and queue reconciles of its primary objects."""
         # Index before filtering, because a filtered-out change may still change the owner.
         concerned = self._index(change)
@@ -147,9 +147,8 @@ class Dependents:
         if not by and self._is_kopf_update(change):
             by = "kopf-state"
         if by:
-            self._controller.refuse(
-                Refusal(_WIRE[change.type], by, self._controller.name, self.resource, change.uid, change.body)
-            )
+            type_ = EVENT_TYPES[change.type]
+            self._on_refusal(Refusal(type_, by, self._scheduler.name, self.resource, change.uid, change.body))
             return
         self._trigger(others, name, change)
 
@@ -160,8 +159,8 @@ class Dependents:
 
     def _trigger(self, primaries: Iterable[Key], source: Name, change: Change | None) -> None:
         for key in primaries:
-            if uid := key if isinstance(key, str) else self._controller.uid_of(key[1], key[0]):
-                self._controller.schedule_for_secondary(uid, self.resource.kind, *source, change)
+            if uid := key if isinstance(key, str) else self._scheduler.uid_of(key[1], key[0]):
+                self._scheduler.schedule_for_secondary(uid, self.resource.kind, *source, change)
 
     def track(self, raw: Raw, is_late: bool) -> None:
         """
@@ -205,13 +204,11 @@ class Dependents:
         """
         Return whether a change of a secondary object was written by the reconcile of the primary object `key` itself.
         """
-        if origin is None or origin[0] != self._controller.full_name:
+        if origin is None or origin[0] != self._scheduler.full_name:
             return False
         if isinstance(key, str):
             return key == origin[1]
-        namespace, name = key
-        raw = self._controller.store.find(name, namespace)
-        return raw is not None and identity(raw) == origin[1]
+        return self._scheduler.uid_of(key[1], key[0]) == origin[1]
 
     def _index(self, change: Change) -> Collection[Key]:
         """

@@ -124,7 +124,7 @@ class Replica:
             if served.coordinator.is_running(uid):
                 return True
             raw = served.body(uid)
-            if raw is not None and any(controller.is_ours(raw) for controller in served.controllers):
+            if raw is not None and served.controllers and served.selection.is_ours(raw):
                 return True
         return False
 

@@ -56,7 +56,7 @@ def test_traceback_shows_only_user_frames(shown, handler):
 
 
 def test_debugging_shows_all_frames(shown):
-    assert "reconciler.py" in shown(awaited, shows_all_frames=True)
+    assert "invoker.py" in shown(awaited, shows_all_frames=True)
 
 
 def test_traceback_without_user_frames_is_shown_in_full():

@@ -151,7 +151,7 @@ def test_list_that_ends_as_the_first_reconcile_starts_causes_no_second_one(event
     (controller,) = served.controllers
     operator.gain_lead()
     # Runs after the request is dequeued and before its reconcile starts.
-    op._loop.call_soon(controller.retry_dropped_changes)
+    op._loop.call_soon(controller.event_handler.end_list)
     op.settle()
     assert seen == [1]
 

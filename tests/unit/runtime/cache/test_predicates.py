@@ -8,7 +8,7 @@ import pytest
 import opkit
 from opkit import ReconcileStrategy
 from opkit._registry.plan.parts import Filters
-from opkit._runtime.cache.predicates import PredicateChain
+from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
 from opkit._runtime.cache.store import EVERYONE, Change, ChangeType
 
 BY_VERSION = ReconcileStrategy.BY_RESOURCE_VERSION
@@ -587,7 +587,7 @@ def moved_by_ten(new, old):
 def predicates():
     """Return a predicate chain that accepts steps of ten, and a function that builds successive changes."""
     predicates = PredicateChain(
-        controller="c", filters=Filters(update=opkit.filter.update(moved_by_ten)), strategy=BY_GENERATION, now=float
+        FilterEvaluator("c", float), filters=Filters(update=opkit.filter.update(moved_by_ten)), strategy=BY_GENERATION
     )
 
     def body(n, generation):
@@ -631,7 +631,7 @@ def test_dropped_change_is_compared_with_the_last_accepted_body(predicates):
 )
 def test_only_own_write_to_the_same_object_is_filtered_as_an_echo(origin, is_echo):
     """Writes by opkit itself are filtered out for every controller."""
-    predicates = PredicateChain(controller="c", filters=Filters(), strategy=BY_GENERATION, now=float)
+    predicates = PredicateChain(FilterEvaluator("c", float), filters=Filters(), strategy=BY_GENERATION)
     change = Change(ChangeType.UPDATED, "u", body_of(2), body_of(1), origin=origin)
     result = predicates.evaluate(change)
     assert (result.accepted, result.by) == ((False, "write-echo") if is_echo else (True, ""))
@@ -684,7 +684,7 @@ def refuses_all(*bodies):
 def test_last_accepted_body_is_retained_only_for_user_filtered_primaries(filters, default_filters, generations, kept):
     """Each retained body costs memory (guarantee 2.14)."""
     predicates = PredicateChain(
-        controller="c", filters=filters, strategy=BY_GENERATION, default_filters=default_filters, now=float
+        FilterEvaluator("c", float), filters=filters, strategy=BY_GENERATION, default_filters=default_filters
     )
     old, new = map(body_of, generations)
     predicates.evaluate(Change(ChangeType.UPDATED, "u", new, old))
@@ -694,7 +694,7 @@ def test_last_accepted_body_is_retained_only_for_user_filtered_primaries(filters
 
 
 def test_status_change_after_an_accepted_change_is_filtered_out():
-    predicates = PredicateChain(controller="c", filters=Filters(), strategy=BY_GENERATION, now=float)
+    predicates = PredicateChain(FilterEvaluator("c", float), filters=Filters(), strategy=BY_GENERATION)
     assert predicates.evaluate(Change(ChangeType.UPDATED, "u", body_of(2), body_of(1))).accepted
     assert predicates.evaluate(Change(ChangeType.UPDATED, "u", body_of(2, a="b"), body_of(2))).by == "default"
 

@@ -157,7 +157,7 @@ def test_deleted_object_leaves_no_state(webapps):
         "failing": len(served.failing()),
         "runs": len(controller.results.last_run),
         "objects": controller.store.statistics().objects,
-        "writes": len(served._writing),
+        "writes": len(served.caches._writing),
     }
     assert left == dict.fromkeys(left, 0)
 
@@ -184,16 +184,16 @@ def test_deletion_clears_dropped_change_and_loop_tracking(webapps):
     web = op.add("webapps", "shop", spec={"n": 1})
     op.settle()
     (served,) = op._process.operator._watches
-    (controller,) = served.controllers
+    handler = served.controllers[0].event_handler
     with op.hold("nothing"):
         op.trigger(web)
         op.modify(web, {"spec": {"n": 2}})
         op.drain()
-        assert controller.predicates.lost() and controller._loops._first
+        assert handler._predicates.lost() and handler._reporter._loops._first
         op.delete(web)
         op.drain()
     op.settle()
-    assert not controller.predicates.lost() and not controller._loops._first
+    assert not handler._predicates.lost() and not handler._reporter._loops._first
 
 
 # Requeue.

@@ -186,7 +186,7 @@ def test_standby_does_not_call_the_delete_handler_after_becoming_leader(story, s
     one.op.settle()
     assert one.handled == ["run"]
     served = next(iter(one.op._process.operator._watches))
-    assert not any(controller.has_pending_delete(web.uid) for controller in served.controllers)
+    assert not any(web.uid in pending for pending in served.kind.pending_deletes)
 
 
 def test_losing_leadership_during_the_delete_handler_leaves_no_state(story):
@@ -198,7 +198,7 @@ def test_losing_leadership_during_the_delete_handler_leaves_no_state(story):
     one.op.gain_leadership()
     one.op.settle()
     served = next(iter(one.op._process.operator._watches))
-    assert not any(controller.has_pending_delete(web.uid) for controller in served.controllers)
+    assert not any(web.uid in pending for pending in served.kind.pending_deletes)
     one.label(web, "yes")
     one.label(web, "no")
     one.op.settle()
@@ -213,7 +213,7 @@ def test_losing_leadership_cancels_delete_handler_retries(story):
     one.label(web, "no")
     one.op.lose_leadership()
     served = next(iter(one.op._process.operator._watches))
-    assert not any(controller.has_pending_delete(web.uid) for controller in served.controllers)
+    assert not any(web.uid in pending for pending in served.kind.pending_deletes)
     one.op.gain_leadership()
     one.op.settle()
     assert one.handled == ["run", "LEFT_SELECTOR"]

@@ -6,8 +6,8 @@ import pytest
 
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._registry.plan.parts import Finalizer
-from opkit._runtime.controller import finalizers as finalizers_module
-from opkit._runtime.controller.finalizers import FinalizerResults, Finalizers
+from opkit._runtime.resource import finalizers as finalizers_module
+from opkit._runtime.resource.finalizers import FinalizerResults, Finalizers
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, NotFound
 

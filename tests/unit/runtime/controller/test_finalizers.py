@@ -7,7 +7,7 @@ import pytest
 import opkit
 from opkit import Settings
 from opkit._core.reconcile.retry import Retry
-from opkit._runtime.controller.finalizers import FinalizerResults
+from opkit._runtime.resource.finalizers import FinalizerResults
 
 WEBAPPS = ("example.com", "v1", "webapps")
 

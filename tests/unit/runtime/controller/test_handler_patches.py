@@ -10,7 +10,7 @@ from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.controller.results import Results
-from opkit._runtime.controller.retry_policy import RetryPolicy
+from opkit._runtime.scheduling.retry_policy import RetryPolicy
 from opkit._runtime.writer.writer import ObjectGone
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, NotFound

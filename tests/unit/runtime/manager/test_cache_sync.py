@@ -192,7 +192,7 @@ def test_polls_stop_and_restart_with_their_crd(registry, event_injector):
     op.drain()
     (served,) = op._process.operator._watches
     before = len(asked)
-    assert before and not served._shared.polls
+    assert before and not served.pollers
     op.advance(100)
     assert len(asked) == before
     op.add("customresourcedefinitions", "mains.example.com", spec=definition.spec)

@@ -251,7 +251,7 @@ def test_get_returns_every_served_version_of_the_kind(both):
     assert found == {"webs", "gadgets"} and len(list(watches(both))) == 3
     webs = next(one.resource for one in watches(both) if one.resource.plural == "webs")
     gadgets = next(one for one in watches(both) if one.resource.plural == "gadgets")
-    assert watches(both).get(gadgets.resource) is gadgets
+    assert watches(both).get(gadgets.resource) is gadgets.caches
     for resource in webs, dataclasses.replace(webs, version="v9"):
         assert len(watches(both).get(resource).bodies("a", "default")) == 2
     assert watches(both).get(dataclasses.replace(webs, plural="others")) is None

@@ -7,7 +7,7 @@ import pytest
 import opkit
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._registry.plan.parts import Filters
-from opkit._runtime.cache.predicates import PredicateChain
+from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
 from opkit._runtime.cache.store import Store
 from opkit._runtime.sources.secondary import Dependents
 
@@ -393,20 +393,20 @@ def test_child_written_by_one_controller_triggers_the_other(event_injector, regi
 
 
 def widgets(store, asked):
-    """Return a Dependents whose controller appends its requests to `asked`."""
-    controller = types.SimpleNamespace(full_name="c", name="c", refuse=asked.append, store=Store())
-    controller.schedule_for_secondary = lambda uid, *source: asked.append((uid, 0.0, "SECONDARY"))
+    """Return a Dependents whose scheduler appends its requests to `asked`."""
+    scheduler = types.SimpleNamespace(full_name="c", name="c")
+    scheduler.schedule_for_secondary = lambda uid, *source: asked.append((uid, 0.0, "SECONDARY"))
     return Dependents(
         resource=TrackedResource(Resource("example.com", "v1", "widgets", kind="Widget")),
         store=store,
-        controller=controller,
+        scheduler=scheduler,
+        on_refusal=asked.append,
         relate=lambda raw: [raw["owner"]] if raw["owner"] else [],
         predicates=PredicateChain(
-            controller="c",
+            FilterEvaluator("c", float),
             filters=Filters(),
             strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION,
             default_filters=False,
-            now=float,
         ),
     )
 
@@ -421,7 +421,7 @@ def test_deleted_and_unrelated_secondaries_are_released():
 
     def show(type_, uid, version, owner="u"):
         for change in store.apply(None, [(type_, widget(uid, version, owner))]):
-            dependents.offer(change)
+            dependents.on_change(change)
 
     show("ADDED", "one", "1")
     show("ADDED", "two", "2")
@@ -439,7 +439,7 @@ def test_tracked_child_missing_from_a_list_reconciles_its_primary():
     store, asked = Store(), []
     dependents = widgets(store, asked)
     for change in store.apply(None, [("ADDED", widget("known"))]):
-        dependents.offer(change)
+        dependents.on_change(change)
     asked.clear()
     for raw in (widget("known"), widget("a", owner="x"), widget("b", owner=None), widget("c", namespace="other")):
         dependents.track(raw, is_late=False)

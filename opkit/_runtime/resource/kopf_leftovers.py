@@ -10,15 +10,19 @@ import asyncio
 import dataclasses
 import logging
 import math
-from collections.abc import Collection
-from typing import Protocol
+from collections.abc import Callable, Collection, Mapping
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
-from opkit._core.api.resource import Resource
-from opkit._runtime.controller.finalizers import Finalizers, kopf_finalizer_of
-from opkit._runtime.handlers.runtime import Runtime
+from opkit._core.api.resource import Resource, TrackedResource
+from opkit._core.api.watch import WatchOptions
+from opkit._core.timing.clock import Clock
+from opkit._leaderelection.leader_state import LeaderState
+from opkit._runtime.cache.store import Store, first_body
+from opkit._runtime.resource.finalizers import Finalizers
+from opkit._runtime.resource.selection import Selection
 from opkit._runtime.writer.field_managers import managers_of_finalizer
 from opkit._runtime.writer.kopf_cleanups import KOPF_FINALIZER, KOPF_MANAGER, is_cleaned_up
+from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError
 
 logger = logging.getLogger("opkit.finalizers")
@@ -36,20 +40,18 @@ _MAX_NAMES = 20
 _KOPF_ANNOTATIONS = ("/last-handled-configuration", "/kopf-managed")
 
 
-class WatchedVersion(Protocol):
-    """Expose the cached objects and the finalizers of one watched API version of a kind."""
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class WatchedVersion:
+    """Describe the API version through which an object with kopf's finalizer is watched."""
 
+    resource: TrackedResource
+    stores: Mapping[WatchOptions, Store]
+    selection: Selection
     finalizers: Finalizers
-    namespaces: Collection[str | None]
 
-    @property
-    def resource(self) -> Resource: ...
-
-    def body(self, uid: str) -> Raw | None: ...
-
-    def handles(self, raw: Raw) -> bool: ...
-
-    def note_leftovers(self) -> None: ...
+    def handles(self, raw: Raw) -> bool:
+        """Return whether a controller's selector matches an object, and the object is in this replica's shards."""
+        return self.selection.is_selected(raw) and self.selection.is_ours(raw)
 
 
 @dataclasses.dataclass(slots=True)
@@ -64,11 +66,27 @@ class _Deletion:
 class KopfLeftovers:
     """Warn once about kopf's finalizer on the live objects of one kind, and about the deletions that it blocks."""
 
-    def __init__(self, runtime: Runtime, declared: Collection[str]) -> None:
-        """Create the reporter. `declared` is a live view of this operator's own finalizer names."""
-        self._runtime = runtime
+    def __init__(
+        self,
+        declared: Collection[str],
+        *,
+        kopf_finalizer: str,
+        is_hosted: Callable[[Resource], bool],
+        writer: Writer,
+        clock: Clock,
+        leader_state: LeaderState,
+    ) -> None:
+        """
+        Create the reporter. `declared` is a live view of this operator's own finalizer names.
+
+        `is_hosted` returns whether hosted kopf handlers serve a resource.
+        """
         self._declared = declared
-        self._configured = kopf_finalizer_of(runtime.settings)
+        self._configured = kopf_finalizer
+        self._is_served_by_kopf = is_hosted
+        self._writer = writer
+        self._clock = clock
+        self._leader_state = leader_state
         self._is_kopfs = {KOPF_FINALIZER: False, self._configured: True}
         """By finalizer name: whether it may be left over from this operator's kopf version."""
         self._announced: set[str] = set()
@@ -84,10 +102,10 @@ class KopfLeftovers:
         name = self._leftover(raw)
         if name is None:
             self._identify_others(raw, served)
-        elif self._is_hosted(served.resource):
+        elif self._is_hosted(served.resource.now):
             return
         elif is_deleting(raw):
-            deletion = self._deletions.setdefault(identity(raw), _Deletion(served, self._runtime.clock.now()))
+            deletion = self._deletions.setdefault(identity(raw), _Deletion(served, self._clock.now()))
             if not deletion.is_reported:
                 self.check_later()
         elif name not in self._announced and served.handles(raw):
@@ -95,7 +113,7 @@ class KopfLeftovers:
             logger.warning(
                 "%s %s has kopf's finalizer %s, but no kopf handler of this operator serves that kind. Unless a kopf "
                 "operator elsewhere removes it, it blocks the deletion of each object that has it. Remove it with: %s",
-                served.resource.kind,
+                served.resource.now.kind,
                 reference(raw),
                 name,
                 self._command(served, name),
@@ -108,8 +126,8 @@ class KopfLeftovers:
     def check_later(self) -> None:
         """Schedule a report of the waiting deletions that this replica handles."""
         if self._deletions and self._timer is None and not self._is_closed:
-            clock = self._runtime.clock
-            self._timer = clock.call_at(max(clock.now() + _WAIT, self._reported_at + _INTERVAL), self._check)
+            due = max(self._clock.now() + _WAIT, self._reported_at + _INTERVAL)
+            self._timer = self._clock.call_at(due, self._check)
 
     def close(self) -> None:
         """Cancel the scheduled report and the lookups."""
@@ -125,7 +143,7 @@ class KopfLeftovers:
     def _is_hosted(self, resource: Resource) -> bool:
         """Return whether hosted kopf watches this kind, and so removes its finalizer itself."""
         if self._hosted is None:
-            self._hosted = self._runtime.kopf is not None and self._runtime.kopf.serves(resource)
+            self._hosted = self._is_served_by_kopf(resource)
         return self._hosted
 
     def _identify_others(self, raw: Raw, served: WatchedVersion) -> None:
@@ -134,15 +152,15 @@ class KopfLeftovers:
         if not names or len(self._is_kopfs) > _MAX_NAMES or self._is_closed:
             return
         was_handled = any(key.endswith(_KOPF_ANNOTATIONS) for key in metadata(raw).get("annotations") or ())
-        if was_handled and not self._is_hosted(served.resource) and served.handles(raw):
+        if was_handled and not self._is_hosted(served.resource.now) and served.handles(raw):
             for name in names:
                 if name not in self._lookups:
-                    self._lookups[name] = self._runtime.loop.create_task(self._identify(name, raw, served))
+                    self._lookups[name] = asyncio.create_task(self._identify(name, raw, served))
 
     async def _identify(self, name: str, raw: Raw, served: WatchedVersion) -> None:
         try:
             # The cache has no managedFields.
-            found = await self._runtime.writer.fresh(served.resource, raw)
+            found = await self._writer.fresh(served.resource.now, raw)
         except ApiError as error:
             logger.debug("Failed to look up the field manager of the finalizer %s: %s", name, error)
             return
@@ -151,16 +169,23 @@ class KopfLeftovers:
         if name in finalizers(found):
             self._is_kopfs[name] = KOPF_MANAGER in managers_of_finalizer(found, name)
             if self._is_kopfs[name]:
-                served.note_leftovers()
+                self._note_cached(served)
+
+    def _note_cached(self, served: WatchedVersion) -> None:
+        """Check all cached primary objects for kopf's finalizer."""
+        for store in dict.fromkeys(selector.store for selector in served.selection.selectors):
+            for uid in store:
+                if (raw := store.get(uid)) is not None:
+                    self.note(raw, served)
 
     def _check(self) -> None:
-        self._timer, now = None, self._runtime.clock.now()
-        if not self._runtime.lead.is_open:
+        self._timer, now = None, self._clock.now()
+        if not self._leader_state.is_open:
             return
         waiting: list[tuple[_Deletion, Raw, str]] = []
         has_recent = False
         for uid, deletion in self._deletions.items():
-            raw = None if deletion.is_reported else deletion.served.body(uid)
+            raw = None if deletion.is_reported else first_body(deletion.served.stores.values(), uid)
             if raw is None or (name := self._leftover(raw)) is None or not deletion.served.handles(raw):
                 continue
             # The end of a pending cleanup changes the object, which schedules another check.
@@ -192,7 +217,7 @@ class KopfLeftovers:
         logger.warning(
             "The deletion of %s %s%s waits for kopf's finalizer %s, but no kopf handler of this operator serves that "
             "kind. Unless the finalizer belongs to a kopf operator elsewhere, %s",
-            served.resource.kind,
+            served.resource.now.kind,
             reference(raw),
             f" (and of {others} more)" if others else "",
             name,
@@ -201,8 +226,8 @@ class KopfLeftovers:
 
     def _command(self, served: WatchedVersion, name: str, only: Raw | None = None) -> str:
         """Return the command that removes a finalizer from one object, or in all namespaces that are watched."""
-        resource = served.resource
-        namespaces = served.namespaces if only is None else {metadata(only).get("namespace")}
+        resource = served.resource.now
+        namespaces = served.selection.namespaces if only is None else {metadata(only).get("namespace")}
         scope = "" if only is None else f" {metadata(only)['name']}"
         if resource.namespaced:
             scope += " -A" if None in namespaces else f" -n {','.join(sorted(map(str, namespaces)))}"

@@ -1,4 +1,4 @@
-"""Pass the changes and the progress of one watch to the components that index its objects."""
+"""Apply the events of one watch to its cache, and pass the resulting changes to the event handlers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,15 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.protocol import Batch, Mark
 from opkit._core.api.watch import WatchOptions
 from opkit._runtime.cache.progress import WatchProgress
-from opkit._runtime.cache.store import Change, Store
+from opkit._runtime.cache.store import Change, ChangeType, Store
+
+
+class PrimaryListener(Protocol):
+    """Receive the changes of a resource that a controller reconciles. `EventHandler` implements this."""
+
+    def on_change(self, change: Change) -> None: ...
+
+    def end_list(self) -> None: ...
 
 
 class DependentsListener(Protocol):
@@ -23,7 +31,7 @@ class DependentsListener(Protocol):
     def adopt(self) -> None:
         """Process the secondary objects that are already cached as if they had just been added."""
 
-    def offer(self, change: Change) -> None:
+    def on_change(self, change: Change) -> None:
         """Index a change of a secondary object, and queue reconciles of its primary objects."""
 
     def forget(self, uid: str) -> None:
@@ -43,20 +51,24 @@ class DependentsListener(Protocol):
         """
 
 
-class WatchListeners:
+class Informer:
     """Notify the listeners of one cache, which is filled by one watch in each namespace."""
 
     def __init__(self, options: WatchOptions, store: Store, now: Callable[[], float]) -> None:
         self.options = options
         self.store = store
         self.progress = WatchProgress()
+        self.event_handlers: list[PrimaryListener] = []
+        """The listeners for which the cached objects are primary objects."""
         self.dependents: list[DependentsListener] = []
         """The listeners for which the cached objects are secondary objects."""
         self.indexes: list[Callable[[str], None]] = []
         """The functions to call with an object's UID after it was added to the cache, changed or removed."""
+        self.trackers: list[Callable[[Change], None]] = []
+        """The functions that get each change last, because they may drop state that the other listeners need."""
         self._now = now
         self._listed: dict[str | None, float] = {}
-        """By namespace (`None` for the whole cluster): when the last list ended."""
+        """By namespace (`None` for the whole cluster): when the last list ended, or `-inf` during the first."""
 
     def add_dependents(self, dependents: DependentsListener) -> None:
         """Register a listener that receives the cache's changes as those of a secondary resource."""
@@ -69,22 +81,40 @@ class WatchListeners:
         for uid in self.store:
             update(uid)
 
-    def advance(self, namespace: str | None, batch: Batch) -> None:
-        """Record that a batch of watch events has been applied to the cache."""
+    def apply(self, namespace: str | None, batch: Batch) -> None:
+        """Apply a batch of watch events to the cache, and pass the resulting changes to the listeners."""
+        # Most batches are bookmarks or our own writes, and change nothing.
+        if changes := self.store.apply(namespace, batch):
+            # Only in the initial list: a later one yields only the objects that have really changed.
+            if self._listed.get(namespace) == -math.inf:
+                for change in changes:
+                    change.is_initial = change.type is ChangeType.ADDED
+            self.dispatch(changes)
         self.progress.advance(namespace, batch)
         if batch is Mark.BEGIN_LIST:
             self._listed.setdefault(namespace, -math.inf)
         elif batch is Mark.END_LIST:
             self._listed[namespace] = self._now()
-            for one in self.dependents:
-                one.end_list(namespace)
+            for dependents in self.dependents:
+                dependents.end_list(namespace)
+            for handler in self.event_handlers:
+                handler.end_list()
 
-    def is_in_initial_list(self, namespace: str | None) -> bool:
-        """Return whether the first list of a namespace (`None` for the whole cluster) has begun but not ended."""
-        return self._listed.get(namespace) == -math.inf
+    def dispatch(self, changes: list[Change]) -> None:
+        """Pass changes of the cache to the listeners."""
+        for change in changes:
+            for update in self.indexes:
+                update(change.uid)
+            for handler in self.event_handlers:
+                handler.on_change(change)
+            for dependents in self.dependents:
+                dependents.on_change(change)
+            for track in self.trackers:
+                track(change)
 
     def drop(self, namespace: str | None) -> None:
-        """Forget the lists of a namespace whose watch has stopped for good."""
+        """Remove the cached objects of a namespace whose watch has stopped for good, and treat them as deleted."""
+        self.dispatch(self.store.drop(namespace))
         self._listed.pop(namespace, None)
 
     def forget(self, uid: str) -> None:

@@ -1,13 +1,19 @@
 """
-Decide which of the objects that a list or a failover queues can wait at low priority.
+Decide which reconciles can wait at low priority: those of a list or a failover, and those that their writes trigger.
 
-See rule 4.11 in docs/reference/guarantees.md.
+See rules 4.11 and 4.12 in docs/reference/guarantees.md.
 """
 
 from __future__ import annotations
 
+import collections
+
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import TrackedResource
+from opkit._runtime.cache.store import Change, ChangeType, Origin
+
+# The number of low-priority runs to remember. The watch events of a run's writes arrive within moments.
+_RECENT_RUNS = 2048
 
 
 def observed_generation(status: object) -> int | None:
@@ -56,3 +62,28 @@ class ListedObjects:
         found = self._without_status if self._balance > 0 else []
         self._balance, self._without_status = 0, []
         return found
+
+
+class LowPriorityRuns:
+    """Remember an operator's latest low-priority runs, so that the runs that their writes trigger are low too."""
+
+    def __init__(self) -> None:
+        self._origins: collections.OrderedDict[Origin, None] = collections.OrderedDict()
+
+    def note_start(self, origin: Origin, *, is_low: bool) -> None:
+        """Record the priority of the run whose writes will have this origin."""
+        self._origins.pop(origin, None)
+        if is_low:
+            self._origins[origin] = None
+            if len(self._origins) > _RECENT_RUNS:
+                self._origins.popitem(last=False)
+
+    def forget(self, origin: Origin) -> None:
+        """Give high priority to whatever later writes with this origin trigger."""
+        self._origins.pop(origin, None)
+
+    def caused(self, change: Change) -> bool:
+        """Return whether a low-priority run wrote a change. A deletion always has high priority."""
+        if change.origin not in self._origins or change.type is ChangeType.DELETED:
+            return False
+        return not change.body["metadata"].get("deletionTimestamp")

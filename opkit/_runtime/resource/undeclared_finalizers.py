@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
 from opkit._core.api.resource import Resource
-from opkit._runtime.controller.foreign_finalizers import edit_command
+from opkit._runtime.resource.foreign_finalizers import edit_command
 
 logger = logging.getLogger("opkit.finalizers")
 

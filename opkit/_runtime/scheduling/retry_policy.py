@@ -1,5 +1,5 @@
 """
-Compute the retry, requeue or resync that follows a finished reconcile.
+Compute the retry, requeue or resync that follows a finished reconcile, delete handler call or finalizer removal.
 
 The caller passes in the time and the random generator, so the policy is deterministic. See rules 6.2 and 6.3 in
 docs/reference/guarantees.md.
@@ -11,7 +11,7 @@ import dataclasses
 import logging
 import random
 
-from opkit._core.api.body import metadata
+from opkit._core.api.body import Raw, metadata
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.retry import Retry
@@ -26,6 +26,9 @@ _FREE_CONFLICTS = 2
 
 # The jitter of resyncs, as a fraction of the interval.
 _RESYNC_JITTER = 0.1
+
+# Retries of a failed delete handler, which is best effort.
+_DELETE_RETRIES = 2
 
 _TRIGGERS = {trigger: frozenset({trigger}) for trigger in Trigger}
 
@@ -51,6 +54,35 @@ class RetryPolicy:
         if (again := _after_conflict(request, report, now, rng)) is not None:
             return again
         return self._after_failure(request, report, now, rng)
+
+    def after_delete(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
+        """Return the request for the retry of a delete handler call, or `None`."""
+        if report.outcome is not Outcome.FAILURE:
+            return None
+        if request.attempt > _DELETE_RETRIES:
+            logger.warning("The delete handler failed and will not be retried: %s", report.why)
+            return None
+        again = self.after_failed_check(request, request.attempt, now, rng)
+        again.attempt += 1
+        return again
+
+    def after_failed_check(self, request: Request, failures: int, now: float, rng: random.Random) -> Request:
+        """Return a request again, with the backoff for this many failures, and without counting an attempt."""
+        return dataclasses.replace(request, due=now + self.retry.delay(failures, rng.random()), entry=None)
+
+    def after_selector_exit(
+        self, request: Request, report: Report | None, now: float, rng: random.Random
+    ) -> Request | None:
+        """Return the next request to remove an unselected object's finalizers. No `report` means an API error."""
+        delay = report.requeue_after if report is not None else None
+        has_failed = report is None or report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED)
+        if delay is None:
+            if not has_failed:
+                return None
+            delay = self.retry.delay(request.attempt, rng.random())
+        again = _request(request, now + delay, Trigger.FINALIZER)
+        again.attempt, again.body = request.attempt + 1 if has_failed else 1, request.body
+        return again
 
     def _after_success(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
         after = report.result.requeue_after if report.result is not None else None
@@ -95,6 +127,13 @@ class RetryPolicy:
         # Jitter spreads out objects that ran together, as all do at startup.
         share = 1 + _RESYNC_JITTER * (2 * rng.random() - 1)
         return Request(request.key, now + self.resync * share, RESYNC_ONLY, generation=request.generation, listed=True)
+
+
+def rerun(request: Request, raw: Raw, now: float) -> Request:
+    """Return a request to repeat a successful reconcile at once, for an object that its own write has changed."""
+    again = _request(request, now, Trigger.MODIFIED)
+    again.generation = metadata(raw).get("generation")
+    return again
 
 
 def is_throttled(report: Report) -> bool:
@@ -151,4 +190,4 @@ def _restore_retry(request: Request, retry_due: float) -> Request:
 
 
 def _request(request: Request, due: float, trigger: Trigger) -> Request:
-    return Request(request.key, due, _TRIGGERS[trigger], generation=request.generation, listed=request.listed)
+    return Request(request.key, due, _TRIGGERS[trigger], generation=request.generation, listed=request.low_priority)

@@ -7,96 +7,57 @@ watched. A finalizer that has succeeded in one version counts for all.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import Protocol
+import dataclasses
+from collections.abc import Container, Iterable, Mapping
+from typing import Any
 
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions
 from opkit._runtime.cache.progress import version_number
-from opkit._runtime.cache.store import Origin, Store
-from opkit._runtime.controller.error_condition import ErrorConditions
-from opkit._runtime.controller.finalizers import FinalizerResults, kopf_finalizer_of
-from opkit._runtime.controller.kopf_leftovers import KopfLeftovers
-from opkit._runtime.controller.undeclared_finalizers import UndeclaredFinalizers
-from opkit._runtime.handlers.runtime import Runtime
-from opkit._runtime.handlers.values import Memo
+from opkit._runtime.cache.store import Origin, Store, first_body
 from opkit._runtime.observers.decision_log import DecisionLog, OtherWrite
-from opkit._runtime.observers.observer import Observers, Write
+from opkit._runtime.observers.observer import Observer, Write
+from opkit._runtime.resource.finalizers import FinalizerResults
+from opkit._runtime.resource.kopf_leftovers import KopfLeftovers
+from opkit._runtime.resource.selection import ControllerSelector, Selection
+from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
 from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._workqueue.coordinator import Coordinator
 
 
-class KindController(Protocol):
-    """Expose the field manager and the cache of a controller, and which objects it reconciles."""
-
-    manager: str
-    store: Store
-
-    def is_selected(self, raw: Raw) -> bool: ...
-
-    def reconciles(self, raw: Raw) -> bool: ...
-
-
-class WatchedKindVersion(Protocol):
-    """Expose the controllers, caches and pending delete handler calls of one watched API version of a kind."""
-
-    @property
-    def resource(self) -> Resource: ...
-
-    @property
-    def stores(self) -> dict[WatchOptions, Store]: ...
-
-    @property
-    def controllers(self) -> Sequence[KindController]: ...
-
-    def has_pending_delete(self, uid: str) -> bool: ...
-
-
+@dataclasses.dataclass(eq=False, slots=True)
 class KindState:
-    """
-    Store the state that all API versions of one kind share: object locks, reconcile history, `memo`s and finalizer
-    results.
-    """
+    """Store the object locks, reconcile history, `memo`s and finalizer results of one kind, for all its versions."""
 
-    def __init__(self, runtime: Runtime) -> None:
-        settings = runtime.settings
-        self.decision_log = DecisionLog(runtime.clock.now)
-        self.observer = Observers(self.decision_log, runtime.observer)
-        """
-        The observer that forwards this kind's events to the history for `opkit explain`, and to the operator's
-        observers.
-        """
-        self.coordinator = Coordinator(
-            clock=runtime.clock,
-            limit=settings.parallel.limit,
-            conflict=settings.parallel.conflict,
-            requeue_delay=settings.parallel.requeue_delay,
-            leader_state=runtime.lead,
-            on_bug=runtime.observer.on_bug,
-        )
-        self.memos: dict[str, Memo] = {}
-        self.cleanups = FinalizerResults()
-        self.undeclared_finalizers = UndeclaredFinalizers(kopf_finalizer_of(settings))
-        self.kopf_leftovers = KopfLeftovers(runtime, self.undeclared_finalizers.declared)
-        self.error_conditions = ErrorConditions()
-        self.unsent = UnsentPatches(runtime.writer)
-        self.primary_stores: set[Store] = set()
-        """The caches from which the kind's controllers take their objects."""
-        self._members: list[WatchedKindVersion] = []
-
-    def join(self, member: WatchedKindVersion) -> None:
-        """Register a watched API version of this kind."""
-        self._members.append(member)
+    key: tuple[str, str]
+    """The API group and the plural."""
+    coordinator: Coordinator
+    decision_log: DecisionLog
+    observer: Observer
+    """The observer that forwards this kind's events to `decision_log`, and to the operator's observers."""
+    unsent: UnsentPatches
+    undeclared_finalizers: UndeclaredFinalizers
+    kopf_leftovers: KopfLeftovers
+    cleanups: FinalizerResults = dataclasses.field(default_factory=FinalizerResults)
+    memos: dict[str, Any] = dataclasses.field(default_factory=dict)
+    stores: list[Mapping[WatchOptions, Store]] = dataclasses.field(default_factory=list)
+    """The caches of each watched API version."""
+    primary_stores: set[Store] = dataclasses.field(default_factory=set)
+    """The caches from which the kind's controllers take their objects."""
+    selections: list[Selection] = dataclasses.field(default_factory=list)
+    """The selection of each watched API version."""
+    pending_deletes: list[Container[str]] = dataclasses.field(default_factory=list)
+    """For each delete handler, the UIDs of the objects for which a call is pending."""
 
     def close(self) -> None:
         """Stop starting reconciles and background checks, because the operator is shutting down."""
         self.coordinator.close()
         self.kopf_leftovers.close()
 
-    def controllers(self) -> Iterable[KindController]:
-        """Return the controllers of all API versions."""
-        return (controller for member in self._members for controller in member.controllers)
+    def selectors(self) -> Iterable[ControllerSelector]:
+        """Return the selectors of the controllers of all API versions."""
+        return (selector for selection in self.selections for selector in selection.selectors)
 
     def note_seen(self, raw: Raw) -> None:
         """Record a state that a handler has got, so that no later run gets an older one with that name."""
@@ -114,10 +75,11 @@ class KindState:
         if not undeclared.is_tracked(uid) and not undeclared.of(raw, resource):
             return
         # An object that has left one controller's selector may still match another's, in any API version.
-        for controller in self.controllers():
-            if (cached := controller.store.get(uid)) is not None and controller.is_selected(cached):
-                undeclared.note(cached, resource)
-                return
+        for selection in self.selections:
+            for selector in selection.selectors:
+                if (cached := selector.store.get(uid)) is not None and selection.is_selected(cached):
+                    undeclared.note(cached, resource)
+                    return
         undeclared.forget(uid)
 
     def note_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
@@ -147,8 +109,8 @@ class KindState:
 
     def _names(self, write: Write, uid: str) -> bool:
         """Return whether a write is addressed to the cached object with this UID."""
-        raw = next((raw for store in self._stores() if (raw := store.get(uid)) is not None), None)
-        if raw is None or not any(write.resource.kind_key == one.resource.kind_key for one in self._members):
+        raw = first_body(self._stores(), uid)
+        if raw is None or write.resource.kind_key != self.key:
             return False
         return (write.name, write.namespace) == (metadata(raw).get("name"), metadata(raw).get("namespace"))
 
@@ -174,11 +136,11 @@ class KindState:
         """
         if any(uid in store for store in self._stores()):
             return
-        if not any(member.has_pending_delete(uid) for member in self._members):
+        if not any(uid in pending for pending in self.pending_deletes):
             self.memos.pop(uid, None)
 
     def _stores(self) -> Iterable[Store]:
-        return (store for member in self._members for store in member.stores.values())
+        return (store for stores in self.stores for store in stores.values())
 
 
 def _controller_name(origin: Origin) -> str:

@@ -3,25 +3,27 @@
 from __future__ import annotations
 
 import dataclasses
+import logging
 from collections.abc import Callable, Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.resource import ResourceSelector, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import ConflictStrategy, ReconcileStrategy, Settings
 from opkit._registry.plan.parts import Filters, Handler, Reference, Secondary
-from opkit._runtime.cache.predicates import PredicateChain
+from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
 from opkit._runtime.cache.store import Store
-from opkit._runtime.controller.controller import Controller
-from opkit._runtime.controller.retry_policy import logger
-from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.run import ObjectSource
 from opkit._runtime.handlers.runtime import Runtime
-from opkit._runtime.sources.reader import SecondaryReader
+from opkit._runtime.manager.modes import Mode
+from opkit._runtime.manager.served_resource import Controller, ServedResource
+from opkit._runtime.manager.wiring import secondary_informer
 from opkit._runtime.sources.references import Referenced, ReferenceIndex
 from opkit._runtime.sources.secondary import Dependents, Name, named, owners
 from opkit._runtime.writer.no_op_applies import OwnedCache
+
+logger = logging.getLogger("opkit.objects")
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -35,11 +37,11 @@ class Link:
     relation: Secondary | Reference | None = None
     """The user's function that relates secondary and primary objects, or `None` to follow owner references."""
 
-    def connect(self, runtime: Runtime) -> None:
+    def connect(self, runtime: Runtime, mode: Mode) -> None:
         """Make changes of the secondary resource trigger reconciles of the controller."""
-        watch, secondaries = self.secondary.watch(self.options), self.controller.secondaries
+        watch, secondaries = secondary_informer(self.secondary, self.options), self.controller.secondaries
         dependents = self._dependents(watch.store, runtime)
-        reader = SecondaryReader(dependents, watch, runtime, secondaries.wake)
+        reader = mode.secondary_reader(dependents, watch, runtime, secondaries.wake)
         secondaries.attach(reader)
         if self._can_skip_applies(runtime.settings):
             cache = OwnedCache(watch.store, watch.progress, dependents.related, runtime.cluster)
@@ -55,44 +57,42 @@ class Link:
         return is_complete and is_wanted and settings.parallel.conflict is not ConflictStrategy.DISCARD
 
     def _dependents(self, store: Store, runtime: Runtime) -> Dependents:
-        relation, primary, secondary = self.relation, self.primary, self.secondary
+        relation, primary, secondary = self.relation, self.primary.served_as, self.secondary.served_as
+        scheduler = self.controller.scheduler
         common: dict[str, Any] = {
-            "resource": secondary.served_as,
+            "resource": secondary,
             "store": store,
-            "controller": self.controller,
+            "scheduler": scheduler,
+            "on_refusal": self.primary.kind.observer.on_refusal,
             # The metadata alone does not show whether anything else has changed too.
             "kopf_state": None if self.options.metadata_only else runtime.kopf_state(),
             "predicates": PredicateChain(
-                controller=self.controller.full_name,
+                FilterEvaluator(scheduler.full_name, runtime.clock.now, self.controller.stats.filter_errors),
                 filters=relation.filters if isinstance(relation, Secondary) else Filters(),
                 # A child's status matters most, and does not change its generation.
                 strategy=ReconcileStrategy.BY_RESOURCE_VERSION,
                 default_filters=False,
-                now=runtime.clock.now,
-                errors=self.controller.stats.filter_errors,
             ),
         }
         if relation is None:
-            return Dependents(
-                relate=lambda raw: owners(primary.resource)(raw), owner=primary.resource.kind_name, **common
-            )
+            return Dependents(relate=lambda raw: owners(primary.now)(raw), owner=primary.now.kind_name, **common)
         if isinstance(relation, Secondary):
             return Dependents(relate=_names_from(relation.mapper, secondary, primary, runtime), **common)
         names_in = _names_from(relation.function, primary, secondary, runtime)
         index = ReferenceIndex(relation.function.name, names_in, self.controller.store)
-        primary.watch_of(self.controller).add_index(index.update)
+        self.primary.caches.informers[self.controller.watch].add_index(index.update)
         return Referenced(index, **common)
 
 
 def _names_from(
-    handler: Handler, given: ServedResource, returned: ServedResource, runtime: Runtime
+    handler: Handler, given: TrackedResource, returned: TrackedResource, runtime: Runtime
 ) -> Callable[[Raw], Iterator[Name]]:
     """Wrap a user's function that takes an object of the resource `given`, and names objects of `returned`."""
 
     def names(raw: Raw) -> Iterator[Name]:
-        source = ObjectSource(raw, given.resource, logger=logger, memo=runtime.memo, settings=runtime.settings)
+        source = ObjectSource(raw, given.now, logger=logger, memo=runtime.memo, settings=runtime.settings)
         result = runtime.invoker.call_now(handler, source)
-        yield from named(result, metadata(raw).get("namespace"), namespaced=returned.resource.namespaced)
+        yield from named(result, metadata(raw).get("namespace"), namespaced=returned.now.namespaced)
 
     return names
 

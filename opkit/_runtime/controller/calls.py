@@ -1,0 +1,233 @@
+"""Call one controller's reconcile, finalizer and delete handlers, and describe each outcome in a report."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator
+from typing import Any
+
+from opkit._core.api.body import Raw, metadata
+from opkit._core.api.conditions import are_changed, were_read
+from opkit._core.api.resource import TrackedResource
+from opkit._core.config.settings import Settings
+from opkit._core.counters import ControllerCounters
+from opkit._core.reconcile.report import Call, Outcome, Report, Subject
+from opkit._core.reconcile.results import Result, success
+from opkit._core.reconcile.triggers import DeleteReason
+from opkit._core.timing.clock import Clock
+from opkit._leaderelection.leader_state import LeaderState
+from opkit._registry.declarations.declarations import FromSettings
+from opkit._registry.plan.parts import ControllerPlan, Handler
+from opkit._runtime.controller.results import Results
+from opkit._runtime.handlers.failures import describe_failure
+from opkit._runtime.handlers.invoker import Invoker
+from opkit._runtime.handlers.run import Run, typed_values
+from opkit._runtime.handlers.secondaries import Secondaries
+from opkit._runtime.handlers.tools import HandlerTools
+from opkit._runtime.observers.observer import Observer
+from opkit._workqueue.coordinator import Coordinator
+from opkit._workqueue.requests import Request
+from opkit.errors import InvalidObject, describe
+
+
+class HandlerCalls:
+    """Call the handlers of one controller. Their errors are returned in the report, not raised."""
+
+    def __init__(
+        self,
+        plan: ControllerPlan,
+        *,
+        resource: TrackedResource,
+        settings: Settings,
+        tools: HandlerTools,
+        secondaries: Secondaries,
+        invoker: Invoker,
+        results: Results,
+        coordinator: Coordinator,
+        leader_state: LeaderState,
+        run_numbers: Iterator[int],
+        observer: Observer,
+        stats: ControllerCounters,
+        clock: Clock,
+    ) -> None:
+        self._plan = plan
+        self._resource = resource
+        self._settings = settings
+        self._tools = tools
+        self._secondaries = secondaries
+        self._invoker = invoker
+        self._results = results
+        self._coordinator = coordinator
+        self._leader_state = leader_state
+        self._run_numbers = run_numbers
+        self._stats = stats
+        self._clock = clock
+        self._timeout = settings.reconcile.timeout if isinstance(plan.timeout, FromSettings) else plan.timeout
+        self._on_call = observer.on_call if observer.wants("on_call") else None
+
+    async def reconcile(self, raw: Raw, request: Request) -> Report:
+        """Call the reconcile handler, or `on_invalid` if the object fails validation against its typed parameters."""
+        handler = self._plan.reconcile
+        call = self._call_typed if handler.typed else self._call
+        if not self._secondaries.is_used:
+            return await call(handler, self._make_run(raw, request), request.key)
+        async with self._secondaries.prepared(raw, handler, self._plan.on_invalid):
+            return await call(handler, self._make_run(raw, request), request.key)
+
+    async def finalize(self, handler: Handler, raw: Raw, request: Request) -> Report:
+        """Call the handler of a finalizer. If it calls `requeue()`, the report asks for another call."""
+        async with self._secondaries.prepared(raw, handler):
+            run = self._make_run(raw, request)
+            report = await self._call(handler, run, request.key)
+        if report.outcome is Outcome.SUCCESS and report.requeue_after is None and run.requeue_after is not None:
+            report.result = success(run.requeue_after)
+        return report
+
+    async def delete(self, request: Request, reason: DeleteReason) -> Report:
+        """Call the delete handler."""
+        assert self._plan.delete is not None and request.body is not None
+        async with self._secondaries.prepared(request.body, self._plan.delete):
+            return await self._call(self._plan.delete, self._make_run(request.body, request, reason), request.key)
+
+    def _make_run(self, raw: Raw, request: Request, reason: DeleteReason | None = None) -> Run:
+        """Create the `Run`, which holds one call's arguments. Raises `CancelledError` if leadership was lost."""
+        if self._leader_state.is_elected and not self._leader_state.is_held:
+            raise asyncio.CancelledError  # the process was suspended while this request awaited a response
+        # The `resource` argument must have the same API version as the body.
+        resource, before = self._resource.now, self._resource.before
+        if before is not None and raw.get("apiVersion") == before.api_version:
+            resource = before  # during a version change, the store may still hold the old version
+        return Run(
+            raw=raw,
+            resource=resource,
+            controller=self._plan.name,
+            settings=self._settings,
+            number=next(self._run_numbers),
+            attempt=request.attempt,
+            trigger=request.triggers,
+            tools=self._tools,
+            reason=reason,
+        )
+
+    async def _call_typed(self, handler: Handler, run: Run, uid: str) -> Report:
+        try:
+            run.typed = typed_values(handler, run)
+        except InvalidObject as error:
+            if self._plan.on_invalid is not None:
+                run.errors = error.errors
+                report = await self._call(self._plan.on_invalid, run, uid)
+                report.validation_error = str(error)
+                return report
+            report = _failed(error, str(error))
+            report.is_invalid, report.handler, report.subject = True, handler.name, _subject(run)
+            return report
+        return await self._call(handler, run, uid)
+
+    async def _call(self, handler: Handler, run: Run, uid: str) -> Report:
+        timeout, started, subject = self._timeout, self._clock.now(), _subject(run)
+        call: Call | None = None
+        if self._on_call is not None:
+            call = _call_of(handler, run, uid, started)
+            self._on_call(call)
+        try:
+            try:
+                returned = await self._invoker.call(handler, run, timeout)
+            finally:
+                # Deliver a pending cancellation here, not in the code that follows.
+                if (task := asyncio.current_task()) is not None and task.cancelling():
+                    await asyncio.sleep(0)
+                elif "patch" in run.__dict__:  # an invalid model must not replace a cancellation
+                    run.patch._follow_models()
+            report = Report(Outcome.SUCCESS) if returned is None else _report_of(returned, handler)
+        except asyncio.CancelledError as error:
+            if self._coordinator.is_cancelling(uid):
+                calls = self._stats.calls[handler.name, Outcome.CANCELLED]
+                calls[0] += 1
+                calls[1] += self._clock.now() - started
+                if call is not None:
+                    call.outcome, call.duration = Outcome.CANCELLED, self._clock.now() - started
+                with contextlib.suppress(Exception):  # an invalid model must not replace the cancellation
+                    run.patch._follow_models()
+                raise
+            _withdraw_cancellation()
+            report = _failed(error, "the handler was cancelled, but not by opkit")
+        except TimeoutError as error:
+            expired = timeout is not None and self._clock.now() - started >= timeout
+            # asyncio's TimeoutError has no message. One with a message came from the handler.
+            ours = expired and not str(error)
+            report = _failed(error, f"took longer than {timeout} s" if ours else describe(error))
+            report.timed_out = expired
+        except BaseException as error:
+            # No exception may stop the operator. Even SystemExit only fails this reconcile.
+            report = _failed(error, describe_failure(error))
+        finally:
+            if run.reason is None:  # a delete handler's object is gone, or no longer ours
+                self._results.keep(run, subject)
+        report.handler, report.duration = handler.name, self._clock.now() - started
+        made = run.__dict__  # holds only the arguments that the handler used
+        report.subject = subject
+        calls = self._stats.calls[handler.name, report.outcome]
+        calls[0] += 1
+        calls[1] += report.duration
+        report.patch = made.get("patch") or None
+        if "conditions" in made and are_changed(run.conditions):
+            report.conditions = run.conditions
+        if self._plan.error_condition is not None:
+            report.saw_conditions = _saw_conditions(handler, run)
+        if call is not None:
+            call.duration = report.duration
+            call.outcome, call.result, call.error = report.outcome, report.result, report.error
+            report.call = call
+        return report
+
+
+def _saw_conditions(handler: Handler, run: Run) -> bool:
+    """Return whether a handler may have left a condition alone because of its stored value."""
+    made = run.__dict__
+    if "conditions" in made and were_read(run.conditions):
+        return True
+    if "patch" not in made:
+        return False
+    if "status" in made or "status" in run.patch._models or any(one.part == "status" for one in handler.typed):
+        return True
+    return isinstance(status := run.patch.get("status"), dict) and "conditions" in status
+
+
+def _subject(run: Run) -> Subject:
+    return Subject(run.raw, run.resource, run.controller, run.number, run.attempt)
+
+
+def _call_of(handler: Handler, run: Run, uid: str, started: float) -> Call:
+    return Call(
+        handler=handler.name,
+        name=metadata(run.raw).get("name"),
+        namespace=run.namespace,
+        uid=uid,
+        attempt=run.attempt,
+        trigger=run.trigger,
+        at=started,
+        controller=run.controller,
+    )
+
+
+def _report_of(returned: Any, handler: Handler) -> Report:
+    if not isinstance(returned, Result):
+        error = TypeError(
+            f"{handler.name} returned {type(returned).__name__}; return None, opkit.success(...) or opkit.failure(...)"
+        )
+        return _failed(error, str(error))
+    if returned.ok:
+        return Report(Outcome.SUCCESS, result=returned)
+    return Report(Outcome.FAILURE, why=returned.message, result=returned, error=returned.error)
+
+
+def _failed(error: BaseException, why: str) -> Report:
+    return Report(Outcome.FAILURE, why=why, error=error)
+
+
+def _withdraw_cancellation() -> None:
+    """Undo a handler's cancellation of its own task, so that the surrounding code can finish."""
+    task = asyncio.current_task()
+    while task is not None and task.cancelling():
+        task.uncancel()

@@ -1,0 +1,95 @@
+"""
+Allow an object's deletion: call the handler of each of this operator's finalizers, and then remove that finalizer.
+
+A finalizer stays if its handler fails or requests a requeue, or if another installation of the operator attached it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from opkit._core.api.body import Raw
+from opkit._core.reconcile.report import Outcome, Report, failed_request, skipped
+from opkit._registry.plan.parts import Finalizer
+from opkit._runtime.controller.calls import HandlerCalls
+from opkit._runtime.controller.results import Results
+from opkit._runtime.resource.finalizers import Finalizers
+from opkit._runtime.resource.selection import ControllerSelector, Selection
+from opkit._runtime.writer.unsent import UnsentPatches
+from opkit._workqueue.requests import Request
+from opkit.errors import ApiError
+
+
+class FinalizerCalls:
+    """Run the finalizers of a resource on behalf of one of its controllers."""
+
+    def __init__(
+        self,
+        finalizers: Finalizers,
+        *,
+        selector: ControllerSelector,
+        selection: Selection,
+        calls: HandlerCalls,
+        results: Results,
+        unsent: UnsentPatches,
+        auto_detach: bool,
+        has_error_condition: bool,
+    ) -> None:
+        self._finalizers = finalizers
+        self._selector = selector
+        self._selection = selection
+        self._calls = calls
+        self._results = results
+        self._unsent = unsent
+        self._auto_detach = auto_detach
+        self._has_error_condition = has_error_condition
+
+    async def finalize_if_ours(self, raw: Raw, request: Request) -> Report:
+        """Finalize a terminating object, unless it is unselected and its finalizers are another installation's."""
+        view, store = self._selector.view, self._selector.store
+        try:
+            if not view.selects(raw) and not await self._selection.may_finalize(raw, store):
+                return skipped("its finalizers were not added by this deployment of the operator")
+        except ApiError as error:
+            return failed_request("reading the object", error, finalizing=True)
+        return await self.finalize(raw, request, is_settled=True)
+
+    async def finalize(
+        self, raw: Raw, request: Request, only: Collection[str] | None = None, *, is_settled: bool = False
+    ) -> Report:
+        """
+        Call the handlers of this operator's finalizers (or those in `only`) in order, and remove each finalizer on
+        success.
+
+        `is_settled` says that the caller passes the report to `Results.settle`, which sends a failed handler's patch
+        together with the error condition.
+        """
+        report = skipped("being deleted, and has none of our finalizers")
+        pending = self._finalizers.pending(raw)
+        for finalizer in pending:
+            if only is not None and finalizer.name not in only:
+                continue
+            report = await self._finalize_one(finalizer, self._unsent.applied_to(raw), request, is_settled)
+            report.finalizing = True
+            if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED) or report.requeue_after is not None:
+                return report
+            if not self._auto_detach:
+                continue
+            try:
+                left = await self._finalizers.detach(raw, finalizer.name, self._selector.field_manager)
+            except ApiError as error:
+                return failed_request(f"removing the finalizer {finalizer.name}", error, finalizing=True)
+            if left is None:
+                break
+            raw = left  # the next finalizer sees spec changes made during the deletion
+            # This handler's patch triggers no other run, but may have made another finalizer's `when=` true.
+            pending += [one for one in self._finalizers.inherited(raw) if one not in pending]
+        return report
+
+    async def _finalize_one(self, finalizer: Finalizer, raw: Raw, request: Request, is_settled: bool) -> Report:
+        if self._finalizers.has_succeeded(raw, finalizer.name):
+            return skipped(f"{finalizer.name} has succeeded already")
+        report = await self._calls.finalize(finalizer.handler, raw, request)
+        if not (is_settled and self._has_error_condition and report.outcome is Outcome.FAILURE):
+            await self._results.send_now(report)
+        return report

@@ -1,0 +1,91 @@
+"""Process one request from a controller's queue: reconcile the object, settle the result, and return what follows."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+
+from opkit._core.reconcile.report import Outcome
+from opkit._leaderelection.leader_state import LeaderState
+from opkit._runtime.controller.current_state import LAST_PATCH, CurrentState
+from opkit._runtime.controller.reconciler import Reconciler, undecodable
+from opkit._runtime.controller.reporter import Reporter
+from opkit._runtime.controller.results import Results
+from opkit._runtime.resource.selection import ControllerSelector, Selection
+from opkit._runtime.scheduling.scheduler import Scheduler
+from opkit._runtime.sources.polling import Poller
+from opkit._workqueue.requests import RESYNC_ONLY, Request
+
+
+class Runner:
+    """Run the reconciles that the coordinator starts for one controller."""
+
+    def __init__(
+        self,
+        *,
+        selector: ControllerSelector,
+        selection: Selection,
+        scheduler: Scheduler,
+        reconciler: Reconciler,
+        current: CurrentState,
+        results: Results,
+        pollers: Sequence[Poller],
+        reporter: Reporter,
+        leader_state: LeaderState,
+        flush_client_writes: Callable[[], None],
+        now: Callable[[], float],
+    ) -> None:
+        self._selector = selector
+        self._selection = selection
+        self._scheduler = scheduler
+        self._reconciler = reconciler
+        self._current = current
+        self._results = results
+        self._pollers = pollers
+        self._reporter = reporter
+        self._leader_state = leader_state
+        self._flush_client_writes = flush_client_writes
+        self._now = now
+
+    async def serve(self, request: Request) -> Request | None:
+        """Reconcile an object. Before another process may take it over, try to deliver its unsent patches."""
+        try:
+            again = await self._run(request)
+        except asyncio.CancelledError:
+            await self._current.flush(request.key, LAST_PATCH)
+            raise
+        if request.key in self._current.unsent:
+            await self._current.flush_if_leaving(request.key)
+        return again
+
+    async def _run(self, request: Request) -> Request | None:
+        uid, store, leader = request.key, self._selector.store, self._leader_state
+        if request.triggers == RESYNC_ONLY:
+            request.attempt, request.conflicts = 1, 0  # a resync restarts the attempts
+        if self._selection.is_sharded and (raw := store.get(uid)) is not None and not self._selection.is_ours(raw):
+            return None
+        self._scheduler.note_start(request)
+        epoch = leader.epoch
+        try:
+            report = await self._reconciler.reconcile(request)
+        except RecursionError:
+            report = undecodable("it is nested too deeply")
+        if leader.is_elected and not leader.is_held_since(epoch):
+            raise asyncio.CancelledError  # the failure would only reflect the lost leadership
+        self._flush_client_writes()  # so that the history lists them before this reconcile's result
+        again = await self._results.settle(request, report)
+        now = self._now()
+        self._reporter.on_run(request, report, again, now)
+        if (body := store.get(uid)) is None:
+            self._results.forget(uid)
+            return None  # the object was deleted meanwhile, which is handled as a separate change
+        if uid in self._results.failing and self._selector.paused_by(body):
+            self._results.clear_failure(uid)
+        if report.refused_by:
+            self._reporter.on_paused(request, report.refused_by, body)
+        if report.outcome is not Outcome.SKIPPED:
+            for poller in self._pollers:
+                poller.note_run(uid)
+        if again is not None:
+            self._reporter.on_next(again, now)
+        return again

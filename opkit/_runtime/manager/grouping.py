@@ -1,0 +1,30 @@
+"""
+Group the user's handlers by the resource that their decorators name.
+
+Handlers that name a resource the same way, without a version or with the same one, share their watches and caches (one
+`ServedResource`).
+"""
+
+from __future__ import annotations
+
+from opkit._core.api.resource import Resource, ResourceSelector
+
+ResourceKey = tuple[str, str, str | None]
+"""The key of a watched resource: its API group, its plural, and the version that the decorator named, if any."""
+
+
+def resource_key_of(selector: ResourceSelector, resource: Resource) -> ResourceKey:
+    """
+    Return the key that groups the handlers of one resource: API group, plural, and the version that the decorator
+    named.
+
+    The core group has only one version, so its version is ignored.
+    """
+    return (*resource.kind_key, selector.version if resource.group else None)
+
+
+def refers_to(selector: ResourceSelector, resource_key: ResourceKey, resource: Resource) -> bool:
+    """
+    Return whether a decorator's resource selector refers to `resource`, with the group, plural and version given.
+    """
+    return resource_key_of(selector, resource) == resource_key and selector.matches_kind(resource)

@@ -1,0 +1,405 @@
+"""
+Create the components of a watched resource and of its controllers, and connect them.
+
+    informer -> event handler -> scheduler -> queue -> coordinator -> runner -> reconciler -> calls -> results -> writer
+
+Each component gets only those that it uses. Only this module knows them all, and it has no part in a reconcile.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Sequence
+
+from opkit._core.api.resource import Resource, TrackedResource
+from opkit._core.api.selector import FieldSelector, LabelSelector
+from opkit._core.api.watch import EVERYTHING, WatchOptions
+from opkit._core.config.settings import OnLeave, WatchStrategy
+from opkit._core.counters import ControllerCounters
+from opkit._registry.declarations.declarations import FromSettings
+from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
+from opkit._runtime.cache.informer import Informer
+from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
+from opkit._runtime.cache.view import View
+from opkit._runtime.controller.calls import HandlerCalls
+from opkit._runtime.controller.delete_queue import DeleteQueue
+from opkit._runtime.controller.error_condition import ErrorCondition, ErrorConditions
+from opkit._runtime.controller.event_handler import EventHandler
+from opkit._runtime.controller.failure_events import FailureEvents
+from opkit._runtime.controller.finalizer_calls import FinalizerCalls
+from opkit._runtime.controller.reconciler import Reconciler
+from opkit._runtime.controller.reporter import Reporter
+from opkit._runtime.controller.results import Results
+from opkit._runtime.controller.runner import Runner
+from opkit._runtime.controller.selector_exit import SelectorExit
+from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.handlers.secondaries import Secondaries
+from opkit._runtime.handlers.tools import HandlerTools
+from opkit._runtime.manager.modes import Mode
+from opkit._runtime.manager.served_resource import Controller, ServedResource
+from opkit._runtime.observers.decision_log import DecisionLog
+from opkit._runtime.observers.observer import Observers
+from opkit._runtime.resource.caches import Caches
+from opkit._runtime.resource.finalizers import Finalizers, kopf_finalizer_of
+from opkit._runtime.resource.kind import KindState
+from opkit._runtime.resource.kopf_leftovers import KopfLeftovers, WatchedVersion
+from opkit._runtime.resource.selection import ControllerSelector, KeptObjects, Selection
+from opkit._runtime.resource.tracking import ObjectTracker
+from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
+from opkit._runtime.scheduling.priority import LowPriorityRuns
+from opkit._runtime.scheduling.retry_policy import RetryPolicy
+from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
+from opkit._runtime.writer.unsent import UnsentPatches
+from opkit._workqueue.coordinator import ControllerQueue, Coordinator, Serve
+
+
+def secondary_informer(served: ServedResource, options: WatchOptions) -> Informer:
+    """Return the informer through which a resource is watched as a secondary resource, and create it if needed."""
+    informer = served.caches.informer(options)
+    if not informer.trackers:
+        informer.trackers.append(functools.partial(served.tracker.on_change, False, options == EVERYTHING))
+    return informer
+
+
+class Wiring:
+    """Build a `ServedResource` for each resource that API discovery finds."""
+
+    def __init__(self, runtime: Runtime, mode: Mode) -> None:
+        self._runtime = runtime
+        self._mode = mode
+        self._kinds: dict[tuple[str, str], KindState] = {}
+        self._error_conditions: dict[KindState, ErrorConditions] = {}
+        self._low_runs = LowPriorityRuns()
+
+    def resource(self, resource: Resource, plans: Sequence[ResourcePlan]) -> ServedResource:
+        """Create the caches and the controllers of a resource. Raises `StartupError`."""
+        runtime, settings = self._runtime, self._runtime.settings
+        declared = [finalizer for plan in plans for finalizer in plan.finalizers]
+        names = [finalizer.name for finalizer in declared]
+        if runtime.kopf is not None:
+            runtime.kopf.check_finalizers(resource, names)
+        tracked, kind = TrackedResource(resource), self._kind(resource)
+        caches = Caches(kind, runtime.clock.now, keep_managed_fields=settings.watch.keep_managed_fields)
+        kept_names = names if settings.finalizers.on_leave is OnLeave.KEEP else []
+        kept = KeptObjects(kept_names)
+        planned = [controller for plan in plans for controller in plan.controllers]
+        # A shared watch serves several selectors, and an object that keeps its finalizers must stay in the cache.
+        watches_all = bool(kept_names) or (settings.watch.strategy is WatchStrategy.SHARED and len(planned) > 1)
+        informers = [caches.informer(_watch_options(plan, watches_all=watches_all)) for plan in planned]
+        selectors = [self._selector(*pair, resource, kept) for pair in zip(planned, informers, strict=True)]
+        selection = Selection(
+            tracked,
+            selectors,
+            declared=declared,
+            auto_attach=settings.finalizers.auto_attach,
+            kept=kept,
+            shards=runtime.lead.shares,
+            writer=runtime.writer,
+        )
+        finalizers = Finalizers(
+            tracked,
+            declared,
+            runtime.writer,
+            kind.cleanups,
+            kopf_finalizer=kopf_finalizer_of(settings),
+            applies=selection.would_attach,
+        )
+        tracker = ObjectTracker(WatchedVersion(tracked, caches.stores, selection, finalizers), kind)
+        served = ServedResource(tracked, plans, kind, caches, selection, finalizers, tracker)
+
+        kind.stores.append(caches.stores)
+        kind.selections.append(selection)
+        kind.primary_stores.update(informer.store for informer in informers)
+        kind.undeclared_finalizers.declared.update(names)
+        if planned and kind.note_write not in runtime.writer.listeners:
+            runtime.writer.listeners.append(kind.note_write)
+            runtime.writer.skip_listeners.append(kind.note_skipped_apply)
+
+        siblings: list[Secondaries] = []
+        for plan, informer, selector in zip(planned, informers, selectors, strict=True):
+            controller = self._controller(plan, informer.options, selector, served, siblings)
+            served.controllers.append(controller)
+            informer.event_handlers.append(controller.event_handler)
+        # An object can only become unselected if every controller has a selector.
+        if declared and planned and all(plan.label_selector or plan.field_selector for plan in planned):
+            served.selector_exit = self._selector_exit(served)
+        for informer in dict.fromkeys(informers):
+            if served.selector_exit is not None:
+                unseen = any(one.view.may_leave_unseen for one in selectors if one.store is informer.store)
+                informer.trackers.append(functools.partial(served.selector_exit.on_change, unseen))
+            informer.trackers.append(functools.partial(tracker.on_change, True, informer.options == EVERYTHING))
+        return served
+
+    def _kind(self, resource: Resource) -> KindState:
+        """Return the state that all API versions of a kind share, and create it for the first one."""
+        if resource.kind_key in self._kinds:
+            return self._kinds[resource.kind_key]
+        runtime, parallel, kopf = self._runtime, self._runtime.settings.parallel, self._runtime.kopf
+        decision_log, kopf_finalizer = DecisionLog(runtime.clock.now), kopf_finalizer_of(runtime.settings)
+        undeclared = UndeclaredFinalizers(kopf_finalizer)
+        kind = self._kinds[resource.kind_key] = KindState(
+            key=resource.kind_key,
+            coordinator=Coordinator(
+                clock=runtime.clock,
+                limit=parallel.limit,
+                conflict=parallel.conflict,
+                requeue_delay=parallel.requeue_delay,
+                leader_state=runtime.lead,
+                on_bug=runtime.observer.on_bug,
+            ),
+            decision_log=decision_log,
+            observer=Observers(decision_log, runtime.observer),
+            unsent=UnsentPatches(runtime.writer),
+            undeclared_finalizers=undeclared,
+            kopf_leftovers=KopfLeftovers(
+                undeclared.declared,
+                kopf_finalizer=kopf_finalizer,
+                is_hosted=lambda resource: kopf is not None and kopf.serves(resource),
+                writer=runtime.writer,
+                clock=runtime.clock,
+                leader_state=runtime.lead,
+            ),
+        )
+        self._error_conditions[kind] = ErrorConditions()
+        return kind
+
+    def _stats(self, plan: ControllerPlan) -> ControllerCounters:
+        return self._runtime.counters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
+
+    def _selector(
+        self, plan: ControllerPlan, informer: Informer, resource: Resource, kept: KeptObjects
+    ) -> ControllerSelector:
+        operator = self._runtime.settings.name
+        # Include the resource: controllers of different resources may share a name, but are different write origins.
+        full_name = f"{plan.name}@{resource}"
+        return ControllerSelector(
+            store=informer.store,
+            view=View(
+                LabelSelector.parse(plan.label_selector) if plan.label_selector else None,
+                by_server=informer.options != EVERYTHING,
+                fields=plan.field_selector is not None,
+                needs_finalizing=kept.needs_finalizing,
+            ),
+            fields=FieldSelector.parse(plan.field_selector) if plan.field_selector else None,
+            filters=FilterEvaluator(full_name, self._runtime.clock.now, self._stats(plan).filter_errors, plan.when),
+            field_manager=field_manager(operator, plan.name),
+            finalizer_manager=finalizer_manager(operator, plan.name, plan.label_selector, plan.field_selector),
+        )
+
+    def _controller(
+        self,
+        plan: ControllerPlan,
+        watch: WatchOptions,
+        selector: ControllerSelector,
+        served: ServedResource,
+        siblings: list[Secondaries],
+    ) -> Controller:
+        """Create the components of one controller, each after those that it uses."""
+        runtime, mode, settings, now = self._runtime, self._mode, self._runtime.settings, self._runtime.clock.now
+        resource, kind, selection, finalizers = served.served_as, served.kind, served.selection, served.finalizers
+        stats, full_name = self._stats(plan), selector.filters.controller
+
+        # A handler can queue more work, so the queue exists before the runner that serves it.
+        queue = mode.make_queue(resource.now.kind_name, plan.name)
+        controller_queue = ControllerQueue(plan.name, queue, lambda request: serve(request), stats=stats)
+        kind.coordinator.join(controller_queue)
+        reporter = Reporter(plan.name, resource, stats, kind.observer, kind.decision_log, now)
+        predicates = PredicateChain(
+            selector.filters,
+            filters=plan.filters,
+            strategy=plan.strategy or settings.reconcile.strategy,
+            default_filters=plan.default_filters,
+            finalizers=finalizers.declared,
+            inherited=finalizers.inherited,
+            kopf_state=runtime.kopf_state(),
+        )
+        scheduler = mode.scheduler(
+            controller_queue,
+            kind.coordinator,
+            full_name=full_name,
+            resource=resource,
+            selector=selector,
+            selection=selection,
+            predicates=predicates,
+            low_runs=self._low_runs,
+            observer=kind.observer,
+            decision_log=kind.decision_log,
+            now=now,
+        )
+        errors = ErrorCondition(
+            plan.name,
+            plan.error_condition,
+            self._error_conditions[kind],
+            resource=resource,
+            selector=selector,
+            scheduler=scheduler,
+            now=runtime.clock.wall,
+        )
+        resync = settings.reconcile.resync if isinstance(plan.resync, FromSettings) else plan.resync
+        results = Results(
+            controller=full_name,
+            resource=resource,
+            policy=RetryPolicy(plan.retry or settings.retry, resync),
+            writer=runtime.writer,
+            manager=selector.field_manager,
+            now=now,
+            random=runtime.random,
+            failures=FailureEvents(runtime.events, selector.store.get) if settings.events.failures else None,
+            errors=errors,
+            unsent=kind.unsent,
+        )
+        secondaries = Secondaries(
+            plan,
+            store=selector.store,
+            scheduler=scheduler,
+            finalizers=[finalizer.handler for finalizer in finalizers.declared],
+            group=siblings,
+            runtime=runtime,
+        )
+        tools = HandlerTools(
+            plan,
+            full_name=full_name,
+            resource=resource,
+            selector=selector,
+            selection=selection,
+            finalizers=finalizers,
+            scheduler=scheduler,
+            secondaries=secondaries,
+            kind=kind,
+            runtime=runtime,
+        )
+        calls = HandlerCalls(
+            plan,
+            resource=resource,
+            settings=settings,
+            tools=tools,
+            secondaries=secondaries,
+            invoker=runtime.invoker,
+            results=results,
+            coordinator=kind.coordinator,
+            leader_state=runtime.lead,
+            run_numbers=runtime.run_numbers,
+            observer=kind.observer,
+            stats=stats,
+            clock=runtime.clock,
+        )
+        finalizer_calls = FinalizerCalls(
+            finalizers,
+            selector=selector,
+            selection=selection,
+            calls=calls,
+            results=results,
+            unsent=kind.unsent,
+            auto_detach=settings.finalizers.auto_detach,
+            has_error_condition=plan.error_condition is not None,
+        )
+        current = mode.state(
+            resource,
+            selector.store,
+            kind=kind,
+            selection=selection,
+            finalizers=finalizers,
+            writer=runtime.writer,
+            leader_state=runtime.lead,
+        )
+        reconciler = Reconciler(
+            selector=selector,
+            selection=selection,
+            current=current,
+            finalizers=finalizers,
+            calls=calls,
+            finalizer_calls=finalizer_calls,
+            auto_attach=settings.finalizers.auto_attach,
+        )
+        serve: Serve = Runner(
+            selector=selector,
+            selection=selection,
+            scheduler=scheduler,
+            reconciler=reconciler,
+            current=current,
+            results=results,
+            pollers=served.pollers,
+            reporter=reporter,
+            leader_state=runtime.lead,
+            flush_client_writes=runtime.flush_client_writes,
+            now=now,
+        ).serve
+        if mode.uncached_reader is not None:
+            serve = mode.uncached_reader(
+                serve,
+                name=plan.name,
+                resource=resource,
+                selector=selector,
+                tracker=served.tracker,
+                results=results,
+                reporter=reporter,
+                writer=runtime.writer,
+                now=now,
+            ).serve
+        deletions = None
+        if plan.delete is not None:
+            deletions = DeleteQueue(
+                plan.name,
+                resource=resource,
+                checks_existence=selector.view.may_leave_unseen,
+                coordinator=kind.coordinator,
+                calls=calls,
+                results=results,
+                reporter=reporter,
+                stats=stats,
+                on_done=kind.drop_memo,
+                writer=runtime.writer,
+                leader_state=runtime.lead,
+                now=now,
+                random=runtime.random,
+            )
+            kind.pending_deletes.append(deletions.pending)
+        event_handler = EventHandler(
+            selector=selector,
+            selection=selection,
+            predicates=predicates,
+            scheduler=scheduler,
+            deletions=deletions,
+            errors=errors,
+            results=results,
+            secondaries=secondaries,
+            pollers=served.pollers,
+            reporter=reporter,
+        )
+        return Controller(
+            plan=plan,
+            stats=stats,
+            watch=watch,
+            selector=selector,
+            event_handler=event_handler,
+            scheduler=scheduler,
+            controller_queue=controller_queue,
+            current=current,
+            secondaries=secondaries,
+            finalizer_calls=finalizer_calls,
+            results=results,
+            deletions=deletions,
+        )
+
+    def _selector_exit(self, served: ServedResource) -> SelectorExit:
+        runtime = self._runtime
+        return SelectorExit(
+            served.served_as,
+            selection=served.selection,
+            finalizers=served.finalizers,
+            finalizer_calls=served.controllers[0].finalizer_calls,
+            finalizes_here=self._mode.scheduler.runs_here,
+            coordinator=served.coordinator,
+            settings=runtime.settings,
+            cluster=runtime.cluster,
+            writer=runtime.writer,
+            now=runtime.clock.now,
+            random=runtime.random,
+        )
+
+
+def _watch_options(plan: ControllerPlan, *, watches_all: bool) -> WatchOptions:
+    """Return the selectors of the watch that feeds a controller. With `watches_all`, labels are matched locally."""
+    if plan.field_selector is not None:
+        return WatchOptions(field_selector=plan.field_selector)
+    return EVERYTHING if watches_all else WatchOptions(plan.label_selector)

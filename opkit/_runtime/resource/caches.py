@@ -1,0 +1,115 @@
+"""Hold the caches of one resource, one for each watch selector, and apply the operator's own writes to them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from opkit._core.api.body import Raw, identity
+from opkit._core.api.watch import WatchOptions
+from opkit._runtime.cache.freshness import UNKNOWN
+from opkit._runtime.cache.informer import Informer
+from opkit._runtime.cache.store import Origin, Store
+from opkit._runtime.observers.observer import Observer
+from opkit._runtime.resource.kind import KindState
+from opkit._runtime.writer.writer import WatchedResource
+
+
+class Caches:
+    """Let the writer read and update all caches of one resource."""
+
+    def __init__(self, kind: KindState, now: Callable[[], float], *, keep_managed_fields: bool) -> None:
+        self.informers: dict[WatchOptions, Informer] = {}
+        self.stores: dict[WatchOptions, Store] = {}
+        self.observer = kind.observer
+        self._kind = kind
+        self._now = now
+        self._keep_managed_fields = keep_managed_fields
+        self._writing: dict[tuple[str | None, str], list[list[Informer]]] = {}
+
+    def informer(self, options: WatchOptions) -> Informer:
+        """Return the informer with these options. A new one makes the manager start a watch for it."""
+        if options not in self.informers:
+            store = self.stores[options] = Store(self._keep_managed_fields, metadata_only=options.metadata_only)
+            self.informers[options] = Informer(options, store, self._now)
+        return self.informers[options]
+
+    def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
+        """Return the newest body with this name from each cache of whole objects. They differ while a watch lags."""
+        stores = self.stores.values()
+        return [raw for one in stores if not one.metadata_only and (raw := one.find(name, namespace)) is not None]
+
+    def partial_bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
+        """Return the newest body with this name from each metadata-only cache."""
+        stores = self.stores.values()
+        return [raw for one in stores if one.metadata_only and (raw := one.find(name, namespace)) is not None]
+
+    def begin_write(self, name: str, namespace: str | None) -> None:
+        informers = list(self.informers.values())  # one that is added during the write must not get `end_write`
+        self._writing.setdefault((namespace, name), []).append(informers)
+        for informer in informers:
+            informer.store.begin_write(name, namespace)
+
+    def end_write(
+        self, name: str, namespace: str | None, response: Raw | None, *, origin: Origin | None, created: bool
+    ) -> None:
+        begun = self._writing[namespace, name]
+        if response is None:
+            self._kind.require(name, namespace, UNKNOWN)
+        for informer in begun.pop():
+            informer.dispatch(informer.store.end_write(name, namespace, response, origin=origin, created=created))
+            # The next reconcile sees the response, possibly before its watch event arrives.
+            for update in informer.indexes if response is not None else ():
+                update(identity(response or {}))
+        if not begun:
+            self._writing.pop((namespace, name), None)
+
+    def mark_stale(self, name: str | None, namespace: str | None, version: float = UNKNOWN) -> None:
+        for store in self.stores.values():
+            store.mark_stale(name, namespace)
+        self._kind.require(name, namespace, version)
+
+    def track(self, found: Sequence[Raw], since: float) -> None:
+        """
+        Report objects that a handler has read or written to the controllers that watch them.
+
+        `since` is the time when the handler's API call started.
+        """
+        for informer in self.informers.values():
+            informer.track(found, since)
+        for raw in found if self._kind.primary_stores else ():
+            self._kind.note_seen(raw)
+
+
+class WatchedVersions:
+    """Present the caches of several API versions of one kind as one, because an API write must update all of them."""
+
+    def __init__(self, members: Sequence[WatchedResource]) -> None:
+        self._members = members
+
+    @property
+    def observer(self) -> Observer:
+        return self._members[0].observer  # all versions of a kind share one observer
+
+    def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
+        return [raw for member in self._members for raw in member.bodies(name, namespace)]
+
+    def partial_bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
+        return [raw for member in self._members for raw in member.partial_bodies(name, namespace)]
+
+    def begin_write(self, name: str, namespace: str | None) -> None:
+        for member in self._members:
+            member.begin_write(name, namespace)
+
+    def end_write(
+        self, name: str, namespace: str | None, response: Raw | None, *, origin: Origin | None, created: bool
+    ) -> None:
+        for member in self._members:
+            member.end_write(name, namespace, response, origin=origin, created=created)
+
+    def mark_stale(self, name: str | None, namespace: str | None, version: float = UNKNOWN) -> None:
+        for member in self._members:
+            member.mark_stale(name, namespace, version)
+
+    def track(self, found: Sequence[Raw], since: float) -> None:
+        for member in self._members:
+            member.track(found, since)

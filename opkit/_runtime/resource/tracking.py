@@ -1,0 +1,48 @@
+"""Update a resource's records of terminating objects and of finalizers, and drop the state of deleted objects."""
+
+from __future__ import annotations
+
+from opkit._core.api.body import is_deleting, reference
+from opkit._runtime.cache.store import Change, ChangeType
+from opkit._runtime.resource.kind import KindState
+from opkit._runtime.resource.kopf_leftovers import WatchedVersion
+
+
+class ObjectTracker:
+    """Follow the changes of one resource's caches, after all other listeners."""
+
+    def __init__(self, version: WatchedVersion, kind: KindState) -> None:
+        self._version = version
+        self._finalizers = version.finalizers
+        self._kept = version.selection.kept
+        self._kind = kind
+        self.terminating: dict[str, str] = {}
+        """The deletion timestamp of each object that waits for one of our finalizers, by UID."""
+
+    def on_change(self, is_primary: bool, is_complete: bool, change: Change) -> None:
+        """Record a change of a cache that feeds a controller if `is_primary`, and has no selector if `is_complete`."""
+        uid, body = change.uid, change.body
+        # An object that leaves the selector of a secondary watch is still a primary object.
+        has_primaries = is_primary or is_complete
+        if self._finalizers.declared and has_primaries:
+            since = body["metadata"].get("deletionTimestamp")
+            if since and change.type is not ChangeType.DELETED and self._finalizers.pending(body):
+                self.terminating[uid] = since
+            else:
+                self.terminating.pop(uid, None)
+        if change.type is ChangeType.DELETED:
+            if has_primaries:
+                self._kept.attached.pop(uid, None)
+            self._kind.forget(uid, reference(body), is_deleted=is_complete)
+        elif (
+            is_primary and body["metadata"].get("finalizers") and (change.type is ChangeType.ADDED or is_deleting(body))
+        ):
+            self._kind.kopf_leftovers.note(body, self._version)
+        if is_primary:
+            self._kind.check_finalizers(body, self._version.resource.now)
+
+    def forget(self, uid: str, name: str) -> None:
+        """Drop the state of an object that was evicted from a cache, although it still exists."""
+        self.terminating.pop(uid, None)
+        self._kept.attached.pop(uid, None)
+        self._kind.forget(uid, name)

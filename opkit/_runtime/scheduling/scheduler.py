@@ -1,0 +1,219 @@
+"""
+Turn the triggers of one controller into queued requests, each with its due time and its priority.
+
+Watch events, secondary objects, polls and `requeue()` all arrive here. `retry_policy.py` times what follows a run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from opkit._core.api.body import is_deleting, metadata
+from opkit._core.api.resource import TrackedResource
+from opkit._core.reconcile.triggers import Trigger
+from opkit._runtime.cache.predicates import PredicateChain
+from opkit._runtime.cache.store import Change, ChangeType
+from opkit._runtime.observers.decision_log import DecisionLog
+from opkit._runtime.observers.observer import Observer
+from opkit._runtime.resource.selection import ControllerSelector, Selection
+from opkit._runtime.scheduling.priority import ListedObjects, LowPriorityRuns
+from opkit._workqueue.coordinator import ControllerQueue, Coordinator
+from opkit._workqueue.queue import Added
+from opkit._workqueue.requests import Request
+
+# Seconds until a failed list of secondary objects is repeated, for handlers that catch NotSynced.
+_REFRESH_RETRY = 10.0
+
+_ADDED = frozenset({Trigger.ADDED})
+_MODIFIED = frozenset({Trigger.MODIFIED})
+_FINALIZER = frozenset({Trigger.FINALIZER})
+
+
+class Scheduler:
+    """Queue the reconciles of one controller."""
+
+    runs_here = True
+    """Whether this process runs the reconciles that it queues, and so learns of their end."""
+
+    def __init__(
+        self,
+        queue: ControllerQueue,
+        coordinator: Coordinator,
+        *,
+        full_name: str,
+        resource: TrackedResource,
+        selector: ControllerSelector,
+        selection: Selection,
+        predicates: PredicateChain,
+        low_runs: LowPriorityRuns,
+        observer: Observer,
+        decision_log: DecisionLog,
+        now: Callable[[], float],
+    ) -> None:
+        """Create the scheduler. `full_name` identifies the controller in the origin of its writes."""
+        self.name = queue.name
+        self.full_name = full_name
+        self._queue = queue
+        self._coordinator = coordinator
+        self._resource = resource
+        self._selector = selector
+        self._selection = selection
+        self._predicates = predicates
+        self._low_runs = low_runs
+        self._observer = observer
+        self._decision_log = decision_log
+        self._now = now
+        self._listed = ListedObjects(resource)
+        self._unsynced: dict[str, None] = {}
+        """The UIDs of the objects that wait for the cache of a secondary resource to sync."""
+
+    def add_change(self, change: Change, *, follows_delete: bool) -> bool:
+        """
+        Queue the reconcile for a change that has passed the filters, and return whether the queue accepted it.
+
+        `follows_delete` means that a delete handler call of this controller is pending.
+        """
+        triggers = _ADDED if change.type is ChangeType.ADDED else _MODIFIED
+        body, old, begins_deletion, now = change.body, change.old, False, self._now()
+        if body["metadata"].get("deletionTimestamp"):
+            triggers |= _FINALIZER
+            begins_deletion = old is None or not is_deleting(old)
+        # Neither a new deletion nor the end of a pause waits for the backoff of earlier failures.
+        afresh = begins_deletion or (old is not None and self._selector.filters.ends_pause(body, old))
+        generation = body["metadata"].get("generation")
+        request = Request(change.uid, now, triggers, generation=generation, body=body, afresh=afresh)
+        # In the low-priority share, a recreated object could overtake its predecessor's delete handler.
+        if not follows_delete:
+            if change.is_initial:
+                request.low_priority = self._listed.can_wait(change.uid, body)
+            elif change.origin is not None:
+                request.low_priority = self._low_runs.caused(change)
+        return self._add(request, now)
+
+    def schedule(
+        self, uid: str, after: float, trigger: Trigger, *, afresh: bool = False, low: bool | None = None
+    ) -> bool:
+        """
+        Queue a reconcile of a cached object, and return whether it was queued. `afresh` bypasses the retry backoff.
+
+        Unless `low` sets the priority, a manual trigger is high, `ADDED` counts as listed, and any other trigger
+        continues the object's work at the same priority. A requeue after the run has ended is high.
+        """
+        raw = self._selector.store.get(uid)
+        if raw is None or not self._selector.view.matches(raw) or not self._selection.is_ours(raw):
+            return False
+        generation, now = metadata(raw).get("generation"), self._now()
+        request = Request(uid, now + after, frozenset({trigger}), generation=generation, body=raw, afresh=afresh)
+        if low is not None:
+            request.low_priority = low
+        elif trigger is Trigger.ADDED:  # part of a bulk add: a failover or a shard handover
+            request.low_priority = self._listed.can_wait(uid, raw)
+        elif trigger is Trigger.REQUEUE:
+            request.low_priority = self._runs_at_low_priority(uid)
+        elif trigger is not Trigger.MANUAL:
+            work = self._coordinator.running_request(uid) or self._queue.queue.get(uid)
+            request.low_priority = work is None or work.low_priority
+        return self._add(request, now)
+
+    def schedule_for_secondary(
+        self, uid: str, resource: str, namespace: str | None, name: str, change: Change | None
+    ) -> None:
+        """
+        Queue a reconcile because a secondary object changed, and record which one for `opkit explain`.
+
+        `change` is `None` if a change is only suspected.
+        """
+        low = change is None or change.is_initial or self._low_runs.caused(change)
+        if self.schedule(uid, 0.0, Trigger.SECONDARY, low=low):
+            self._decision_log.note_source(uid, resource, namespace, name)
+
+    def schedule_named(
+        self, name: str, namespace: str | None, after: float, trigger: Trigger, by: str | None = None
+    ) -> bool:
+        """
+        Queue a reconcile of the cached object with this name in `after` seconds, and return whether it was queued.
+
+        `by` is the UID of the object whose run requests this, and passes on its priority.
+        """
+        low = by is not None and self._runs_at_low_priority(by)
+        return (uid := self.uid_of(name, namespace)) is not None and self.schedule(uid, after, trigger, low=low)
+
+    def uid_of(self, name: str, namespace: str | None) -> str | None:
+        """Return the UID of the cached object with this name."""
+        return self._selector.store.names().get((namespace if self._resource.now.namespaced else None, name))
+
+    def schedule_for_late_error(self, uid: str) -> None:
+        """Queue a reconcile to clear an error condition that a previous leader wrote after this process succeeded."""
+        self.schedule(uid, 0.0, Trigger.MODIFIED)
+
+    def schedule_refresh(self, uid: str) -> None:
+        """Queue a delayed reconcile of an object whose secondary objects could not be listed."""
+        self.schedule(uid, _REFRESH_RETRY, Trigger.SECONDARY)
+
+    def wait_for_sync(self, uid: str) -> None:
+        """Reconcile an object again as soon as the cache of a secondary resource has synced."""
+        self._unsynced[uid] = None
+
+    def stop_waiting(self, uid: str) -> None:
+        """Undo `wait_for_sync`."""
+        self._unsynced.pop(uid, None)
+
+    def on_synced(self) -> None:
+        """Queue the reconciles that wait for a cache sync, regardless of their backoff."""
+        waiting, self._unsynced = self._unsynced, {}
+        for uid in waiting:
+            self.schedule(uid, 0.0, Trigger.SECONDARY, afresh=True)
+
+    def raise_new_objects(self) -> None:
+        """Give high priority to the queued objects that were never reconciled. Only a complete list reveals them."""
+        for uid in self._listed.pop_new():
+            if self._awaits_first_run(uid) and not self._coordinator.is_running(uid):
+                self.schedule(uid, 0.0, Trigger.ADDED, low=False)
+
+    def note_start(self, request: Request) -> None:
+        """Record the start of a reconcile, whose writes pass its priority on to the reconciles that they trigger."""
+        if self._predicates.unreconciled:
+            self._predicates.seen(request.key)
+        self._low_runs.note_start((self.full_name, request.key), is_low=request.low_priority)
+
+    def is_running(self, uid: str) -> bool:
+        """Return whether any controller of the kind is working on an object."""
+        return self._coordinator.is_running(uid)
+
+    def cancel(self, uid: str) -> None:
+        """Drop an object's queued reconcile."""
+        self._queue.queue.cancel(uid)
+        self._low_runs.forget((self.full_name, uid))  # a delete handler's writes have the same origin
+
+    def _awaits_first_run(self, uid: str) -> bool:
+        return (waiting := self._queue.queue.get(uid)) is not None and Trigger.ADDED in waiting.triggers
+
+    def _runs_at_low_priority(self, uid: str) -> bool:
+        return (request := self._coordinator.running_request(uid)) is not None and request.low_priority
+
+    def _add(self, request: Request, now: float) -> bool:
+        request.requested = now
+        added = self._coordinator.add(self._queue, request)
+        due_in = request.due - now if request.due > now else 0.0  # a conflict strategy may have delayed it
+        self._observer.on_request(
+            request.key, self.name, request.triggers, added or "discarded", due_in, request.attempt
+        )
+        accepted = added is not None and added is not Added.REFUSED
+        if accepted and self._predicates.unreconciled and request.due <= now:
+            self._predicates.seen(request.key)  # or it could be queued again as a dropped change
+        return accepted
+
+
+class SharedScheduler(Scheduler):
+    """Queue the reconciles of one controller in a shared queue, from which any process may take them."""
+
+    runs_here = False
+
+    def schedule_for_late_error(self, uid: str) -> None:
+        """Do nothing, because a worker reads the object before each run, or after an earlier attempt."""
+
+    def wait_for_sync(self, uid: str) -> None:
+        """Do nothing, because a worker lists the secondary objects from the API server."""
+
+    def _awaits_first_run(self, uid: str) -> bool:
+        return True  # the entries of a shared queue can't be looked up

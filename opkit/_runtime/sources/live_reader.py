@@ -1,0 +1,89 @@
+"""
+List the secondary objects from the API server for each reconcile from a shared queue.
+
+The previous run may have been in another process, whose writes no cache here is known to have (guarantee 13.9).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from opkit._core.api.body import Raw, identity
+from opkit._core.api.watch import WatchOptions
+from opkit._runtime.cache.informer import Informer
+from opkit._runtime.cache.progress import Scope, WatchProgress
+from opkit._runtime.cache.store import Store
+from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.observers.observer import Write
+from opkit._runtime.sources.overlay import Overlay
+from opkit._runtime.sources.reader import SecondaryReader, both_selectors
+from opkit._runtime.sources.secondary import Dependents
+
+
+class LiveReader(SecondaryReader):
+    """Give each reconcile its own list of secondary objects, plus the responses to its writes."""
+
+    is_cached = False
+
+    def __init__(self, dependents: Dependents, watch: Informer, runtime: Runtime, wake: Callable[[], None]) -> None:
+        super().__init__(dependents, watch, runtime, wake)
+        self._snapshots: dict[str, Overlay] = {}
+        """By primary UID: the secondary objects that were listed for the active reconcile."""
+        self._listed_for: dict[str, list[str | None]] = {}
+        """By primary UID: the namespaces that were listed for the active reconcile."""
+
+    def needs_refresh(self, primary: Raw) -> bool:
+        return True
+
+    async def refresh(self, primary: Raw) -> None:
+        uid, namespaces = identity(primary), self._namespaces(primary)
+        snapshot = self._snapshots[uid] = Overlay(Store(), WatchProgress())
+        self._listed_for[uid] = namespaces
+        names = self._dependents.names(primary)
+        if names is None:
+            for namespace in namespaces:
+                await self._list((namespace, None), snapshot, primary)
+        for name in names or ():
+            if name[0] in namespaces:
+                await self._list(name, snapshot)
+
+    def release(self, uid: str) -> None:
+        self._snapshots.pop(uid, None)
+        self._listed_for.pop(uid, None)
+        self.forget(uid)
+
+    async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]:
+        if is_refreshed and identity(primary) not in self._unknown:
+            return self.read(primary)
+        found: list[Raw] = []
+        options = WatchOptions(both_selectors(self.options.label_selector, labels), self.options.field_selector, True)
+        for namespace in self._namespaces(primary):
+            await self._stream((namespace, None), options, lambda raw: found.extend(self._belonging(raw, primary)))
+        return found
+
+    def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None:
+        # A write with an unknown outcome matters only to its own reconcile, because the next one lists again.
+        if response is not None or primary is not None:
+            super().on_write(write, response, primary)
+
+    def _read_known(self, primary: Raw) -> list[Raw]:
+        if (snapshot := self._snapshots.get(identity(primary))) is not None:
+            return snapshot.merge((), self._dependents.keys_of(primary))
+        return super()._read_known(primary)
+
+    def _scopes(self, namespace: str | None) -> frozenset[Scope]:
+        scopes = self._progress.scopes
+        if not scopes or None in scopes:
+            return scopes
+        # Workers also reconcile objects from outside their configured namespaces.
+        return scopes | self._unwatched | ({namespace} if namespace else set())
+
+    def _is_tracked(self, write: Write, response: Raw | None, primary: str | None) -> bool:
+        is_listed = self._progress.scope_of(write.namespace) in self._listed_for.get(primary or "", ())
+        return is_listed or super()._is_tracked(write, response, primary)
+
+    def _overlays(self) -> Iterable[Overlay]:
+        return self._snapshots.values()
+
+    def _may_have(self, namespace: str | None, name: str | None) -> bool:
+        return True
