@@ -122,7 +122,7 @@ def outside_a_pod(monkeypatch):
 @pytest.fixture
 def serialized_bodies(monkeypatch):
     """Serialize each cached body immediately, as production does only with more than 1,000 objects of a kind."""
-    monkeypatch.setattr(store, "OPEN", 0)
+    monkeypatch.setattr(store, "MAX_DECODED", 0)
 
 
 @pytest.fixture(params=["decoded", "serialized"])

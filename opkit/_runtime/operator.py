@@ -79,14 +79,14 @@ class Connections:
         self._clients = dict(given.clients or {})
 
     @contextlib.asynccontextmanager
-    async def open(self, settings: Settings, lead: LeaderState) -> AsyncIterator[ClusterApi]:
+    async def open(self, settings: Settings, leader_state: LeaderState) -> AsyncIterator[ClusterApi]:
         """Open the operator's main API connection, which sends writes only while this replica is the leader."""
         if self._given.cluster is not None:
             yield self._given.cluster
             return
         from opkit._client.injected.clients import close_clients, make_client
 
-        fence = lead.check if lead.is_elected else None
+        fence = leader_state.check if leader_state.is_elected else None
         async with self._opened(settings, on_attempt=self._counters.requests.count, fence=fence) as cluster:
             # Import only the clients that handlers request, because they are large.
             libraries = {library for handler in self._plan.handlers() for _, library in handler.clients}
@@ -522,12 +522,12 @@ class Operator:
     @property
     def leads(self) -> bool:
         """Return whether this replica currently holds leadership. Without leader election, it always does."""
-        return self._runtime is None or self._runtime.lead.is_held
+        return self._runtime is None or self._runtime.leader_state.is_held
 
     def slots(self) -> dict[str, int] | None:
         """Return the number of shards that this replica owns for each primary kind, or `None` without sharding."""
         watches, runtime = self._watches, self._runtime
-        if watches is None or runtime is None or (shares := runtime.lead.shares) is None:
+        if watches is None or runtime is None or (shares := runtime.leader_state.shares) is None:
             return None
         return {kind: shares.count(kind) for kind in watches.kinds()}
 

@@ -85,7 +85,7 @@ class Entry:
         """
         if self.request.triggers == RESYNC_ONLY:
             return 2
-        return 1 if self.request.listed else 0
+        return 1 if self.request.low_priority else 0
 
 
 def moved(entry: Entry, by: float) -> Entry:
@@ -110,7 +110,7 @@ def moved(entry: Entry, by: float) -> Entry:
         one.overtaken,
         one.conflicts,
         one.afresh,
-        one.listed,
+        one.low_priority,
     )
     request.requested = one.requested + by
     return Entry(entry.resource, entry.controller, entry.namespace, entry.name, request, entry.returns)

@@ -74,7 +74,7 @@ class Queue(Protocol):
     last addition. All calls come from the event loop's thread, and must not block.
 
     A subclass of `InMemoryQueue` inherits opkit's two priorities. Any other implementation sets the order itself, and
-    can read a request's priority from `Request.listed`.
+    can read a request's priority from `Request.low_priority`.
 
     ```python
     from opkit.queue import InMemoryQueue
@@ -239,10 +239,10 @@ class InMemoryQueue:
             if request.key not in self._held:  # a follow-up request arrives while its key is still held
                 self._enter(request)
             return Added.SCHEDULED
-        before, was_low_priority = waiting.due, waiting.listed
+        before, was_low_priority = waiting.due, waiting.low_priority
         earlier = merge(waiting, request)
         # It can also move later, when an event meets a backoff.
-        if waiting.due != before or waiting.listed != was_low_priority:
+        if waiting.due != before or waiting.low_priority != was_low_priority:
             self._enter(waiting)
         return Added.MERGED_EARLIER if earlier else Added.MERGED
 
@@ -252,7 +252,7 @@ class InMemoryQueue:
             return
         self._sequence += 1
         entry = request.entry = (request.due, self._sequence, request)
-        line = self._low_line if request.listed else self._high_line
+        line = self._low_line if request.low_priority else self._high_line
         heapq.heappush(line.heap, entry)
         if len(line.heap) + len(line.sorted) > 2 * len(self._requests) + _SMALL:
             line.sort()

@@ -113,8 +113,8 @@ def merge(waiting: Request, arriving: Request) -> bool:
     cause an early reconcile, and further changes of secondary objects do so after 5 seconds; the attempt number and the
     time of the retry are kept.
 
-    A high-priority request that is due raises a low-priority one (see `Request.listed`), and the result is ordered by
-    its due time. A manual trigger for later does not, and a list lowers a waiting retry or requeue.
+    A high-priority request that is due raises a low-priority one (see `Request.low_priority`), and the result is
+    ordered by its due time. A manual trigger for later does not, and a list lowers a waiting retry or requeue.
 
     ```python
     from opkit.queue import Request, merge
@@ -141,7 +141,7 @@ def merge(waiting: Request, arriving: Request) -> bool:
     else:
         waiting.due = min(waiting.due, arriving.due)
         waiting.attempt = max(waiting.attempt, arriving.attempt)
-    if waiting.listed != arriving.listed:
+    if waiting.low_priority != arriving.low_priority:
         _merge_priorities(waiting, arriving, before)
     # A change is always newer than the state that a finished reconcile saw. Don't compare the numbers, because
     # generations can decrease after an etcd restore.
@@ -163,17 +163,17 @@ def merge(waiting: Request, arriving: Request) -> bool:
 
 def _merge_priorities(waiting: Request, arriving: Request, before: float) -> None:
     """Set the priority of `waiting` after merging requests of both priorities. `before` is its previous due time."""
-    high, low, due = (arriving, waiting, arriving.due) if waiting.listed else (waiting, arriving, before)
+    high, low, due = (arriving, waiting, arriving.due) if waiting.low_priority else (waiting, arriving, before)
     now = waiting.requested = max(waiting.requested, arriving.requested)
     is_follow_up = high.triggers <= _FOLLOW_UPS
     if is_follow_up and not low.triggers.isdisjoint(_LISTS):
         # A restart lowers the retries and requeues in a shared queue, as it discards those in memory.
-        waiting.listed = True
+        waiting.low_priority = True
         return
     if waiting.due < due <= now:
         waiting.due = due  # the time spent at low priority must not put it ahead of earlier changes
     # A manual trigger for later does not raise a run that is due now.
-    waiting.listed = waiting.due < due and not is_follow_up and high.triggers.isdisjoint(CHANGES)
+    waiting.low_priority = waiting.due < due and not is_follow_up and high.triggers.isdisjoint(CHANGES)
 
 
 def _resets_backoff(one: Request, other: Request) -> bool:

@@ -88,7 +88,7 @@ class SharedQueue:
             return Added.MERGED_EARLIER if merge(waiting, request) else Added.MERGED
         if self._is_closed or request.body is None:
             return Added.REFUSED
-        if not request.listed and (prefetched := self._low.entries.pop(request.key, None)) is not None:
+        if not request.low_priority and (prefetched := self._low.entries.pop(request.key, None)) is not None:
             self._release(*prefetched)  # its claim would block the new request
         meta, request.body = metadata(request.body), None  # the worker reads a newer body
         return self._queue_client.outbox.put(self._entry(meta.get("namespace"), meta["name"], request))

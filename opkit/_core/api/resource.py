@@ -90,10 +90,10 @@ class TrackedResource:
     """
     Track the current discovery data of a resource, whose CRD may change at runtime.
 
-    Long-lived components keep this object and read its attribute `now`, the current `Resource`, for each API request.
+    Long-lived components keep this object and read its attribute `current` for each API request.
     """
 
-    now: Resource
+    current: Resource
     before: Resource | None = None
     """The `Resource` of the previously used API version, or `None` if the version has not changed."""
 
@@ -101,9 +101,9 @@ class TrackedResource:
         """
         Replace the tracked resource with newly discovered data, and remember the old one if the API version changed.
         """
-        if resource != self.now:
-            self.before = self.now
-        self.now = resource
+        if resource != self.current:
+            self.before = self.current
+        self.current = resource
 
 
 _PLAIN_SEGMENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9.:_{}-]*|{[a-z]+}")

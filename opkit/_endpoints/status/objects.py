@@ -227,7 +227,7 @@ def row(snapshot: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[
         "uid": uid,
         "state": state,
         "due_in": _due_in(request, state, snapshot.now),
-        "priority": None if request is None else "low" if request.listed else "high",
+        "priority": None if request is None else "low" if request.low_priority else "high",
         "attempt": request.attempt if request is not None else None,
         "triggers": sorted(request.triggers) if request is not None else [],
         "because": describe_triggers(request.triggers) if request is not None else None,

@@ -17,13 +17,13 @@ class ShardFilter:
     """
     Decide which objects of one resource belong to the shards that this replica caches.
 
-    A primary object is selected by its own shard, and a secondary object by the shards of its owners. `slot` returns
-    the shard of a primary object, and `slots` is the number of shards.
+    A primary object is selected by its own shard, and a secondary object by the shards of its owners. `shard_of`
+    returns the shard of a primary object, and `count` is the number of shards.
     """
 
-    def __init__(self, slots: int, slot: Callable[[Raw], int], *, by_uid: bool) -> None:
-        self._count = slots
-        self._slot = slot
+    def __init__(self, count: int, shard_of: Callable[[Raw], int], *, by_uid: bool) -> None:
+        self._count = count
+        self._shard_of = shard_of
         self.by_uid = by_uid
         self.wanted: frozenset[int] = frozenset()
         self.kinds: frozenset[str] = frozenset()
@@ -44,18 +44,18 @@ class ShardFilter:
         if self.is_whole:
             return True
         try:
-            if self.has_primaries and self._slot_of_primary(raw) in self.wanted:
+            if self.has_primaries and self._shard_of_primary(raw) in self.wanted:
                 return True
             owners = metadata(raw).get("ownerReferences") or () if self.has_owners else ()
-            return any(self._slot_of(str(owner["uid"])) in self.wanted for owner in owners if owner.get("uid"))
+            return any(self._shard_of_uid(str(owner["uid"])) in self.wanted for owner in owners if owner.get("uid"))
         except (TypeError, KeyError, AttributeError):
             return True
 
-    def _slot_of_primary(self, raw: Raw) -> int:
-        return self._slot_of(identity(raw)) if self.by_uid else self._slot(raw)
+    def _shard_of_primary(self, raw: Raw) -> int:
+        return self._shard_of_uid(identity(raw)) if self.by_uid else self._shard_of(raw)
 
-    def _slot_of(self, uid: str) -> int:
-        return _slot_of_uid(uid, self._count)
+    def _shard_of_uid(self, uid: str) -> int:
+        return _cached_shard_of(uid, self._count)
 
     @property
     def selector(self) -> str | None:
@@ -66,19 +66,19 @@ class ShardFilter:
 
 
 # A small cache is enough, because lookups of a UID are consecutive. Other replicas' UIDs must not fill the memory.
-_slot_of_uid = functools.lru_cache(1 << 12)(shard_of)
+_cached_shard_of = functools.lru_cache(1 << 12)(shard_of)
 
 
-def shard_selector(slots: Iterable[int], count: int) -> str | None:
+def shard_selector(shards: Iterable[int], count: int) -> str | None:
     """
-    Return the `shardSelector` parameter that makes the API server send only the objects of the shards in `slots`.
+    Return the `shardSelector` parameter that makes the API server send only the objects of these shards.
 
     `count` is the total number of shards. The selector's UID ranges use the same hash that assigns objects to shards.
     Return `None` if it would be empty or too long for a URL.
     """
     width, ranges = (1 << 64) // count, list[list[int]]()
-    for slot in sorted(slots):
-        start = slot * width
+    for shard in sorted(shards):
+        start = shard * width
         if ranges and ranges[-1][1] == start:
             ranges[-1][1] += width
         else:

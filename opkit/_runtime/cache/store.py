@@ -28,7 +28,7 @@ from opkit._runtime.cache.applied_fields import AppliedFields
 from opkit._runtime.cache.freshness import Freshness
 from opkit._runtime.cache.progress import version_number
 
-OPEN = 1_000
+MAX_DECODED = 1_000
 """
 The maximum number of cached objects that stay decoded. The rest are serialized to save memory.
 
@@ -85,7 +85,7 @@ class Bodies:
         self._kept[uid] = raw
         self._decoded[uid] = packed
         self._decoded.move_to_end(uid)
-        if len(self._decoded) > OPEN:
+        if len(self._decoded) > MAX_DECODED:
             self._serialize_oldest()
 
     def _serialize_oldest(self) -> None:

@@ -95,7 +95,7 @@ class HandlerCalls:
         if self._leader_state.is_elected and not self._leader_state.is_held:
             raise asyncio.CancelledError  # the process was suspended while this request awaited a response
         # The `resource` argument must have the same API version as the body.
-        resource, before = self._resource.now, self._resource.before
+        resource, before = self._resource.current, self._resource.before
         if before is not None and raw.get("apiVersion") == before.api_version:
             resource = before  # during a version change, the store may still hold the old version
         return Run(

@@ -59,10 +59,10 @@ class CurrentState:
         """Return the state of an object for its next run. Raises `ObjectGone`, or another `ApiError`."""
         uid, raw, unsent = identity(cached), cached, self.unsent
         if self._may_be_outdated(uid, cached):
-            raw = await self._writer.refresh(self._resource.now, cached)
+            raw = await self._writer.refresh(self._resource.current, cached)
         if uid in unsent:
             try:
-                raw = await unsent.deliver(self._resource.now, raw)
+                raw = await unsent.deliver(self._resource.current, raw)
             except ApiError as error:
                 # A failing patch must not block a deletion. The finalizers see it applied to their body.
                 if not is_deleting(raw) or is_not_leading(error):
@@ -94,7 +94,7 @@ class CurrentState:
             async with asyncio.timeout(within):
                 while (known := unsent.body_of(uid)) is not None and self._leader_state.is_held:
                     try:
-                        resource = self._resource.now
+                        resource = self._resource.current
                         await unsent.deliver(resource, await self._writer.refresh(resource, known))
                     except ObjectGone:
                         unsent.forget(uid)

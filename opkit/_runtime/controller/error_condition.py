@@ -111,7 +111,7 @@ class ErrorCondition:
         if not has_error and not (self.type is not None and (has_failed or may_fail)):
             self.forget(request.key)
             return None
-        subject = report.subject or Subject(raw, self._resource.now, self.name)
+        subject = report.subject or Subject(raw, self._resource.current, self.name)
         return ErrorEdit(self, request, report, subject, saw_failure=saw_failure)
 
     def is_echo(self, new: Raw, old: Raw | None) -> bool:
@@ -146,7 +146,7 @@ class ErrorCondition:
                 "that field to the CRD's schema and restart the operator, or remove the option.",
                 self.name,
                 self.type,
-                self._resource.now.kind_name,
+                self._resource.current.kind_name,
                 extra=subject.log_fields(),
             )
 
@@ -161,7 +161,7 @@ class ErrorCondition:
                 "CRD, as `opkit generate` does for a typed resource, and apply the CRD.",
                 self.name,
                 self.type,
-                self._resource.now.kind_name,
+                self._resource.current.kind_name,
                 " and ".join(missing),
                 extra=subject.log_fields(),
             )

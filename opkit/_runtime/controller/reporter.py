@@ -68,7 +68,7 @@ class Reporter:
                 "spec has not changed. Fields that keep changing: "
                 f"{', '.join(paths) or 'only the resource version'}"
             )
-            logger.warning(message, extra=Subject(change.body, self._resource.now, self._name).log_fields())
+            logger.warning(message, extra=Subject(change.body, self._resource.current, self._name).log_fields())
             self._observer.on_warning(change.uid, message)
         self._stats.self_triggered = self._loops.repeated
 
@@ -96,7 +96,7 @@ class Reporter:
         self._loops.forget(uid)
 
     def _refuse(self, type_: str, by: str, uid: str, body: Raw) -> None:
-        self._observer.on_refusal(Refusal(type_, by, self._name, self._resource.now, uid, body))
+        self._observer.on_refusal(Refusal(type_, by, self._name, self._resource.current, uid, body))
 
 
 def _reason_of(request: Request) -> str:

@@ -203,7 +203,7 @@ class Results:
             logger.warning(
                 "The API server drops %s from writes to %s, because the kind has no such field.",
                 " and ".join(lost),
-                self._resource.now.kind_name,
+                self._resource.current.kind_name,
                 extra=subject.log_fields(),
             )
 
@@ -211,7 +211,7 @@ class Results:
         self, subject: Subject, patch: dict[str, Any], conditions: ConditionsEdit | None, *, fresh: bool = False
     ) -> list[str]:
         """Send a patch to the API version that it was made for, and return the fields that the server dropped."""
-        served = self._resource.now
+        served = self._resource.current
         if subject.resource.namespaced != served.namespaced:
             # A CRD's scope is immutable, so the CRD was recreated and its old objects were deleted.
             raise ObjectGone.was(subject.body)
@@ -223,7 +223,7 @@ class Results:
         except NotFound as error:
             if error.is_about_an_object:
                 raise
-            return await self._delivery(self._resource.now, subject).send(patch, conditions, fresh=fresh)
+            return await self._delivery(self._resource.current, subject).send(patch, conditions, fresh=fresh)
 
     def _delivery(self, resource: Resource, subject: Subject) -> Delivery:
         meta = subject.body["metadata"]

@@ -70,7 +70,7 @@ class SelectorExit:
         self._random = random
         self._swept: set[str | None] = set()
         # Urgent, like the delete handlers, which concern the same objects.
-        self._queue = ControllerQueue(f"{resource.now.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
+        self._queue = ControllerQueue(f"{resource.current.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
         coordinator.join(self._queue)
         self._terminating: set[str] = set()
         """
@@ -146,7 +146,7 @@ class SelectorExit:
             return again
         except ApiError as error:
             logger.warning(
-                "Failed to remove the finalizers of unselected %s; will retry: %s", self._resource.now, error
+                "Failed to remove the finalizers of unselected %s; will retry: %s", self._resource.current, error
             )
             return self._retries.after_selector_exit(request, None, self._now(), self._random)
 
@@ -157,7 +157,7 @@ class SelectorExit:
         """
         assert request.body is not None
         try:
-            raw = await self._writer.fresh(self._resource.now, request.body)
+            raw = await self._writer.fresh(self._resource.current, request.body)
         except ObjectGone:
             return None
         # It is selected again, or belongs to another replica.
@@ -184,6 +184,6 @@ class SelectorExit:
         return None
 
     async def _sweep(self, namespace: str | None) -> None:
-        for raw in await self._cluster.list(self._resource.now, namespace):
+        for raw in await self._cluster.list(self._resource.current, namespace):
             if not self._selection.is_wanted(raw) and self._selection.is_ours(raw) and self._selection.attached(raw):
                 self._add(identity(raw), raw, False)

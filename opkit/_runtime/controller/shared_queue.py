@@ -94,7 +94,7 @@ class UncachedReader:
         """
         assert request.body is not None
         try:
-            raw = await self._writer.fresh(self._resource.now, request.body)
+            raw = await self._writer.fresh(self._resource.current, request.body)
         except ObjectGone:
             return None
         except ApiError as error:
@@ -105,7 +105,7 @@ class UncachedReader:
 
     async def _fail(self, request: Request, known: Raw, error: ApiError) -> Request | None:
         """Record a failure to fetch an object as a failed reconcile, and return the request for its retry."""
-        resource = self._resource.now
+        resource = self._resource.current
         subject = Subject({"apiVersion": resource.api_version, "kind": resource.kind, **known}, resource, self._name)
         report = Report(
             Outcome.FAILURE,

@@ -46,7 +46,7 @@ class Runtime:
     writer: Writer
     """The component that sends all of the operator's API writes, enforcing leadership and UID preconditions."""
     invoker: Invoker
-    lead: LeaderState
+    leader_state: LeaderState
     events: EventRecorder
     memo: Memo
     loop: asyncio.AbstractEventLoop

@@ -66,7 +66,7 @@ class HandlerTools:
 
     def term(self) -> int | None:
         """Return a handler's `term` argument: a fencing token that increases whenever leadership changes hands."""
-        return self._runtime.lead.term
+        return self._runtime.leader_state.term
 
     def memo(self, run: Run) -> Memo:
         """Return a handler's `memo` argument: the object's in-memory dict, which is kept between reconciles."""
@@ -86,7 +86,7 @@ class HandlerTools:
             namespace=run.namespace,
             origin=(self._full_name, identity(run.raw)),
             handled=HandledObject(
-                self._resource.now,
+                self._resource.current,
                 run.raw,
                 self._selection.is_wanted,
                 self._selector.finalizer_manager,
@@ -104,7 +104,7 @@ class HandlerTools:
     def _parent(self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite]) -> Parent:
         uid = identity(raw)
         return Parent(
-            resource=self._resource.now,
+            resource=self._resource.current,
             raw=raw,
             own_writes=own_writes,
             controller=self._plan.name,

@@ -52,11 +52,16 @@ class Calls:
     """Call hosted kopf handlers, and keep track of the calls in progress and of the tasks that they start."""
 
     def __init__(
-        self, settings: kopf.OperatorSettings, intercept: Intercept, lead: LeaderState, observer: Observer, clock: Clock
+        self,
+        settings: kopf.OperatorSettings,
+        intercept: Intercept,
+        leader_state: LeaderState,
+        observer: Observer,
+        clock: Clock,
     ) -> None:
         self._settings = settings
         self._intercept = intercept
-        self._lead = lead
+        self._leader_state = leader_state
         self._observer = observer
         self._clock = clock
         self._running: dict[object, Running] = {}
@@ -97,8 +102,8 @@ class Calls:
         return result
 
     async def _call_for_object(self, handler: KopfHandler, invoke: Wrapper, arguments: dict[str, Any]) -> Any:
-        if not self._lead.is_held:  # the process was suspended, and the election has not noticed yet
-            await self._lead.wait()
+        if not self._leader_state.is_held:  # the process was suspended, and the election has not noticed yet
+            await self._leader_state.wait()
         guard = self.guard if handler.kind in _PROTECTED else None
         if guard is not None and not await guard.protect(arguments["resource"], arguments["body"]):
             # The event of the deletion comes first. kopf logs this exception only at the debug level.

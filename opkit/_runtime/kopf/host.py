@@ -98,7 +98,7 @@ class KopfHost:
         settings: Settings,
         memo: object,
         calls: Calls,
-        lead: LeaderState,
+        leader_state: LeaderState,
         counters: Counters,
     ) -> None:
         self.handlers = list(handlers)
@@ -109,7 +109,7 @@ class KopfHost:
         self.stats = ControllerCounters(CONTROLLER, "")
         self._counters = counters
         self._own_settings = settings
-        self._lead = lead
+        self._leader_state = leader_state
         self._loop = asyncio.get_running_loop()
         self._shared = kopf_adapter.Shared(self.settings, memo)
         self._reactor: Reactor | None = None
@@ -201,11 +201,11 @@ class KopfHost:
         backoff = Backoff(_RESTART_DELAY, spread)
         self.calls.guard = guard = FinalizerGuard(resources, cluster, clock)
         while True:
-            await self._lead.wait()
+            await self._leader_state.wait()
             self._shared.clear_indices()
             began, objects = clock.now(), KopfObjects(self._watching(), self.settings, self.stats, clock)
             self._reactor = reactor = Reactor(
-                self._shared, self.calls, executor, self._lead, cluster, guard, objects, self._listed.add
+                self._shared, self.calls, executor, self._leader_state, cluster, guard, objects, self._listed.add
             )
             error = await self._run_reactor(reactor, namespaces, clock)
             if error is not None and not isinstance(error, _API_ERRORS):
@@ -238,7 +238,7 @@ class KopfHost:
 
     def missing_tasks(self) -> dict[str, int]:
         """Return how many tasks of each coroutine function were cancelled with kopf, and have not been replaced."""
-        return dict(self.calls.object_tasks.missing) if self._lead.is_held else {}
+        return dict(self.calls.object_tasks.missing) if self._leader_state.is_held else {}
 
     async def _wait_for_end(self, reactor: Reactor, clock: Clock) -> None:
         """
@@ -253,7 +253,7 @@ class KopfHost:
         async def give_up() -> None:
             await clock.sleep(_CANCEL_TIMEOUT)
             logger.warning("The kopf handlers can't start again until this has ended: %s.", blockers())
-            await self._lead.wait()
+            await self._leader_state.wait()
             await clock.sleep(_BLOCKED_TIMEOUT)
 
         reactor.interrupt()
@@ -308,7 +308,7 @@ class KopfHost:
     @property
     def objects(self) -> KopfObjects | None:
         """Return the state of the objects, or `None` unless kopf has been started and this replica is the leader."""
-        return self._reactor.objects if self._reactor is not None and self._lead.is_held else None
+        return self._reactor.objects if self._reactor is not None and self._leader_state.is_held else None
 
     def resources(self) -> list[Resource]:
         """Return the resources that kopf watches."""
@@ -340,7 +340,7 @@ class KopfHost:
 
     def unsynced(self, *, ever: bool = False) -> list[str]:
         """Describe kopf's watches that are not open now, or with `ever`, that never were. A standby has none."""
-        if not self._lead.is_held:
+        if not self._leader_state.is_held:
             return []
         reactor = self._reactor
         if reactor is None or reactor.is_closed or reactor.engine.resources is None:

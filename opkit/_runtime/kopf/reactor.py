@@ -57,7 +57,7 @@ class Reactor:
         shared: kopf_adapter.Shared,
         calls: Calls,
         executor: CancellingExecutor,
-        lead: LeaderState,
+        leader_state: LeaderState,
         cluster: Any,
         guard: FinalizerGuard,
         objects: KopfObjects,
@@ -72,7 +72,7 @@ class Reactor:
         """Whether a stop has begun, so that no more watch events are processed."""
         self._calls = calls
         self._executor = executor
-        self._lead = lead
+        self._leader_state = leader_state
         self._cluster = cluster
         self._guard = guard
         self._loop = asyncio.get_running_loop()
@@ -113,7 +113,7 @@ class Reactor:
     def _check_write(self) -> None:
         if self._interrupted.done():
             raise asyncio.CancelledError  # kopf would retry after any other error
-        self._lead.check()
+        self._leader_state.check()
 
     def wrap_watch(
         self, events: AsyncGenerator[Any, None], resource: kopf.Resource, namespace: str | None
@@ -142,7 +142,7 @@ class Reactor:
         """Return a function that passes watch events to `process` until a stop begins."""
 
         async def processor(**options: Any) -> str | None:
-            if self.is_closed or self._lead.is_leaving:
+            if self.is_closed or self._leader_state.is_leaving:
                 return None
             task, event = asyncio.current_task(), options["raw_event"]
             assert task is not None

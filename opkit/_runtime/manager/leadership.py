@@ -49,8 +49,8 @@ class LeadershipManager:
     Only `on_status`, `active_runs` and `handle_stuck_runs` are thread-safe.
     """
 
-    def __init__(self, lead: LeaderState, give_up: GiveUp | None = None) -> None:
-        self.lead = lead
+    def __init__(self, leader_state: LeaderState, give_up: GiveUp | None = None) -> None:
+        self.leader_state = leader_state
         self._give_up = give_up
         self._status: ElectionStatus | None = None
         self._since = 0.0
@@ -78,7 +78,7 @@ class LeadershipManager:
         The new expiry time of the Lease applies immediately. Any other change is processed in the operator's event
         loop.
         """
-        self.lead.extend(status.epoch, status.valid_until)
+        self.leader_state.extend(status.epoch, status.valid_until)
         before, self._latest_status = self._latest_status, status
         if before is None or _significant_fields(before) != _significant_fields(status):
             with contextlib.suppress(RuntimeError):  # the loop is closed
@@ -89,14 +89,14 @@ class LeadershipManager:
         is_ours = status.state in (ElectionState.LEADING, ElectionState.SUSPECT)
         before, self._status = self._status, status
         if before is None or before.state is not status.state:
-            self._since = self.lead.now()
+            self._since = self.leader_state.now()
         if self._is_over:
             return
-        if self.lead.is_open and not (is_ours and before is not None and status.epoch == before.epoch):
+        if self.leader_state.is_open and not (is_ours and before is not None and status.epoch == before.epoch):
             self._log(logging.WARNING, "Lost leadership; cancelling all reconciles.")
             self.lose()
         if status.state is ElectionState.LEADING:
-            if not self.lead.is_open:
+            if not self.leader_state.is_open:
                 if not status.identity:
                     self._log(logging.INFO, "Acquired leadership from the custom elector.")
                 elif self.sharing is None:
@@ -107,7 +107,7 @@ class LeadershipManager:
             elif self._is_in_doubt:
                 self._log(logging.INFO, "Renewed the Lease; resuming work.")
                 self._resume()
-        elif status.state is ElectionState.SUSPECT and self.lead.is_open and not self._is_in_doubt:
+        elif status.state is ElectionState.SUSPECT and self.leader_state.is_open and not self._is_in_doubt:
             self._log(logging.WARNING, "Failed to renew the Lease; pausing reconciles and writes until it is renewed.")
             self._interrupt()
         elif status.state is ElectionState.STANDBY and status.holder:
@@ -117,7 +117,7 @@ class LeadershipManager:
         if self.sharing is not None:
             self.sharing.follow(status, self._watches)
             if status.shard_map is not None and status.map is not None and status.map.isdigit():
-                self.lead.term = int(status.map)  # increases with every reassignment of shards
+                self.leader_state.term = int(status.map)  # increases with every reassignment of shards
 
     def _check_holder(self, status: ElectionStatus) -> None:
         """Warn if the Lease stays with a holder that is not an opkit replica, or that has this replica's name."""
@@ -142,7 +142,7 @@ class LeadershipManager:
         clock.call_at(clock.now() + 2 * duration, warn_if_still_held)
 
     def _log(self, level: int, message: str, *args: object) -> None:
-        if not self.lead.is_leaving:  # losing leadership is expected during shutdown
+        if not self.leader_state.is_leaving:  # losing leadership is expected during shutdown
             logger.log(level, message, *args)
 
     def retire(self) -> None:
@@ -151,7 +151,7 @@ class LeadershipManager:
 
     def leadership(self, mode: LeaderElectionMode) -> Leadership:
         """Return a snapshot of this replica's leadership."""
-        return Leadership.of(mode, self._latest_status, self.lead.now(), self._since)
+        return Leadership.of(mode, self._latest_status, self.leader_state.now(), self._since)
 
     def owner(self, kind: str, raw: Raw) -> ShardMember | None:
         """Return the replica that owns an object, or `None` if that is unknown."""
@@ -222,7 +222,7 @@ class LeadershipManager:
 
         Writes are blocked first, so that a handler that is being cancelled can't send one.
         """
-        self.lead.lose()
+        self.leader_state.lose()
         self._is_in_doubt = False
         self._stop_work()
         for served in self._watches or ():
@@ -230,11 +230,11 @@ class LeadershipManager:
 
     def gain(self, epoch: int = 0, term: int | None = None) -> None:
         """Start working as the leader, and reconcile every cached object."""
-        self.lead.gain(epoch, term)
+        self.leader_state.gain(epoch, term)
         if self._watches is None:
             return
         for served in self._watches:
-            if self.lead.shares is None or self.lead.shares.count(served.resource.kind_name):
+            if self.leader_state.shares is None or self.leader_state.shares.count(served.resource.kind_name):
                 self._watches.relist(served)
             takeover.resume(served)
 
@@ -250,7 +250,7 @@ class LeadershipManager:
 
     def pause(self) -> None:
         """Block writes, and cancel and requeue the active reconciles. None starts until `unpause` is called."""
-        self.lead.interrupt()
+        self.leader_state.interrupt()
         self._stop_work()
         for served in self._watches or ():
             served.coordinator.interrupt()
@@ -260,13 +260,13 @@ class LeadershipManager:
         Resume reconciles and writes after `pause`. The caller must ensure that no other replica was the leader in
         between.
         """
-        self.lead.resume()
+        self.leader_state.resume()
         for served in self._watches or ():
             served.coordinator.wake()
 
     def requeue_all(self) -> None:
         """Queue a reconcile of every cached object, because the shared queue may have lost entries."""
-        if self.lead.is_open:
+        if self.leader_state.is_open:
             for served in self._watches or ():
                 takeover.reconcile_all(served)
 

@@ -75,7 +75,9 @@ class Link:
             ),
         }
         if relation is None:
-            return Dependents(relate=lambda raw: owners(primary.now)(raw), owner=primary.now.kind_name, **common)
+            return Dependents(
+                relate=lambda raw: owners(primary.current)(raw), owner=primary.current.kind_name, **common
+            )
         if isinstance(relation, Secondary):
             return Dependents(relate=_names_from(relation.mapper, secondary, primary, runtime), **common)
         names_in = _names_from(relation.function, primary, secondary, runtime)
@@ -90,9 +92,9 @@ def _names_from(
     """Wrap a user's function that takes an object of the resource `given`, and names objects of `returned`."""
 
     def names(raw: Raw) -> Iterator[Name]:
-        source = ObjectSource(raw, given.now, logger=logger, memo=runtime.memo, settings=runtime.settings)
+        source = ObjectSource(raw, given.current, logger=logger, memo=runtime.memo, settings=runtime.settings)
         result = runtime.invoker.call_now(handler, source)
-        yield from named(result, metadata(raw).get("namespace"), namespaced=returned.now.namespaced)
+        yield from named(result, metadata(raw).get("namespace"), namespaced=returned.current.namespaced)
 
     return names
 

@@ -314,8 +314,8 @@ class Manager:
             self._memo = shared_memo(Memo)
         self._arguments = {"settings": settings, "memo": self._memo, "logger": logging.getLogger("opkit.activities")}
         self._stop = ShutdownSignal(clock, lambda: settings.shutdown.grace)
-        self._lead = LeaderState(moment or clock.now, counters.lease)
-        self.leading = LeadershipManager(self._lead, give_up)
+        self._leader_state = LeaderState(moment or clock.now, counters.lease)
+        self.leading = LeadershipManager(self._leader_state, give_up)
         self._elect = elect
         self._webhooks = webhooks
         self._installation = installation
@@ -366,15 +366,15 @@ class Manager:
         for warning in ignored_settings(self.settings.touched_kopf, hosts=hosts, has_controllers=has_controllers):
             logger.warning("%s", warning)
         if self.settings.leader_election.mode is not LeaderElectionMode.NONE:
-            self._lead.is_elected = True
-            self._lead.lose()  # until the election is won
+            self._leader_state.is_elected = True
+            self._leader_state.lose()  # until the election is won
         if self.settings.leader_election.mode is LeaderElectionMode.SCOPED:
             self._set_up_sharding()
         if self.settings.queue.is_shared and self.settings.queue.role is not Role.WATCH:
-            self._lead.is_elected = True  # claims on queue entries can be lost, like leadership
+            self._leader_state.is_elected = True  # claims on queue entries can be lost, like leadership
         # Connect only now, because a startup handler may have changed the login settings.
         async with contextlib.AsyncExitStack() as connection:
-            connecting = connection.enter_async_context(self._connect(self.settings, self._lead))
+            connecting = connection.enter_async_context(self._connect(self.settings, self._leader_state))
             cluster = await stop.bound(connecting, "The login")
             connection.push_async_callback(self._release_lease)
             try:
@@ -402,9 +402,9 @@ class Manager:
                     "no handlers: settings.ignore_kopf_handlers is set, and there are only kopf handlers"
                 )
             return
-        calls = Calls(self.settings.kopf, self._invoker.call_hosted, self._lead, self._observer, self.clock)
+        calls = Calls(self.settings.kopf, self._invoker.call_hosted, self._leader_state, self._observer, self.clock)
         handlers = [*self.plan.kopf_handlers, *added]
-        self.kopf = KopfHost(handlers, self.settings, self._memo, calls, self._lead, self._counters)
+        self.kopf = KopfHost(handlers, self.settings, self._memo, calls, self._leader_state, self._counters)
         await self.kopf.start_up()
         for handler, probe in self.kopf.activities("probe"):
             self._probes.add(handler.name, probe)
@@ -417,7 +417,9 @@ class Manager:
 
         settings = self.settings.leader_election
         scope = settings.scope or Shards()
-        self._lead.shares = shares = ShardMapOwnership(scope) if isinstance(scope, Shards) else ScopeOwnership(scope)
+        self._leader_state.shares = shares = (
+            ShardMapOwnership(scope) if isinstance(scope, Shards) else ScopeOwnership(scope)
+        )
 
         def acknowledge_map(map: str | None, busy_shards: Collection[int]) -> None:
             if self._election is not None:
@@ -525,8 +527,10 @@ class Manager:
                 await step()
 
         assert self.runtime is not None
-        lead = LeaderState(self.clock.now, Counters(()).lease)
-        writer = Writer(cluster, Observer(), lead, self._counters.writes, ChildWriter(cluster, self.settings.name, []))
+        leader_state = LeaderState(self.clock.now, Counters(()).lease)
+        writer = Writer(
+            cluster, Observer(), leader_state, self._counters.writes, ChildWriter(cluster, self.settings.name, [])
+        )
         numbers, kopf = self.runtime.run_numbers, self.runtime.kopf_state()
         host.start(Components(self.settings, cluster, writer, self._invoker, numbers, kopf))
         tasks = [asyncio.create_task(prepare(), name="start of webhooks"), asyncio.create_task(self._stop.wait())]
@@ -541,13 +545,13 @@ class Manager:
     @contextlib.asynccontextmanager
     async def _components(self, cluster: ClusterApi) -> AsyncIterator[Watches]:
         """Create the operator's shared components (`Runtime`) and its watches, and shut them down on exit."""
-        settings, lead = self.settings, self._lead
+        settings, leader_state = self.settings, self._leader_state
         names = [controller.name for plan in self.plan.resources for controller in plan.controllers]
         names += [poll.handler.name for plan in self.plan.resources for poll in plan.polls]
         has_shared_name = settings.name == Settings.name and not self._is_only_operator
         installation = group_label_value(self._installation) if self._installation and has_shared_name else None
         children = ChildWriter(cluster, settings.name, names, installation)
-        writer = Writer(cluster, self._observer, lead, self._counters.writes, children)
+        writer = Writer(cluster, self._observer, leader_state, self._counters.writes, children)
         self.runtime = runtime = Runtime(
             clock=self.clock,
             random=self._random,
@@ -555,7 +559,7 @@ class Manager:
             cluster=cluster,
             writer=writer,
             invoker=self._invoker,
-            lead=lead,
+            leader_state=leader_state,
             events=EventRecorder(
                 writer, self.clock, settings.name, random=self._random, outcomes=self._counters.kubernetes_events
             ),
@@ -603,7 +607,7 @@ class Manager:
         return QueueClient(
             backlog,
             clock=self.clock,
-            leader_state=self._lead,
+            leader_state=self._leader_state,
             hold=settings.queue.hold,
             limit=settings.queue.limit,
             holder=PodIdentity.here().identity(rng),
@@ -644,7 +648,7 @@ class Manager:
 
     def block_new_runs(self) -> None:
         """Prevent new reconciles from starting. This is safe in any thread and in a signal handler."""
-        self._lead.is_leaving = True
+        self._leader_state.is_leaving = True
 
     def stop(self) -> None:
         """Request shutdown. Call it in the event loop's thread; repeated calls have no effect."""

@@ -81,7 +81,7 @@ class ServedResource:
     @property
     def resource(self) -> Resource:
         """Return the resource in the API version that is currently watched."""
-        return self.served_as.now
+        return self.served_as.current
 
     @property
     def stores(self) -> Mapping[WatchOptions, Store]:

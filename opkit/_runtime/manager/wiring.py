@@ -93,7 +93,7 @@ class Wiring:
             declared=declared,
             auto_attach=settings.finalizers.auto_attach,
             kept=kept,
-            shards=runtime.lead.shares,
+            shards=runtime.leader_state.shares,
             writer=runtime.writer,
         )
         finalizers = Finalizers(
@@ -144,7 +144,7 @@ class Wiring:
                 limit=parallel.limit,
                 conflict=parallel.conflict,
                 requeue_delay=parallel.requeue_delay,
-                leader_state=runtime.lead,
+                leader_state=runtime.leader_state,
                 on_bug=runtime.observer.on_bug,
             ),
             decision_log=decision_log,
@@ -157,7 +157,7 @@ class Wiring:
                 is_hosted=lambda resource: kopf is not None and kopf.serves(resource),
                 writer=runtime.writer,
                 clock=runtime.clock,
-                leader_state=runtime.lead,
+                leader_state=runtime.leader_state,
             ),
         )
         self._error_conditions[kind] = ErrorConditions()
@@ -200,7 +200,7 @@ class Wiring:
         stats, full_name = self._stats(plan), selector.filters.controller
 
         # A handler can queue more work, so the queue exists before the runner that serves it.
-        queue = mode.make_queue(resource.now.kind_name, plan.name)
+        queue = mode.make_queue(resource.current.kind_name, plan.name)
         controller_queue = ControllerQueue(plan.name, queue, lambda request: serve(request), stats=stats)
         kind.coordinator.join(controller_queue)
         reporter = Reporter(plan.name, resource, stats, kind.observer, kind.decision_log, now)
@@ -277,7 +277,7 @@ class Wiring:
             invoker=runtime.invoker,
             results=results,
             coordinator=kind.coordinator,
-            leader_state=runtime.lead,
+            leader_state=runtime.leader_state,
             run_numbers=runtime.run_numbers,
             observer=kind.observer,
             stats=stats,
@@ -300,7 +300,7 @@ class Wiring:
             selection=selection,
             finalizers=finalizers,
             writer=runtime.writer,
-            leader_state=runtime.lead,
+            leader_state=runtime.leader_state,
         )
         reconciler = Reconciler(
             selector=selector,
@@ -320,7 +320,7 @@ class Wiring:
             results=results,
             pollers=served.pollers,
             reporter=reporter,
-            leader_state=runtime.lead,
+            leader_state=runtime.leader_state,
             flush_client_writes=runtime.flush_client_writes,
             now=now,
         ).serve
@@ -349,7 +349,7 @@ class Wiring:
                 stats=stats,
                 on_done=kind.drop_memo,
                 writer=runtime.writer,
-                leader_state=runtime.lead,
+                leader_state=runtime.leader_state,
                 now=now,
                 random=runtime.random,
             )

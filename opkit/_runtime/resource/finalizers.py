@@ -148,7 +148,7 @@ class Finalizers:
 
         Raises `ObjectGone`, or `ApiError` if the patch keeps failing.
         """
-        return await finalizer_list.append(self._writer, self._resource.now, raw, names_for, manager)
+        return await finalizer_list.append(self._writer, self._resource.current, raw, names_for, manager)
 
     async def detach(self, raw: Raw, name: str, manager: str) -> Raw | None:
         """
@@ -165,7 +165,7 @@ class Finalizers:
 
     async def _detach(self, raw: Raw, name: str, manager: str) -> Raw | None:
         try:
-            left = await finalizer_list.remove(self._writer, self._resource.now, raw, name, manager, self.record)
+            left = await finalizer_list.remove(self._writer, self._resource.current, raw, name, manager, self.record)
         except ObjectGone:
             left = None
         self._cleanups.remove(raw, name)

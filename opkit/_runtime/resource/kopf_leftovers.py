@@ -102,7 +102,7 @@ class KopfLeftovers:
         name = self._leftover(raw)
         if name is None:
             self._identify_others(raw, served)
-        elif self._is_hosted(served.resource.now):
+        elif self._is_hosted(served.resource.current):
             return
         elif is_deleting(raw):
             deletion = self._deletions.setdefault(identity(raw), _Deletion(served, self._clock.now()))
@@ -113,7 +113,7 @@ class KopfLeftovers:
             logger.warning(
                 "%s %s has kopf's finalizer %s, but no kopf handler of this operator serves that kind. Unless a kopf "
                 "operator elsewhere removes it, it blocks the deletion of each object that has it. Remove it with: %s",
-                served.resource.now.kind,
+                served.resource.current.kind,
                 reference(raw),
                 name,
                 self._command(served, name),
@@ -152,7 +152,7 @@ class KopfLeftovers:
         if not names or len(self._is_kopfs) > _MAX_NAMES or self._is_closed:
             return
         was_handled = any(key.endswith(_KOPF_ANNOTATIONS) for key in metadata(raw).get("annotations") or ())
-        if was_handled and not self._is_hosted(served.resource.now) and served.handles(raw):
+        if was_handled and not self._is_hosted(served.resource.current) and served.handles(raw):
             for name in names:
                 if name not in self._lookups:
                     self._lookups[name] = asyncio.create_task(self._identify(name, raw, served))
@@ -160,7 +160,7 @@ class KopfLeftovers:
     async def _identify(self, name: str, raw: Raw, served: WatchedVersion) -> None:
         try:
             # The cache has no managedFields.
-            found = await self._writer.fresh(served.resource.now, raw)
+            found = await self._writer.fresh(served.resource.current, raw)
         except ApiError as error:
             logger.debug("Failed to look up the field manager of the finalizer %s: %s", name, error)
             return
@@ -217,7 +217,7 @@ class KopfLeftovers:
         logger.warning(
             "The deletion of %s %s%s waits for kopf's finalizer %s, but no kopf handler of this operator serves that "
             "kind. Unless the finalizer belongs to a kopf operator elsewhere, %s",
-            served.resource.now.kind,
+            served.resource.current.kind,
             reference(raw),
             f" (and of {others} more)" if others else "",
             name,
@@ -226,7 +226,7 @@ class KopfLeftovers:
 
     def _command(self, served: WatchedVersion, name: str, only: Raw | None = None) -> str:
         """Return the command that removes a finalizer from one object, or in all namespaces that are watched."""
-        resource = served.resource.now
+        resource = served.resource.current
         namespaces = served.selection.namespaces if only is None else {metadata(only).get("namespace")}
         scope = "" if only is None else f" {metadata(only)['name']}"
         if resource.namespaced:

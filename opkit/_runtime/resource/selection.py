@@ -102,7 +102,7 @@ class Selection:
 
     def is_ours(self, raw: Raw) -> bool:
         """Return whether an object is in this replica's shards. This is always true without sharding."""
-        return self._shards is None or self._shards.has(self._resource.now.kind_name, raw)
+        return self._shards is None or self._shards.has(self._resource.current.kind_name, raw)
 
     def would_attach(self, finalizer: Finalizer, raw: Raw) -> bool:
         """Return whether a reconcile by any controller would attach a finalizer to an object."""
@@ -114,7 +114,7 @@ class Selection:
         """Return the finalizers that this operator installation attached to an object, according to `managedFields`."""
         managers, present = [selector.finalizer_manager for selector in self.selectors], finalizers(raw)
         names = [finalizer.name for finalizer in self._declared if finalizer.name in present]
-        return attached_by(managers, names, raw, self._resource.now)
+        return attached_by(managers, names, raw, self._resource.current)
 
     async def may_finalize(self, raw: Raw, store: Store) -> bool:
         """
@@ -127,7 +127,7 @@ class Selection:
             return True
         try:
             # The cache has no managedFields.
-            is_attached = bool(self.attached(await self._writer.fresh(self._resource.now, raw)))
+            is_attached = bool(self.attached(await self._writer.fresh(self._resource.current, raw)))
         except ObjectGone:
             return False
         if uid in store:

@@ -39,7 +39,7 @@ class ObjectTracker:
         ):
             self._kind.kopf_leftovers.note(body, self._version)
         if is_primary:
-            self._kind.check_finalizers(body, self._version.resource.now)
+            self._kind.check_finalizers(body, self._version.resource.current)
 
     def forget(self, uid: str, name: str) -> None:
         """Drop the state of an object that was evicted from a cache, although it still exists."""

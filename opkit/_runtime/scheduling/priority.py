@@ -49,7 +49,7 @@ class ListedObjects:
                 self._without_status.append(uid)
             return True
         self._balance += 1
-        if "status" not in self._resource.now.subresources:
+        if "status" not in self._resource.current.subresources:
             observed += 1  # writing the status made a new generation
         return type(generation := meta.get("generation")) is not int or observed >= generation
 

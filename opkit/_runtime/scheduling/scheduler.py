@@ -140,7 +140,7 @@ class Scheduler:
 
     def uid_of(self, name: str, namespace: str | None) -> str | None:
         """Return the UID of the cached object with this name."""
-        return self._selector.store.names().get((namespace if self._resource.now.namespaced else None, name))
+        return self._selector.store.names().get((namespace if self._resource.current.namespaced else None, name))
 
     def schedule_for_late_error(self, uid: str) -> None:
         """Queue a reconcile to clear an error condition that a previous leader wrote after this process succeeded."""

@@ -197,7 +197,7 @@ class Poller:
             self._request_poll(_ALL)
         try:
             while True:
-                await self._runtime.lead.wait()
+                await self._runtime.leader_state.wait()
                 self._wake.clear()
                 self._start_due()
                 await self._wait()
@@ -367,7 +367,7 @@ class Poller:
         """Yield a poll handler's results, keyed by namespace and name. An invalid key is logged and skipped."""
         for primary, value in result.items():
             try:
-                for key in named(primary, "default", namespaced=self._resource.now.namespaced):
+                for key in named(primary, "default", namespaced=self._resource.current.namespaced):
                     yield key, value
             except TypeError as error:
                 logger.error("The poll %s returned a key that names no primary object: %s", self.name, error)
@@ -418,7 +418,7 @@ class Poller:
         if raw is None:
             source = Source(self.name, **arguments)
         else:
-            source = ObjectSource(raw, self._resource.now, f"{self.name} on {reference(raw)}", **arguments)
+            source = ObjectSource(raw, self._resource.current, f"{self.name} on {reference(raw)}", **arguments)
         is_retry = raw is not None and self._schedules[identity(raw)].failures > 0
         if is_retry and source.what in runtime.invoker.pool.activities.working():
             raise TimeoutError("its previous call is still running in a thread; give blocking calls a timeout")

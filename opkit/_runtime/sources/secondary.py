@@ -119,7 +119,7 @@ class Dependents:
     @property
     def resource(self) -> Resource:
         """Return the secondary resource."""
-        return self._resource.now
+        return self._resource.current
 
     def adopt(self) -> None:
         """

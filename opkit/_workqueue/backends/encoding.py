@@ -52,7 +52,7 @@ def to_text(entry: Entry, now: float) -> str:
         text += ',"o":1'
     if request.afresh:
         text += ',"f":1'
-    if request.listed:
+    if request.low_priority:
         text += ',"l":1'
     return text + "}"
 

@@ -35,5 +35,5 @@ def simulated_client(library: str, operator: Operator) -> Any:
     if library == "kubernetes_asyncio":  # in production, it has a transport of its own
         from opkit.testing._libraries.asynchronous import injected_client
 
-        return injected_client(manager._lead.check, operator._on_client_write)
-    return make_client(library, _Credentials(), manager._lead.check, operator._on_client_write)
+        return injected_client(manager._leader_state.check, operator._on_client_write)
+    return make_client(library, _Credentials(), manager._leader_state.check, operator._on_client_write)

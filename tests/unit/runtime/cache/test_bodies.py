@@ -25,7 +25,7 @@ def is_packed(kept, uid):
 def cache(monkeypatch, unchanged_bodies):
     """Return a body cache that keeps two bodies decoded."""
     monkeypatch.undo()
-    monkeypatch.setattr(store, "OPEN", 2)
+    monkeypatch.setattr(store, "MAX_DECODED", 2)
     return Bodies()
 
 
