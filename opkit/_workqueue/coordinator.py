@@ -40,13 +40,18 @@ _CANCEL_TIMEOUT = 3.0
 _DELAYED = frozenset({Trigger.RETRY, Trigger.REQUEUE})
 
 
+async def _unconnected(request: Request) -> Request | None:
+    raise RuntimeError("the queue has no function to process its requests")
+
+
 @dataclasses.dataclass(eq=False, slots=True)
 class ControllerQueue:
     """Pair a controller's work queue with the function that processes its reconcile requests."""
 
     name: str
     queue: Queue
-    serve: Serve
+    serve: Serve = _unconnected
+    """The function that processes a request. It may be set later, but before the queue joins a coordinator."""
     urgent: bool = False
     """Whether this queue's reconcile requests start before the high-priority ones of all non-urgent queues."""
     stats: QueueCounters = dataclasses.field(default_factory=QueueCounters)

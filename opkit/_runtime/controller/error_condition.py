@@ -94,7 +94,7 @@ class ErrorCondition:
 
         `saw_failure` says that the object's previous reconcile failed in this process.
         """
-        if not self.group.by_type or report.outcome not in (Outcome.SUCCESS, Outcome.FAILURE):
+        if report.outcome not in (Outcome.SUCCESS, Outcome.FAILURE):
             return None
         if (raw := self.body_of(request.key)) is None:
             return None

@@ -82,8 +82,9 @@ class Results:
         """
         Send a finished reconcile's patch, record its outcome, and return the retry, requeue or resync to queue, if any.
         """
-        errors = self._errors
-        edit = errors.edit_for(request, report, saw_failure=request.key in self.failing) if errors else None
+        edit = None
+        if self._errors is not None and self._errors.group.by_type:  # a controller of the kind has an error condition
+            edit = self._errors.edit_for(request, report, saw_failure=request.key in self.failing)
         if edit is not None:
             await self._write_with_error(report, edit)
         elif (report.patch is not None or report.conditions is not None) and report.outcome is not Outcome.CANCELLED:

@@ -580,7 +580,7 @@ class Manager:
             on_listed=self._on_listed,
             cached_shards=self.leading.sharing.cached_shards if self.leading.sharing is not None else None,
         )
-        writer.set_lookup(watches.get)
+        writer.set_lookup(watches.caches.get)
         writer.adoption.post_event = lambda owner, message: runtime.events.post(
             owner, "Adopted", message, action="Adopt", is_ours=True
         )

@@ -29,9 +29,8 @@ from opkit._runtime.manager.links import links_of
 from opkit._runtime.manager.modes import choose_mode
 from opkit._runtime.manager.served_resource import ServedResource
 from opkit._runtime.manager.wiring import Wiring
-from opkit._runtime.resource.caches import WatchedVersions
+from opkit._runtime.resource.caches import CacheLookup
 from opkit._runtime.sources.polling import Poller
-from opkit._runtime.writer.writer import WatchedResource
 from opkit.errors import ApiError
 
 if TYPE_CHECKING:
@@ -75,7 +74,7 @@ class Watches:
         self._mode = choose_mode(runtime.settings, runtime.queue_client, runtime.clock)
         self._wiring = Wiring(runtime, self._mode)
         self._served: dict[ResourceKey, ServedResource] = {}
-        self._found: dict[Resource, WatchedResource | None] = {}
+        self.caches = CacheLookup()
         self._running: dict[_WatchKey, _Running] = {}
         self._links: set[tuple[ResourceKey, str, ResourceKey, WatchOptions, object]] = set()
         self._gates = CacheSync(runtime)
@@ -92,22 +91,6 @@ class Watches:
         if cached_shards is not None:
             cached_shards.streams = self.streams
         self._backoff = Backoff(runtime.settings.watch.reconnect_backoff, runtime.random.random)
-
-    def get(self, resource: Resource) -> WatchedResource | None:
-        """
-        Return the caches that a write to this resource affects: those of the same API version, or else of any version.
-        """
-        try:
-            return self._found[resource]  # cached, because each write looks it up several times
-        except KeyError:
-            found = self._found[resource] = self._look_up(resource)
-            return found
-
-    def _look_up(self, resource: Resource) -> WatchedResource | None:
-        kind = [served for resource_key, served in self._served.items() if resource_key[:2] == resource.kind_key]
-        versions = [served for served in kind if served.resource.version == resource.version] or kind
-        found = [served.caches for served in versions]
-        return found[0] if len(found) == 1 else WatchedVersions(found) if found else None
 
     def find(self, selector: ResourceSelector) -> ServedResource | None:
         """Return the watched resource that a selector names, preferring one with controllers."""
@@ -185,7 +168,7 @@ class Watches:
     async def _adjust(self, topology: Topology) -> None:
         """Start, update and stop watches to match the resources and namespaces that API discovery found."""
         # The lookup results may change with the topology.
-        self._found.clear()
+        self.caches.invalidate()
         resources = self._resources(topology)
         for resource_key, resource in resources.items():
             self._serve(resource_key, resource)
@@ -226,7 +209,8 @@ class Watches:
         served = self._served.get(resource_key)
         if served is None:
             plans = [plan for plan in self._plan.resources if refers_to(plan.resource, resource_key, resource)]
-            self._served[resource_key] = self._wiring.resource(resource, plans)
+            served = self._served[resource_key] = self._wiring.resource(resource, plans)
+            self.caches.add(served.served_as, served.caches)
             logger.debug("Serving %s.", resource)
         elif served.resource.shape != resource.shape:
             if served.resource != resource:

@@ -50,7 +50,7 @@ from opkit._runtime.scheduling.priority import LowPriorityRuns
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
 from opkit._runtime.writer.unsent import UnsentPatches
-from opkit._workqueue.coordinator import ControllerQueue, Coordinator, Serve
+from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 
 
 def secondary_informer(served: ServedResource, options: WatchOptions) -> Informer:
@@ -201,8 +201,7 @@ class Wiring:
 
         # A handler can queue more work, so the queue exists before the runner that serves it.
         queue = mode.make_queue(resource.current.kind_name, plan.name)
-        controller_queue = ControllerQueue(plan.name, queue, lambda request: serve(request), stats=stats)
-        kind.coordinator.join(controller_queue)
+        controller_queue = ControllerQueue(plan.name, queue, stats=stats)
         reporter = Reporter(plan.name, resource, stats, kind.observer, kind.decision_log, now)
         predicates = PredicateChain(
             selector.filters,
@@ -311,7 +310,7 @@ class Wiring:
             finalizer_calls=finalizer_calls,
             auto_attach=settings.finalizers.auto_attach,
         )
-        serve: Serve = Runner(
+        controller_queue.serve = Runner(
             selector=selector,
             selection=selection,
             scheduler=scheduler,
@@ -325,8 +324,8 @@ class Wiring:
             now=now,
         ).serve
         if mode.uncached_reader is not None:
-            serve = mode.uncached_reader(
-                serve,
+            controller_queue.serve = mode.uncached_reader(
+                controller_queue.serve,
                 name=plan.name,
                 resource=resource,
                 selector=selector,
@@ -336,6 +335,7 @@ class Wiring:
                 writer=runtime.writer,
                 now=now,
             ).serve
+        kind.coordinator.join(controller_queue)
         deletions = None
         if plan.delete is not None:
             deletions = DeleteQueue(

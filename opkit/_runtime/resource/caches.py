@@ -1,10 +1,11 @@
-"""Hold the caches of one resource, one for each watch selector, and apply the operator's own writes to them."""
+"""Hold the caches of each resource, one for each watch selector, and apply the operator's own writes to them."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
 from opkit._core.api.body import Raw, identity
+from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.informer import Informer
@@ -113,3 +114,32 @@ class WatchedVersions:
     def track(self, found: Sequence[Raw], since: float) -> None:
         for member in self._members:
             member.track(found, since)
+
+
+class CacheLookup:
+    """Find the caches that a write affects."""
+
+    def __init__(self) -> None:
+        self._watched: list[tuple[TrackedResource, Caches]] = []
+        self._found: dict[Resource, WatchedResource | None] = {}
+
+    def add(self, resource: TrackedResource, caches: Caches) -> None:
+        """Register the caches of a watched resource."""
+        self._watched.append((resource, caches))
+
+    def invalidate(self) -> None:
+        """Forget the earlier results, because the watched resources or their API versions are about to change."""
+        self._found.clear()
+
+    def get(self, resource: Resource) -> WatchedResource | None:
+        """Return the caches of the same API version of a resource, or else those of all its versions."""
+        try:
+            return self._found[resource]  # cached, because each write looks it up several times
+        except KeyError:
+            found = self._found[resource] = self._look_up(resource)
+            return found
+
+    def _look_up(self, resource: Resource) -> WatchedResource | None:
+        kind = [(one.current, caches) for one, caches in self._watched if one.current.kind_key == resource.kind_key]
+        found = [caches for one, caches in kind if one.version == resource.version] or [caches for _, caches in kind]
+        return found[0] if len(found) == 1 else WatchedVersions(found) if found else None

@@ -72,7 +72,7 @@ class KindState:
     def check_finalizers(self, raw: Raw, resource: Resource) -> None:
         """Update the record of undeclared finalizers after an object was added, changed or removed from a cache."""
         undeclared, uid = self.undeclared_finalizers, identity(raw)
-        if not undeclared.is_tracked(uid) and not undeclared.of(raw, resource):
+        if uid not in undeclared.tracked and not undeclared.of(raw, resource):
             return
         # An object that has left one controller's selector may still match another's, in any API version.
         for selection in self.selections:

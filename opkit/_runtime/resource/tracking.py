@@ -30,15 +30,14 @@ class ObjectTracker:
                 self.terminating[uid] = since
             else:
                 self.terminating.pop(uid, None)
+        has_finalizers = bool(body["metadata"].get("finalizers"))
         if change.type is ChangeType.DELETED:
             if has_primaries:
                 self._kept.attached.pop(uid, None)
             self._kind.forget(uid, reference(body), is_deleted=is_complete)
-        elif (
-            is_primary and body["metadata"].get("finalizers") and (change.type is ChangeType.ADDED or is_deleting(body))
-        ):
+        elif is_primary and has_finalizers and (change.type is ChangeType.ADDED or is_deleting(body)):
             self._kind.kopf_leftovers.note(body, self._version)
-        if is_primary:
+        if is_primary and (has_finalizers or uid in self._kind.undeclared_finalizers.tracked):
             self._kind.check_finalizers(body, self._version.resource.current)
 
     def forget(self, uid: str, name: str) -> None:

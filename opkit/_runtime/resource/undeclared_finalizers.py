@@ -26,8 +26,8 @@ class UndeclaredFinalizers:
         self.declared: set[str] = set()
         self._ignored = ignored
         self._logged: set[str] = set()
-        self._names: dict[str, list[str]] = {}
-        """The undeclared finalizers of each object, by UID."""
+        self.tracked: dict[str, list[str]] = {}
+        """By UID: the undeclared finalizers that an object had when it was last noted, if any."""
         self._objects: dict[tuple[str, bool], dict[str, None]] = collections.defaultdict(dict)
         """The UIDs of the objects, by finalizer name and by whether they are terminating."""
 
@@ -41,16 +41,12 @@ class UndeclaredFinalizers:
             domains.add(resource.group)
         return [name for name in dict.fromkeys(names) if name.partition("/")[0] in domains]
 
-    def is_tracked(self, uid: str) -> bool:
-        """Return whether an object had an undeclared finalizer when it was last noted."""
-        return uid in self._names
-
     def note(self, raw: Raw, resource: Resource) -> None:
         """Record the undeclared finalizers that an object has now."""
         uid = identity(raw)
         self.forget(uid)
         for name in self.of(raw, resource):
-            self._names.setdefault(uid, []).append(name)
+            self.tracked.setdefault(uid, []).append(name)
             self._objects[name, is_deleting(raw)][uid] = None
             if name not in self._logged and len(self._logged) < _MAX_LOGGED:
                 self._logged.add(name)
@@ -58,7 +54,7 @@ class UndeclaredFinalizers:
 
     def forget(self, uid: str) -> None:
         """Stop tracking an object."""
-        for key in itertools.product(self._names.pop(uid, ()), (False, True)):
+        for key in itertools.product(self.tracked.pop(uid, ()), (False, True)):
             self._objects[key].pop(uid, None)
             if not self._objects[key]:
                 del self._objects[key]

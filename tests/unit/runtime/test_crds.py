@@ -773,10 +773,10 @@ def test_write_is_tracked_by_its_own_version_when_served(two_versions):
     op.settle()
     watches = op._process.operator._watches
     (first,) = watches
-    assert watches.get(dataclasses.replace(first.resource, version="v2")) is first.caches
+    assert watches.caches.get(dataclasses.replace(first.resource, version="v2")) is first.caches
     offer(op, version("v1", storage=True), version("v2"))
     op.settle()
-    assert {one.resource.version: watches.get(one.resource) is one.caches for one in watches} == {
+    assert {one.resource.version: watches.caches.get(one.resource) is one.caches for one in watches} == {
         "v1": True,
         "v2": True,
     }

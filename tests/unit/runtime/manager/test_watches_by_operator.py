@@ -251,10 +251,10 @@ def test_get_returns_every_served_version_of_the_kind(both):
     assert found == {"webs", "gadgets"} and len(list(watches(both))) == 3
     webs = next(one.resource for one in watches(both) if one.resource.plural == "webs")
     gadgets = next(one for one in watches(both) if one.resource.plural == "gadgets")
-    assert watches(both).get(gadgets.resource) is gadgets.caches
+    assert watches(both).caches.get(gadgets.resource) is gadgets.caches
     for resource in webs, dataclasses.replace(webs, version="v9"):
-        assert len(watches(both).get(resource).bodies("a", "default")) == 2
-    assert watches(both).get(dataclasses.replace(webs, plural="others")) is None
+        assert len(watches(both).caches.get(resource).bodies("a", "default")) == 2
+    assert watches(both).caches.get(dataclasses.replace(webs, plural="others")) is None
 
 
 def test_find_prefers_resources_with_controllers(both):
