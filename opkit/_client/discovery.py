@@ -16,7 +16,7 @@ from typing import Any, Protocol
 
 from opkit._client.resumable_watch import Watchable, resumable_watch
 from opkit._core.api import namespace_patterns
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Raw
 from opkit._core.api.protocol import Mark, Topology, WatchScope
 from opkit._core.api.resolution import resolution_error, unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
@@ -206,7 +206,7 @@ async def _sync_namespaces(
                 changed.set()
         elif not isinstance(batch, Mark):
             for type_, raw in batch:
-                name = str(metadata(raw).get("name") or "")
+                name, _ = _name_and_version(raw)
                 is_selected = any(namespace_patterns.matches(name, pattern) for pattern in patterns)
                 if type_ == "LISTED" and is_selected:
                     listed.add(name)

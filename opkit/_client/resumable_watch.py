@@ -8,7 +8,6 @@ import random
 from collections.abc import AsyncGenerator
 from typing import Protocol
 
-from opkit._core.api.body import metadata
 from opkit._core.api.protocol import Batch, EventType, Mark, WatchScope
 from opkit._core.timing.backoff import TOO_SHORT, Backoff
 from opkit.errors import TooManyRequests, Unreachable
@@ -41,7 +40,8 @@ async def resumable_watch(cluster: Watchable, scope: WatchScope) -> AsyncGenerat
                     has_responded = True
                     if not isinstance(batch, Mark) and batch and batch[-1][0] != EventType.LISTED:
                         raw = batch[-1][1]
-                        version = metadata(raw).get("resourceVersion") if isinstance(raw, dict) else None
+                        meta = raw.get("metadata") if isinstance(raw, dict) else None
+                        version = meta.get("resourceVersion") if isinstance(meta, dict) else None
                     yield batch
         except TooManyRequests as error:
             if version is None:

@@ -358,6 +358,7 @@ def test_failing_or_short_watches_back_off(scenario, plural, how):
     one.server.watching[plural] = getattr(one.server, how)
     one.follow(FLOATING, clusterwide=False, patterns=frozenset({"team-*"}))
     one.go(300)
+    assert not one.task.done()
     times = [at for name, at in one.server.asked if name == plural]
     assert max(one.server.count(plural, at) for at in times) <= 10
     assert one.server.count(plural, 200, 100) <= 8
