@@ -22,7 +22,7 @@ from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.writes.options import Options as WriteOptions
 from opkit._core.api.body import Raw
 from opkit._core.api.protocol import EventType
-from opkit._runtime.cache.store import OPEN, Store
+from opkit._runtime.cache.store import MAX_DECODED, Store
 
 _KINDS = ("ConfigMap", "Service", "Deployment")
 
@@ -30,11 +30,11 @@ _KINDS = ("ConfigMap", "Service", "Deployment")
 async def measure(options: Options) -> Row:
     extra = options.size(500, 5_000, options.objects)
     row = Row("ownership", "memory of a cached child", tuple(Goal(f"{kind}, added", 25) for kind in _KINDS))
-    children = _stored_children(OPEN + extra)
+    children = _stored_children(MAX_DECODED + extra)
     for kind in _KINDS:
         without, kept = (
             traced(functools.partial(_cached, children[kind], keeps))
-            - traced(functools.partial(_cached, children[kind][:OPEN], keeps))
+            - traced(functools.partial(_cached, children[kind][:MAX_DECODED], keeps))
             for keeps in (False, True)
         )
         row.add("opkit", f"{kind}, child", "bytes", without / extra)

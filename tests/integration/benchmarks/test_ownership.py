@@ -7,7 +7,7 @@ from benchmarks.rows import ROWS, ownership
 
 
 def test_each_goal_is_measured(monkeypatch):
-    monkeypatch.setattr(ownership, "OPEN", 2)
+    monkeypatch.setattr(ownership, "MAX_DECODED", 2)
     row = asyncio.run(ROWS["ownership"](Options(objects=20)))
     verdicts = list(row.verdicts())
     assert tuple(goal for goal, *_ in verdicts) == row.goals
