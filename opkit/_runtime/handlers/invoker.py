@@ -232,7 +232,7 @@ class Invoker:
         for parameter, library in handler.clients:
             arguments[parameter] = self._client(library)
         if handler.typed:
-            # Only object handlers have typed arguments, and the reconciler has already validated those of reconcile
+            # Only object handlers have typed arguments, and `HandlerCalls` has already validated those of reconcile
             # handlers.
             arguments |= made.get("typed") or typed_values(handler, cast(ObjectSource, source))
         return arguments

@@ -1,7 +1,7 @@
 """
 List the components of one watched resource and of its controllers, for the manager and the status endpoints.
 
-`wiring.py` creates them. No component refers to these records.
+`wiring.py` creates them. No step of a reconcile refers to these records.
 """
 
 from __future__ import annotations

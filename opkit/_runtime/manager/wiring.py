@@ -3,7 +3,7 @@ Create the components of a watched resource and of its controllers, and connect 
 
     informer -> event handler -> scheduler -> queue -> coordinator -> runner -> reconciler -> calls -> results -> writer
 
-Each component gets only those that it uses. Only this module knows them all, and it has no part in a reconcile.
+Only this module knows all of them, and it has no part in a reconcile.
 """
 
 from __future__ import annotations

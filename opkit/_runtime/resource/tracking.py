@@ -43,5 +43,5 @@ class ObjectTracker:
     def forget(self, uid: str, name: str) -> None:
         """Drop the state of an object that was evicted from a cache, although it still exists."""
         self.terminating.pop(uid, None)
-        self._kept.attached.pop(uid, None)
+        self._kept.attached.pop(uid, None)  # without a watch, no event would invalidate it
         self._kind.forget(uid, name)

@@ -96,8 +96,8 @@ class Scheduler:
         """
         Queue a reconcile of a cached object, and return whether it was queued. `afresh` bypasses the retry backoff.
 
-        Unless `low` sets the priority, a manual trigger is high, `ADDED` counts as listed, and any other trigger
-        continues the object's work at the same priority. A requeue after the run has ended is high.
+        Unless `low` sets the priority, a manual trigger is high, `ADDED` is treated like an initial list, and any other
+        trigger continues the object's work at the same priority. A requeue after the run has ended is high.
         """
         raw = self._selector.store.get(uid)
         if raw is None or not self._selector.view.matches(raw) or not self._selection.is_ours(raw):
@@ -181,7 +181,7 @@ class Scheduler:
         return self._coordinator.is_running(uid)
 
     def cancel(self, uid: str) -> None:
-        """Drop an object's queued reconcile."""
+        """Drop an object's queued reconcile, and forget the priority of its last one."""
         self._queue.queue.cancel(uid)
         self._low_runs.forget((self.full_name, uid))  # a delete handler's writes have the same origin
 
