@@ -41,7 +41,9 @@ class Link:
         """Make changes of the secondary resource trigger reconciles of the controller."""
         watch, secondaries = secondary_informer(self.secondary, self.options), self.controller.secondaries
         dependents = self._dependents(watch.store, runtime)
-        reader = mode.secondary_reader(dependents, watch, runtime, secondaries.wake)
+        reader = mode.secondary_reader(
+            dependents, watch, secondaries.wake, runtime.cluster, runtime.writer, runtime.settings.watch
+        )
         secondaries.attach(reader)
         if self._can_skip_applies(runtime.settings):
             cache = OwnedCache(watch.store, watch.progress, dependents.related, runtime.cluster)

@@ -9,15 +9,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from opkit._core.api.body import Raw, identity
+from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.watch import WatchOptions
+from opkit._core.config.settings import WatchSettings
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, WatchProgress
 from opkit._runtime.cache.store import Store
-from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.sources.overlay import Overlay
 from opkit._runtime.sources.reader import SecondaryReader, both_selectors
 from opkit._runtime.sources.secondary import Dependents
+from opkit._runtime.writer.writer import Writer
 
 
 class LiveReader(SecondaryReader):
@@ -25,8 +27,16 @@ class LiveReader(SecondaryReader):
 
     is_cached = False
 
-    def __init__(self, dependents: Dependents, watch: Informer, runtime: Runtime, wake: Callable[[], None]) -> None:
-        super().__init__(dependents, watch, runtime, wake)
+    def __init__(
+        self,
+        dependents: Dependents,
+        watch: Informer,
+        wake: Callable[[], None],
+        cluster: ClusterApi,
+        writer: Writer,
+        settings: WatchSettings,
+    ) -> None:
+        super().__init__(dependents, watch, wake, cluster, writer, settings)
         self._snapshots: dict[str, Overlay] = {}
         """By primary UID: the secondary objects that were listed for the active reconcile."""
         self._listed_for: dict[str, list[str | None]] = {}

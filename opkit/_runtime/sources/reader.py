@@ -16,15 +16,16 @@ from collections.abc import Callable, Iterable
 
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.names import dns_label_problems
-from opkit._core.api.protocol import Mark, WatchScope
+from opkit._core.api.protocol import ClusterApi, Mark, WatchScope
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions, cached_metadata
+from opkit._core.config.settings import WatchSettings
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
-from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.sources.overlay import Overlay, is_removed
 from opkit._runtime.sources.secondary import Dependents, name_of
+from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, NotSynced
 
 logger = logging.getLogger("opkit.secondary")
@@ -42,12 +43,22 @@ class SecondaryReader:
     is_cached = True
     """Whether a watch keeps the objects current, and triggers a reconcile for each one that arrives."""
 
-    def __init__(self, dependents: Dependents, watch: Informer, runtime: Runtime, wake: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        dependents: Dependents,
+        watch: Informer,
+        wake: Callable[[], None],
+        cluster: ClusterApi,
+        writer: Writer,
+        settings: WatchSettings,
+    ) -> None:
         self.options = watch.options
         self.is_owned = dependents.owner is not None
         self._dependents = dependents
         self._progress = watch.progress
-        self._runtime = runtime
+        self._cluster = cluster
+        self._writer = writer
+        self._settings = settings
         self._wake = wake
         self._overlay = Overlay(watch.store, watch.progress)
         self._unknown: dict[str, set[_Query]] = {}
@@ -204,7 +215,7 @@ class SecondaryReader:
 
         async def stream() -> int | None:
             # Unlike `list`, this never has all objects in memory at once.
-            async with contextlib.aclosing(self._runtime.cluster.watch(scope)) as batches:
+            async with contextlib.aclosing(self._cluster.watch(scope)) as batches:
                 async for batch in batches:
                     if batch is Mark.END_LIST:
                         bookmark = await anext(batches, ())  # follows at once, before any watch request
@@ -213,7 +224,7 @@ class SecondaryReader:
                         take(raw)
             raise ApiError(f"the list of {scope} ended early", status=502)
 
-        return await self._runtime.writer.bounded(stream)
+        return await self._writer.bounded(stream)
 
     def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None:
         """
@@ -272,7 +283,7 @@ class SecondaryReader:
             return
         # A copy, because the writer still needs the response's managedFields.
         kept = cached_metadata(raw) if self.options.metadata_only else {**raw, "metadata": dict(raw["metadata"])}
-        if not self._runtime.settings.watch.keep_managed_fields:
+        if not self._settings.keep_managed_fields:
             kept["metadata"].pop("managedFields", None)
         if is_selected:
             overlay.put(kept, self._dependents.lookup_keys(kept))
