@@ -17,8 +17,8 @@ from typing import Any
 
 import click
 
+from opkit import _kopf_version as kopf_version
 from opkit._cli.output import WHOLE_PROCESS, echo
-from opkit._client import kopf_version
 from opkit.errors import StartupError
 
 _COMMANDS = {

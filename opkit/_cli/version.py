@@ -7,7 +7,7 @@ import platform
 
 import click
 
-from opkit._client import kopf_version
+from opkit import _kopf_version as kopf_version
 
 
 @click.command()

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from opkit._client import kopf_version
+from opkit import _kopf_version as kopf_version
 from opkit._core.api import namespace_patterns
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource

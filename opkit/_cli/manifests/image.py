@@ -15,6 +15,7 @@ import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from opkit import _kopf_version as kopf_version
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.manifests.requirements import (
@@ -28,7 +29,6 @@ from opkit._cli.manifests.requirements import (
     kopf_conflict,
 )
 from opkit._cli.manifests.wheel import DISTRIBUTION
-from opkit._client import kopf_version
 from opkit._files import reader
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path

@@ -8,7 +8,7 @@ import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
-from opkit._client import kopf_version
+from opkit import _kopf_version as kopf_version
 from opkit._files import reader
 
 # The first one that exists is used.

@@ -7,7 +7,7 @@ import inspect
 import sys
 from typing import Any
 
-from opkit._client import kopf_version
+from opkit import _kopf_version as kopf_version
 from opkit._registry.declarations.declarations import KopfDeclaration, SourceLocation
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from importlib.machinery import SourceFileLoader
 from pathlib import Path
 
-from opkit._client import kopf_version
+from opkit import _kopf_version as kopf_version
 from opkit._registry.loader import kopf_handlers
 from opkit._registry.loader.errors import LoadError, as_load_error, no_handlers_error
 from opkit._registry.loader.isolation import Load

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 import opkit
-from opkit._client import kopf_version
+from opkit import _kopf_version as kopf_version
 from tests.support import ROOT
 
 HANDLERS = "import opkit\n@opkit.reconcile('v1', 'configmaps')\ndef keep(body): ...\n"
