@@ -171,7 +171,7 @@ class Connection:
             async with self._logging_in:
                 if self._cache.is_due() and not self._is_closed:
                     await self._in_thread(self._cache.renewed)
-        if self._cache.value is not self._used:
+        if self._cache.value is not self._used and not self._is_closed:
             self._used = self._cache.value
             self._sessions.switch(self._used)
         if self._sessions.retired:

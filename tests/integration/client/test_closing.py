@@ -7,9 +7,11 @@ import threading
 from asyncio.selector_events import _SelectorSocketTransport
 
 import kopf
+import pytest
 
 from opkit._core.api.protocol import WatchScope
 from opkit._core.api.resource import Resource
+from opkit.errors import Unreachable
 from tests.integration.client.scripted import ScriptedServer, event, json_answer, pause, stream
 from tests.support.fault_proxy import FaultProxy
 
@@ -56,3 +58,28 @@ def test_tls_connections_close_even_if_the_server_does_not_respond(write_pair, t
                 return left
 
     assert asyncio.run(main()) == []
+
+
+def test_a_login_that_ends_after_closing_opens_no_connection():
+    async def main():
+        is_logging_in, may_finish = asyncio.Event(), asyncio.Event()
+        tokens = iter(["old", "new"])
+
+        async def login(**_):
+            if (token := next(tokens)) == "new":
+                is_logging_in.set()
+                await may_finish.wait()
+            return kopf.ConnectionInfo(server=server.url, token=token)
+
+        async with asyncio.timeout(20), ScriptedServer() as server:
+            server.on("GET", "/api/v1/namespaces/n/pods/a", json_answer({}, 401), json_answer({"metadata": {}}))
+            cluster = await server.cluster([login], retries=())
+            request = asyncio.create_task(cluster.get(PODS, "a", "n"))
+            await is_logging_in.wait()
+            await cluster.close()
+            may_finish.set()
+            with pytest.raises(Unreachable):
+                await request
+            assert len(server.asked) == 1
+
+    asyncio.run(main())
