@@ -1,5 +1,5 @@
 """
-Define the errors that opkit raises, and the two that handlers raise to control retries.
+Define the errors that opkit raises, and those that handlers raise to control retries.
 
     OpkitError
     ├── RegistrationError    the handlers' decorators are invalid; lists all problems
@@ -11,17 +11,22 @@ Define the errors that opkit raises, and the two that handlers raise to control 
     ├── BacklogError         the Redis or PostgreSQL queue has a wrong address, password or version
     │   └── BacklogUnavailable   that queue is unreachable; the operation can be retried
     ├── NotSynced            the cache of a related resource is not synced yet; also a TemporaryError
+    ├── OutcomeUnknown       an external resource may or may not have been created; also a TemporaryError
     └── ApiError             an API request failed
         ├── Forbidden  NotFound  Conflict  AlreadyExists  AlreadyOwned  Invalid  TooManyRequests
         └── Unreachable      no response; the request may or may not have been processed
 
     TemporaryError           raised by handlers: retry, optionally after a given delay
+    ├── NotCreated           a failed call has certainly created no external resource
+    └── Throttled            an external service asks for fewer requests
     PermanentError           raised by handlers: do not retry until the object changes
 """
 
 from __future__ import annotations
 
 import dataclasses
+import datetime
+import math
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -444,6 +449,66 @@ class NotSynced(OpkitError, TemporaryError):
         patch.status["pods"] = len(secondary("pods"))
     ```
     """
+
+
+class OutcomeUnknown(OpkitError, TemporaryError):
+    """
+    Report that an earlier call may have created an external resource, which has not been found.
+
+    `external.create_once` and `external.lookup` raise this. opkit retries until it is resolved, whatever `attempts` is.
+
+    ```python
+    async def delete(external, memo):
+        # Don't catch OutcomeUnknown: the finalizer must stay until the bucket is found or known not to exist.
+        if bucket := await external.lookup("bucketId", find=memo.storage.find):
+            await memo.storage.delete(bucket)
+    ```
+    """
+
+
+class NotCreated(TemporaryError):
+    """
+    Fail the current reconcile, and tell `external.create_once` that its `create` function has certainly made nothing.
+
+    The next attempt then creates at once. Don't raise this after a timeout or a 5xx, which may hide a success.
+
+    ```python
+    def check_response(status, text):
+        if status in (400, 401, 403):
+            raise opkit.NotCreated(f"the service rejects the bucket: {text}")
+    ```
+    """
+
+
+class Throttled(TemporaryError):
+    """
+    Pause the controller's handlers for `delay` seconds, because an external service has refused a request as too many.
+
+    They then resume gradually. This is no failure: it costs no attempt, condition or Event. From the `create` function
+    of `external.create_once`, it also says that nothing was made. `throttle_key=` of `@opkit.reconcile` limits the
+    pause to some objects. Each process throttles its own handlers.
+
+    ```python
+    def check_response(status, headers):
+        if status == 429:
+            raise opkit.Throttled(float(headers.get("Retry-After", 1)))
+    ```
+    """
+
+    delay: float
+
+    def __init__(self, delay: float | datetime.timedelta = 1.0) -> None:
+        seconds = delay.total_seconds() if isinstance(delay, datetime.timedelta) else delay
+        if isinstance(seconds, bool) or not isinstance(seconds, int | float):
+            raise TypeError(f"opkit.Throttled takes seconds or a timedelta, not {delay!r}; convert it with float()")
+        if not math.isfinite(seconds):
+            raise ValueError(f"the delay of opkit.Throttled must be finite, not {delay!r}")
+        # A delay that is computed from a service's reset time may be negative.
+        super().__init__(delay=max(0.0, float(seconds)))
+        self.args = (self.delay,)
+
+    def __str__(self) -> str:
+        return f"an external service asks to wait for {self.delay:g} s"
 
 
 class PermanentError(Exception):

@@ -117,6 +117,9 @@ def _controller_state(one: dict[str, Any], found: dict[str, Any]) -> str:
         case "due":
             how = " at low priority" if one.get("priority") == "low" else ""  # an older operator reports none
             now = f"{one['controller']} has queued this object{how}, and is waiting for other reconciles to finish"
+        case "scheduled" if one.get("throttled"):
+            when = duration(one["due_in"])
+            now = f"{one['controller']} is throttled by an external service, and will {verb} this object in {when}"
         case "scheduled":
             why = describe_triggers(one["triggers"])
             now = f"{one['controller']} will {verb} this object in {duration(one['due_in'])}, because {why}"

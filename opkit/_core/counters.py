@@ -117,7 +117,7 @@ class ControllerCounters(QueueCounters):
         A reconcile that called no handler is not counted in `results`.
         """
         outcome = report.outcome
-        self._spans.append((waited, worked, outcome is not Outcome.SKIPPED))
+        self._spans.append((waited, worked, not report.is_skipped))
         if outcome is Outcome.SUCCESS:
             after = report.result.requeue_after if report.result is not None else None
             self.results["success" if after is None else "requeue_after" if after > 0 else "requeue"] += 1
@@ -127,6 +127,8 @@ class ControllerCounters(QueueCounters):
             self.timeouts += report.timed_out
         elif outcome is Outcome.SKIPPED:
             self.calls[self.handler, outcome][0] += 1
+        elif outcome is Outcome.THROTTLED and not report.is_skipped:
+            self.results["requeue_after"] += 1
         if len(self._spans) >= _SPANS:
             self._sum_up()
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import datetime
 import functools
 import inspect
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from opkit._core.api.body import Body
@@ -139,6 +139,7 @@ def reconcile(
     resync: Seconds | FromSettings | None = FROM_SETTINGS,
     on_invalid: Callable[..., Any] | None = None,
     error_condition: str | None = None,
+    throttle_key: Callable[[Body], Hashable] | None = None,
     registry: Registry | None = None,
 ) -> Callable[[F], F]:
     """
@@ -166,6 +167,8 @@ def reconcile(
       the argument `errors`.
     - `error_condition`: the type of a status condition, such as `"Ready"`, to set to False when a reconcile fails or
       the spec is invalid. The next success removes the error.
+    - `throttle_key`: a function of the body that returns a key, such as an account. `opkit.Throttled` then delays only
+      the objects with the same key.
     - `registry`: the registry to use, for programs with more than one operator.
 
     ```python

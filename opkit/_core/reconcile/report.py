@@ -29,6 +29,8 @@ class Outcome(enum.StrEnum):
     CANCELLED = "cancelled"
     SKIPPED = "skipped"
     """No handler was called, because there was nothing to do."""
+    THROTTLED = "throttled"
+    """The handler raised `opkit.Throttled`, or was not called because another call had."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -146,6 +148,13 @@ class Report:
     """Whether the conditions that the handler set may depend on the stored ones."""
     is_unsaved: bool = False
     """Whether the handler failed, and the API server was unavailable for its patch or the error condition."""
+    throttled_for: float = 0.0
+    """The seconds until a throttled handler may be called."""
+
+    @property
+    def is_skipped(self) -> bool:
+        """Return whether the reconcile ended without a result, because it had nothing to do or must wait."""
+        return self.outcome is Outcome.SKIPPED or (self.outcome is Outcome.THROTTLED and self.subject is None)
 
     @property
     def requeue_after(self) -> float | None:

@@ -337,6 +337,12 @@ ALL = (
         ("resource",),
     ),
     Family(
+        "opkit_objects_throttled",
+        "gauge",
+        "Number of objects whose handler call waits in this process because a handler raised opkit.Throttled.",
+        ("controller",),
+    ),
+    Family(
         "opkit_objects_terminating",
         "gauge",
         "Number of objects that are being deleted and still have one of the operator's finalizers.",

@@ -128,6 +128,7 @@ def _controller_gauges(operator: Operator, hosted: HostedSnapshot | None) -> Ite
         yield "workqueue_depth", (*queue, "0"), one.depth() if one is not None else 0
         yield "workqueue_unfinished_work_seconds", queue, sum(running)
         yield "workqueue_longest_running_processor_seconds", queue, max(running, default=0.0)
+        yield "opkit_objects_throttled", (name,), len(one.controller.throttle.waiting) if one is not None else 0
         for trigger, count in scheduled.items():
             yield "opkit_requests_scheduled", (name, trigger), count
 

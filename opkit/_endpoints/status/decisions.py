@@ -217,6 +217,8 @@ def _run(entry: Decision) -> str:
     why = describe_triggers(entry["trigger"], entry.get("sources", ()), entry.get("more_sources", 0))
     again = " again" if "RETRY" in entry["trigger"] else ""
     how = f"failed{again}: {one_line(entry['message'])}" if failed else entry["outcome"]
+    if entry["outcome"] == "throttled":
+        how = f"throttled, because {one_line(entry['message'])}"
     subject = entry["subject"]
     if (repeats := entry.get("repeats")) is None:
         attempt = f" (attempt {entry['attempt']})" if entry["attempt"] > 1 else ""

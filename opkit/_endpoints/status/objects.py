@@ -237,6 +237,7 @@ def row(snapshot: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[
         "terminating": is_deleting(raw) or uid not in snapshot.controller.store,
         "paused": paused_by is not None,
         "paused_by": paused_by,
+        "throttled": uid in snapshot.controller.throttle.waiting,
     }
 
 

@@ -647,6 +647,11 @@ def _listed(names: list[str]) -> str:
     return " and ".join(repr(name) for name in names)
 
 
+def takes_one_argument(function: Any) -> bool:
+    """Return whether a function can be called with one positional argument, or has no readable signature."""
+    return (parameters := parameters_of(function)) is None or _binds(inspect.Signature(parameters), 1)
+
+
 def _binds(signature: inspect.Signature, count: int) -> bool:
     try:
         signature.bind(*[None] * count)

@@ -15,6 +15,7 @@ from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
+from opkit._registry.declarations.signature import is_async, takes_one_argument
 from opkit._registry.plan.parts import Watched
 from opkit._registry.plan.resources import named, watch_in, without_watch
 from opkit._registry.predicates.expressions import Filter, FilterKind, FunctionFilter, function_name
@@ -135,6 +136,16 @@ def _error_condition(value: Any) -> str | None:
     return None if value is None else str(value)
 
 
+def _throttle_key(value: Any) -> Any:
+    if value is not None and (not callable(value) or is_async(value) or not takes_one_argument(value)):
+        shown = f"{function_name(value)}()" if callable(value) else repr(value)
+        raise TypeError(
+            "throttle_key must be a synchronous function that takes only the body, as in "
+            f'`lambda body: body.spec["account"]`, not {shown}'
+        )
+    return value
+
+
 def _limit(what: str) -> Callable[[Any], float | FromSettings | None]:
     def check(value: Any) -> float | FromSettings | None:
         return value if value is FROM_SETTINGS else duration(value, what, off="None turns it off")
@@ -151,6 +162,7 @@ CONTROLLER: Mapping[str, Callable[[Any], Any]] = {
     "timeout": _limit("timeout"),
     "resync": _limit("resync"),
     "error_condition": _error_condition,
+    "throttle_key": _throttle_key,
 }
 """The validators of the `@opkit.reconcile` options that map directly to fields of `ControllerPlan`."""
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from typing import Any
 
+from opkit._core.api.body import Body
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
@@ -118,6 +119,8 @@ class ControllerPlan:
     """The time limit for one reconcile, in seconds; `None` means no limit."""
     error_condition: str | None = None
     """The type of the status condition that reports failed reconciles."""
+    throttle_key: Callable[[Body], Hashable] | None = None
+    """The function that tells which objects `opkit.Throttled` delays together."""
 
     @property
     def owns(self) -> tuple[ResourceSelector, ...]:

@@ -29,6 +29,7 @@ from opkit._registry.plan.parts import (
     Secondary,
     Watched,
 )
+from opkit._registry.predicates.expressions import Filter, function_name
 
 _FROM_SETTINGS = "from settings"
 
@@ -88,6 +89,8 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
                 yield _row("owns", _option(value))
             case "error_condition" if value:
                 yield _row("errors", f"set the condition {value} to False")
+            case "throttle_key" if value:
+                yield _row("throttle", f"by {function_name(value)}")
             case "retry":
                 yield _row("retry", _retry(value))
             case "resync":
@@ -279,6 +282,8 @@ def _plain(value: Any) -> Any:
         return dataclasses.asdict(value)
     if isinstance(value, tuple):
         return [str(one) for one in value]
+    if callable(value) and not isinstance(value, Filter):
+        return function_name(value)
     # Convert enum members to plain strings too.
     return value if value is None or isinstance(value, (bool, int, float)) else str(value)
 

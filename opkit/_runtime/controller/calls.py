@@ -13,7 +13,7 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import Settings
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Call, Outcome, Report, Subject
-from opkit._core.reconcile.results import Result, success
+from opkit._core.reconcile.results import LONGEST_DELAY, Result, success
 from opkit._core.reconcile.triggers import DeleteReason
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
@@ -26,9 +26,10 @@ from opkit._runtime.handlers.run import Run, typed_values
 from opkit._runtime.handlers.secondaries import Secondaries
 from opkit._runtime.handlers.tools import HandlerTools
 from opkit._runtime.observers.observer import Observer
+from opkit._runtime.scheduling.throttle import Throttle
 from opkit._workqueue.coordinator import Coordinator
 from opkit._workqueue.requests import Request
-from opkit.errors import InvalidObject, describe
+from opkit.errors import InvalidObject, Throttled, describe
 
 
 class HandlerCalls:
@@ -44,6 +45,7 @@ class HandlerCalls:
         secondaries: Secondaries,
         invoker: Invoker,
         results: Results,
+        throttle: Throttle,
         coordinator: Coordinator,
         leader_state: LeaderState,
         run_numbers: Iterator[int],
@@ -58,6 +60,7 @@ class HandlerCalls:
         self._secondaries = secondaries
         self._invoker = invoker
         self._results = results
+        self._throttle = throttle
         self._coordinator = coordinator
         self._leader_state = leader_state
         self._run_numbers = run_numbers
@@ -68,6 +71,8 @@ class HandlerCalls:
 
     async def reconcile(self, raw: Raw, request: Request) -> Report:
         """Call the reconcile handler, or `on_invalid` if the object fails validation against its typed parameters."""
+        if wait := self._throttle.wait(raw):
+            return _waiting(wait)
         handler = self._plan.reconcile
         call = self._call_typed if handler.typed else self._call
         if not self._secondaries.is_used:
@@ -77,6 +82,8 @@ class HandlerCalls:
 
     async def finalize(self, handler: Handler, raw: Raw, request: Request) -> Report:
         """Call the handler of a finalizer. If it calls `requeue()`, the report asks for another call."""
+        if wait := self._throttle.wait(raw):
+            return _waiting(wait)
         async with self._secondaries.prepared(raw, handler):
             run = self._make_run(raw, request)
             report = await self._call(handler, run, request.key)
@@ -87,6 +94,8 @@ class HandlerCalls:
     async def delete(self, request: Request, reason: DeleteReason) -> Report:
         """Call the delete handler."""
         assert self._plan.delete is not None and request.body is not None
+        if wait := self._throttle.wait(request.body):
+            return _waiting(wait)
         async with self._secondaries.prepared(request.body, self._plan.delete):
             return await self._call(self._plan.delete, self._make_run(request.body, request, reason), request.key)
 
@@ -152,6 +161,10 @@ class HandlerCalls:
                 raise
             _withdraw_cancellation()
             report = _failed(error, "the handler was cancelled, but not by opkit")
+        except Throttled as error:
+            delay = min(error.delay, LONGEST_DELAY)
+            self._throttle.slow_down(run.raw, delay)
+            report = Report(Outcome.THROTTLED, why=str(error), error=error, throttled_for=delay)
         except TimeoutError as error:
             expired = timeout is not None and self._clock.now() - started >= timeout
             # asyncio's TimeoutError has no message. One with a message came from the handler.
@@ -220,6 +233,11 @@ def _report_of(returned: Any, handler: Handler) -> Report:
     if returned.ok:
         return Report(Outcome.SUCCESS, result=returned)
     return Report(Outcome.FAILURE, why=returned.message, result=returned, error=returned.error)
+
+
+def _waiting(seconds: float) -> Report:
+    why = "the controller is throttled, because an external service has refused requests"
+    return Report(Outcome.THROTTLED, why=why, throttled_for=seconds)
 
 
 def _failed(error: BaseException, why: str) -> Report:

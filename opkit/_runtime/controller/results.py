@@ -19,6 +19,7 @@ from opkit._runtime.controller.error_condition import ErrorCondition, ErrorEdit
 from opkit._runtime.controller.failure_events import FailureEvents
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, is_free_retry
+from opkit._runtime.scheduling.throttle import Throttle
 from opkit._runtime.writer.delivery import UNSENDABLE, ConditionsEdit, Delivery
 from opkit._runtime.writer.unsent import UnsentPatch, UnsentPatches
 from opkit._runtime.writer.writer import ObjectGone, Writer
@@ -46,6 +47,7 @@ class Results:
         failures: FailureEvents | None = None,
         errors: ErrorCondition | None = None,
         unsent: UnsentPatches | None = None,
+        throttle: Throttle | None = None,
     ) -> None:
         """
         Create the result processor. Without `failures`, failed reconciles are logged but no Kubernetes Events are
@@ -60,6 +62,7 @@ class Results:
         self._random = random
         self._failures = failures
         self._errors = errors
+        self._throttle = throttle
         self._unsent = unsent or UnsentPatches(writer)
         self.last_run: dict[str, float] = {}
         """The time when each object's last reconcile ended, by UID."""
@@ -96,9 +99,11 @@ class Results:
         elif report.outcome is Outcome.FAILURE:
             self.failing[request.key] = report.why = shortened(report.why)
             (self.invalid.add if report.is_invalid else self.invalid.discard)(request.key)
+        if self._throttle is not None and report.outcome is not Outcome.THROTTLED:
+            self._throttle.waiting.discard(request.key)  # it may have been paused or unselected while it waited
         self._log(request, report)
         now = self._now()
-        if report.outcome is not Outcome.SKIPPED:
+        if not report.is_skipped:
             self.last_run[request.key] = now
         again = self.policy.after(request, report, now, self._random)
         if report.outcome is Outcome.FAILURE and self._failures is not None and not is_free_retry(request, report):
@@ -262,6 +267,8 @@ class Results:
         self.clear_failure(uid)
         if self._errors is not None:
             self._errors.forget(uid)
+        if self._throttle is not None:
+            self._throttle.waiting.discard(uid)
 
     def warn(self, report: Report, message: str, *details: Any) -> None:
         """

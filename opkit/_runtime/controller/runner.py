@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
-from opkit._core.reconcile.report import Outcome
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.controller.current_state import LAST_PATCH, CurrentState
 from opkit._runtime.controller.reconciler import Reconciler, undecodable
@@ -83,7 +82,7 @@ class Runner:
             self._results.clear_failure(uid)
         if report.refused_by:
             self._reporter.on_paused(request, report.refused_by, body)
-        if report.outcome is not Outcome.SKIPPED:
+        if not report.is_skipped:
             for poller in self._pollers:
                 poller.note_run(uid)
         if again is not None:

@@ -30,6 +30,7 @@ from opkit._runtime.resource.kind import KindState
 from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.resource.tracking import ObjectTracker
 from opkit._runtime.scheduling.scheduler import Scheduler
+from opkit._runtime.scheduling.throttle import Throttle
 from opkit._runtime.sources.polling import Poller
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.requests import Request
@@ -51,6 +52,7 @@ class Controller:
     secondaries: Secondaries
     finalizer_calls: FinalizerCalls
     results: Results
+    throttle: Throttle
     deletions: DeleteQueue | None
 
     @property

@@ -14,6 +14,7 @@ def suspend(served: ServedResource) -> None:
     """Drop all queued work and cancel the active reconciles, because leadership was lost."""
     served.coordinator.suspend()
     for controller in served.controllers:
+        controller.throttle.waiting.clear()
         if controller.deletions is not None:
             controller.deletions.drop_all()
 

@@ -48,6 +48,7 @@ from opkit._runtime.resource.tracking import ObjectTracker
 from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
 from opkit._runtime.scheduling.priority import LowPriorityRuns
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
+from opkit._runtime.scheduling.throttle import Throttle
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
 from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
@@ -235,6 +236,7 @@ class Wiring:
             now=runtime.clock.wall,
         )
         resync = settings.reconcile.resync if isinstance(plan.resync, FromSettings) else plan.resync
+        throttle = Throttle(plan.name, plan.throttle_key, now)
         results = Results(
             controller=full_name,
             resource=resource,
@@ -246,6 +248,7 @@ class Wiring:
             failures=FailureEvents(runtime.events, selector.store.get) if settings.events.failures else None,
             errors=errors,
             unsent=kind.unsent,
+            throttle=throttle,
         )
         secondaries = Secondaries(
             plan,
@@ -275,6 +278,7 @@ class Wiring:
             secondaries=secondaries,
             invoker=runtime.invoker,
             results=results,
+            throttle=throttle,
             coordinator=kind.coordinator,
             leader_state=runtime.leader_state,
             run_numbers=runtime.run_numbers,
@@ -378,6 +382,7 @@ class Wiring:
             secondaries=secondaries,
             finalizer_calls=finalizer_calls,
             results=results,
+            throttle=throttle,
             deletions=deletions,
         )
 

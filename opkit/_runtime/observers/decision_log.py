@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, TypeVar
 
 from opkit._core.api.body import Raw
-from opkit._core.reconcile.report import Outcome, Report, run_id
+from opkit._core.reconcile.report import Report, run_id
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.predicates.defaults import ignored_parts
 from opkit._runtime.observers.observer import Observer, Write
@@ -155,7 +155,7 @@ class DecisionLog(Observer):
         return uid in self._decisions or uid in self._gone
 
     def on_run(self, uid: str, controller: str, attempt: int, triggers: frozenset[Trigger], report: Report) -> None:
-        if report.outcome is Outcome.SKIPPED:
+        if report.is_skipped:
             self._note(uid, "dropped", controller, report.why)
             return
         run = report.subject.run if report.subject is not None else 0

@@ -17,7 +17,7 @@ from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import Trigger
 from opkit._workqueue.requests import RESYNC_ONLY, Request
-from opkit.errors import AlreadyOwned, ApiError, NotSynced, is_permanent, is_temporary
+from opkit.errors import AlreadyOwned, ApiError, NotSynced, OutcomeUnknown, is_permanent, is_temporary
 
 logger = logging.getLogger("opkit.objects")
 
@@ -46,6 +46,8 @@ class RetryPolicy:
             return self._resync(request, now, rng)  # so that `when=` is evaluated again
         if report.outcome in (Outcome.CANCELLED, Outcome.SKIPPED):
             return None
+        if report.outcome is Outcome.THROTTLED:
+            return _postponed(request, now + report.throttled_for)
         if report.outcome is Outcome.SUCCESS:
             return self._after_success(request, report, now, rng)
         if report.subject is not None:
@@ -57,6 +59,8 @@ class RetryPolicy:
 
     def after_delete(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
         """Return the request for the retry of a delete handler call, or `None`."""
+        if report.outcome is Outcome.THROTTLED:
+            return _postponed(request, now + report.throttled_for)
         if report.outcome is not Outcome.FAILURE:
             return None
         if request.attempt > _DELETE_RETRIES:
@@ -68,12 +72,14 @@ class RetryPolicy:
 
     def after_failed_check(self, request: Request, failures: int, now: float, rng: random.Random) -> Request:
         """Return a request again, with the backoff for this many failures, and without counting an attempt."""
-        return dataclasses.replace(request, due=now + self.retry.delay(failures, rng.random()), entry=None)
+        return _postponed(request, now + self.retry.delay(failures, rng.random()))
 
     def after_selector_exit(
         self, request: Request, report: Report | None, now: float, rng: random.Random
     ) -> Request | None:
         """Return the next request to remove an unselected object's finalizers. No `report` means an API error."""
+        if report is not None and report.outcome is Outcome.THROTTLED:
+            return _postponed(request, now + report.throttled_for)
         delay = report.requeue_after if report is not None else None
         has_failed = report is None or report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED)
         if delay is None:
@@ -99,7 +105,9 @@ class RetryPolicy:
             return _restore_retry(request, request.retry_due)
         # Finalizers are retried forever, or the object could never be deleted.
         is_final = report.is_invalid or is_permanent(report.error) or self.retry.exhausted(failures)
-        if is_final and not (report.finalizing or report.is_unsaved or isinstance(report.error, NotSynced)):
+        if is_final and not (
+            report.finalizing or report.is_unsaved or isinstance(report.error, NotSynced | OutcomeUnknown)
+        ):
             return self._give_up(request, report, now, rng)
         if delay is None:
             delay = self.retry.delay(failures, rng.random())
@@ -187,6 +195,10 @@ def _restore_retry(request: Request, retry_due: float) -> Request:
     again = _request(request, retry_due, Trigger.RETRY)
     again.attempt, again.overtaken = request.attempt, True
     return again
+
+
+def _postponed(request: Request, due: float) -> Request:
+    return dataclasses.replace(request, due=due, entry=None)
 
 
 def _request(request: Request, due: float, trigger: Trigger) -> Request:
