@@ -86,6 +86,7 @@ if TYPE_CHECKING:
     from opkit._leaderelection.shard_ownership import Scope, Shards
     from opkit._runtime.handlers.blocking_cluster import BlockingCluster
     from opkit._runtime.handlers.cluster import Cluster
+    from opkit._runtime.handlers.external.argument import BlockingExternal, External
     from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Secondary, Stopping, UserInfo
     from opkit._runtime.operator import Operator
 
@@ -94,6 +95,7 @@ __all__ = [
     "AlreadyOwned",
     "ApiError",
     "BlockingCluster",
+    "BlockingExternal",
     "Body",
     "Cluster",
     "Condition",
@@ -106,6 +108,7 @@ __all__ = [
     "Denied",
     "Elector",
     "Event",
+    "External",
     "Forbidden",
     "Invalid",
     "InvalidObject",
@@ -184,6 +187,7 @@ _ON_DEMAND = {
     "Elector": "opkit._leaderelection.custom",
     "Leadership": "opkit._leaderelection.leadership",
     "Operator": "opkit._runtime.operator",
+    **dict.fromkeys(("BlockingExternal", "External"), "opkit._runtime.handlers.external.argument"),
     **dict.fromkeys(("column", "scale"), "opkit._crd.columns"),
     **dict.fromkeys(("Scope", "Shards"), "opkit._leaderelection.shard_ownership"),
     **dict.fromkeys(("Event", "Memo", "Patch", "Requeue", "Secondary", "Stopping"), "opkit._runtime.handlers.values"),

@@ -19,6 +19,7 @@ from typing import Any, Protocol, Self, TypeVar, cast
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, clone, metadata
+from opkit._core.api.intents import INTENT_PREFIX
 from opkit._core.api.patches import differing_paths
 from opkit.errors import NotFound
 from opkit.testing._references import Handle, endpoint_of
@@ -225,6 +226,8 @@ def state(store: ClusterStore, ignore: Collection[str] = ()) -> dict[str, Raw]:
 def _normalised(raw: Raw, names: Mapping[str, str], ignore: Collection[str]) -> Raw:
     marked = "deletionTimestamp" in metadata(raw)
     meta = {key: value for key, value in metadata(raw).items() if key not in _STAMPS}
+    if annotations := meta.get("annotations"):  # each attempt to create an external resource has its own number
+        meta["annotations"] = {key: one for key, one in annotations.items() if not key.startswith(INTENT_PREFIX)}
     body: Raw = _without_times({**raw, "metadata": {**meta, "is being deleted": marked}}, names)
     for path in ignore:
         *way, last = path.split(".")

@@ -94,6 +94,7 @@ class HostedSnapshot:
             "terminating": is_deleting(one.body),
             "paused": False,
             "paused_by": None,
+            "throttled": False,
         }
 
     def decisions(self, one: KopfObject) -> list[dict[str, Any]]:

@@ -18,6 +18,7 @@ class ArgumentGroup(enum.Enum):
     OPERATOR = "the operator"
     RUN = "the run"
     API = "the API"
+    EXTERNAL = "external resources"
     DELETE = "the deletion"
     INVALID = "the validation failure"
     ADMISSION = "the admission request"
@@ -145,6 +146,13 @@ _ALL = (
         "The API client: `sync`, `get`, `list`, `create`, `apply`, `patch`, `patch_status`, `replace`, `delete`, "
         "`logs`, `attach_finalizer`, `detach_finalizer`.",
         ArgumentGroup.API,
+    ),
+    Argument(
+        "external",
+        "opkit.External, or opkit.BlockingExternal in a synchronous handler",
+        "Creates a resource outside the cluster once, and keeps its ID in the status: `create_once`, `lookup`, "
+        "`forget`.",
+        ArgumentGroup.EXTERNAL,
     ),
     Argument(
         "stopping",

@@ -21,6 +21,7 @@ from typing import Any
 from opkit._crd.objects import Object, is_model
 from opkit._registry.declarations.arguments import ARGUMENTS, ArgumentGroup, names
 from opkit._registry.declarations.binding import bound_names, keeps_default, parameters_of
+from opkit._registry.declarations.external_calls import external_calls
 from opkit._registry.predicates.expressions import FilterKind, FunctionFilter, function_name
 
 # The client class of each library: its name and its full import path.
@@ -270,7 +271,7 @@ _KNOWN_ELSEWHERE = {
 }
 
 # The parameter names that, in a webhook, must not receive the object.
-_NOT_THE_OBJECT = {*ARGUMENTS, "diff", "dryrun", "warnings", "userinfo", "sslpeer", "headers"} - {"old"}
+_NOT_THE_OBJECT = {*ARGUMENTS, "diff", "dryrun", "warnings", "userinfo", "sslpeer", "headers"} - {"old", "external"}
 
 # The minimum similarity for treating a name as a typo of a known argument.
 _ALIKE = 0.7
@@ -339,19 +340,16 @@ class HandlerRole(enum.Enum):
 
 
 _WEBHOOK = names(ArgumentGroup.OBJECT) | {"logger", "settings"}
+_RUN = names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API)
 
 _KNOWN = {
     HandlerRole.VALIDATE: _WEBHOOK | names(ArgumentGroup.ADMISSION) | {"cluster"},
     HandlerRole.MUTATE: _WEBHOOK | names(ArgumentGroup.ADMISSION) | {"cluster", "patch"},
     HandlerRole.CONVERT: _WEBHOOK,
-    HandlerRole.RECONCILE: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API),
-    HandlerRole.INVALID: names(
-        ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API, ArgumentGroup.INVALID
-    ),
-    HandlerRole.FINALIZER: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API),
-    HandlerRole.DELETE: names(
-        ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API, ArgumentGroup.DELETE
-    ),
+    HandlerRole.RECONCILE: _RUN | names(ArgumentGroup.EXTERNAL),
+    HandlerRole.INVALID: _RUN | names(ArgumentGroup.EXTERNAL, ArgumentGroup.INVALID),
+    HandlerRole.FINALIZER: _RUN | names(ArgumentGroup.EXTERNAL),
+    HandlerRole.DELETE: _RUN | names(ArgumentGroup.DELETE),
     HandlerRole.SECONDARY: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR),
     HandlerRole.REFERENCES: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR),
     HandlerRole.POLL: names(ArgumentGroup.OPERATOR, ArgumentGroup.API),
@@ -406,10 +404,11 @@ def read_signature(
     for parameter in parameters:
         reading.take(parameter)
     problems += reading.finish()
+    receivers = reading.others or (["external"] if reading.may_be_object else [])
     return Signature(
         is_async=is_async(function),
         arguments=frozenset(reading.arguments),
-        object_argument=reading.others[0] if reading.others and role.has_object else None,
+        object_argument=receivers[0] if receivers and role.has_object else None,
         clients=tuple(reading.clients),
         typed=link_to_object_class(reading.typed),
         takes_all=reading.takes_all,
@@ -511,6 +510,8 @@ class _SignatureReader:
         self.typed: list[TypedArgument] = []
         self.others: list[str] = []
         self.takes_all = False
+        self.may_be_object = False
+        """Whether `external` is only passed on, so that it may also be meant for the object."""
         self.problems: list[str] = []
 
     def take(self, parameter: inspect.Parameter) -> None:
@@ -568,8 +569,10 @@ class _SignatureReader:
 
     def _take_name(self, parameter: inspect.Parameter) -> None:
         name, optional = parameter.name, parameter.default is not parameter.empty
+        if name == "external" and not optional:
+            self._take_external(parameter)
         # No webhook is older than its arguments, so `dry_run=False` is never a parameter of the user's own.
-        if name in self.role.known and (self.role.is_webhook or not keeps_default(parameter)):
+        elif name in self.role.known and (self.role.is_webhook or not keeps_default(parameter)):
             self.arguments.append(name)
         elif self.role is HandlerRole.VALIDATE and name == "patch":
             self._problem("asks for 'patch', but a validating webhook can't change the object; use @opkit.mutate")
@@ -594,6 +597,20 @@ class _SignatureReader:
             )
         else:
             self.others.append(name)
+
+    def _take_external(self, parameter: inspect.Parameter) -> None:
+        """Record `external`, under which a handler that is older than that argument receives its object."""
+        is_annotated = parameter.annotation is not parameter.empty
+        is_typed = re.search(r"\b(Blocking)?External\b", str(parameter.annotation)) is not None
+        if is_typed or external_calls([*_layers(self.function)][-1]):
+            if "external" not in self.role.known:
+                self._problem(f"asks for 'external', which a {self.role.value} does not have; use it in a finalizer")
+            self.arguments.append("external")
+        elif "external" not in self.role.known or (is_annotated and "Any" not in str(parameter.annotation).split(".")):
+            self.others.append("external")
+        else:
+            self.arguments.append("external")
+            self.may_be_object = True
 
     def _advice(self, name: str) -> str | None:
         """Suggest a fix for a parameter name that looks like a mistake."""

@@ -330,7 +330,8 @@ def _handler_dict(handler: Handler) -> dict[str, Any]:
 
 
 def _handler(handler: Handler) -> str:
-    receives = f", {handler.object_argument} is the object" if handler.object_argument is not None else ""
+    is_object = handler.object_argument is not None and handler.object_argument not in handler.arguments
+    receives = f", {handler.object_argument} is the object" if is_object else ""
     return f"{handler.name} ({short_path(handler.file)}:{handler.line}){receives}"
 
 

@@ -26,6 +26,7 @@ from opkit._core.api.body import reference
 from opkit._registry.declarations.binding import PreservedArguments, preserved_arguments
 from opkit._registry.declarations.signature import wraps_async
 from opkit._registry.plan.parts import Handler
+from opkit._runtime.handlers.legacy_body import BodyAndExternal
 from opkit._runtime.handlers.run import ObjectSource, Run, Source, current_run, typed_values
 from opkit._runtime.threads import ExecutorCalls, Pool, Threads, wait_for_threads
 
@@ -228,7 +229,8 @@ class Invoker:
             if made[name] is not None or name not in kept.without_value:
                 arguments[name] = made[name]
         if handler.object_argument is not None:
-            arguments[handler.object_argument] = source.body
+            is_both = handler.object_argument in handler.arguments
+            arguments[handler.object_argument] = BodyAndExternal.of_run(source) if is_both else source.body
         for parameter, library in handler.clients:
             arguments[parameter] = self._client(library)
         if handler.typed:

@@ -52,7 +52,7 @@ class Calls:
         return bool(self._untouched())
 
     def note(self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
-        """Record a `cluster` call and return its coroutine."""
+        """Record a call, and return its coroutine. A name without a dot is that of a `cluster` method."""
         if len(self._made) >= self._many:  # a handler may make thousands of calls
             self._made = self._untouched()
             self._many = max(_MANY, 2 * len(self._made))
@@ -66,7 +66,7 @@ class Calls:
         for _, coroutine in forgotten:
             coroutine.close()
         if forgotten:
-            names = ", ".join(f"cluster.{name}(...)" for name, _ in forgotten)
+            names = ", ".join(f"{name}(...)" if "." in name else f"cluster.{name}(...)" for name, _ in forgotten)
             raise ForgottenAwait(f"{names}: called without `await`, so nothing was done")
 
     def _untouched(self) -> list[tuple[str, Coroutine[Any, Any, Any]]]:
@@ -239,6 +239,7 @@ class Run(ObjectSource):
     # Built by the controller's tools.
     memo: Memo
     cluster: Any
+    external: Any
     requeue: Requeue
     event: Event
     conditions: Conditions
@@ -274,11 +275,13 @@ class Run(ObjectSource):
         self.tools = tools
         self.own_writes: list[OwnWrite] = []
         """The handler's writes to this object through `cluster` and injected clients."""
+        self.external_fields: set[str] = set()
+        """The status fields that the handler has passed to `external`."""
 
     def names(self) -> Iterable[str]:
         if "errors" in self.__dict__:
-            return (*_ALL, "errors")
-        return _ALL if self.reason is None else (*_ALL, "reason")
+            return (*_WITH_EXTERNAL, "errors")
+        return _WITH_EXTERNAL if self.reason is None else (*_ALL, "reason")
 
     def log_fields(self) -> dict[str, Any]:
         """
@@ -295,6 +298,8 @@ class Tools(Protocol):
     """Build the handler arguments that depend on the controller, such as `cluster`, `requeue` and `event`."""
 
     def cluster(self, run: Run) -> Any: ...
+
+    def external(self, run: Run) -> Any: ...
 
     def requeue(self, run: Run) -> Requeue: ...
 
@@ -325,7 +330,7 @@ class RunLogger(logging.LoggerAdapter[logging.Logger]):
 
 def _patch(run: Run) -> Patch:
     patch = Patch(stored=run.raw)
-    patch._own_writes = run.own_writes
+    patch._own_writes, patch._external_fields = run.own_writes, run.external_fields
     return patch
 
 
@@ -338,6 +343,7 @@ _MAKERS: Makers = {
     "calls": lambda run: Calls(),
     "memo": lambda run: run.tools.memo(run),
     "cluster": lambda run: run.tools.cluster(run),
+    "external": lambda run: run.tools.external(run),
     "requeue": lambda run: run.tools.requeue(run),
     "event": lambda run: run.tools.event(run),
     "conditions": lambda run: run.tools.conditions(run),
@@ -350,6 +356,7 @@ Run.makers = _MAKERS
 
 # The arguments of every `Run`. `reason` and `errors` are specific to one kind of handler.
 _ALL = tuple(sorted(names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API)))
+_WITH_EXTERNAL = (*_ALL, *names(ArgumentGroup.EXTERNAL))
 
 current_run: contextvars.ContextVar[Run | None] = contextvars.ContextVar("opkit_run", default=None)
 """The handler call that the current task or thread is executing, so that log records can name its object."""

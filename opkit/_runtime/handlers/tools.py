@@ -11,12 +11,15 @@ from typing import Any
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import TrackedResource
+from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
 from opkit._crd.objects import Object, body_of
 from opkit._registry.plan.parts import ControllerPlan, Handler
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster, HandledObject
+from opkit._runtime.handlers.external.argument import BlockingExternal, External
+from opkit._runtime.handlers.external.status_field import Caller
 from opkit._runtime.handlers.pruning import Parent
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
@@ -100,6 +103,20 @@ class HandlerTools:
             may_skip=run.handler is self._plan.reconcile and Trigger.RESYNC not in run.trigger,
         )
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
+
+    def external(self, run: Run) -> External | BlockingExternal:
+        """Return a handler's `external` argument, async or blocking like the handler."""
+        caller = Caller(
+            subject=Subject(run.raw, run.resource, run.controller, run.number, run.attempt),
+            own_writes=run.own_writes,
+            origin=(self._full_name, identity(run.raw)),
+            manager=self._selector.field_manager,
+            writer=self._runtime.writer.for_run(),
+            unsent=self._kind.unsent,
+            runtime=self._runtime,
+            fields=run.external_fields,
+        )
+        return (External if run.handler.is_async else BlockingExternal)(caller, run.calls)
 
     def _parent(self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite]) -> Parent:
         uid = identity(raw)

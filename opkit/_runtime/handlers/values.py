@@ -5,10 +5,11 @@ from __future__ import annotations
 import dataclasses
 import threading
 import types
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from typing import Any, Protocol, TypeVar, overload
 
 from opkit._core.api.body import Body, clone, map_at
+from opkit._core.api.intents import is_set, stored_intent
 from opkit._core.api.placeholder import dump_as_dict
 from opkit._core.api.watch import Watch
 from opkit._crd.objects import Object, is_model
@@ -90,6 +91,7 @@ class Patch(dict[str, Any]):
         super().__init__(*args, **kwargs)
         self._stored = stored
         self._own_writes: Sequence[OwnWrite] = ()
+        self._external_fields: Container[str] = ()
         self._models: dict[str, tuple[Any, dict[str, Any], dict[str, Any]]] = {}
         """
         For `spec` and `status`: the model assigned to it, the model's changes at that time, and its dict in the patch.
@@ -150,11 +152,24 @@ class Patch(dict[str, Any]):
         from opkit._crd.assignments import changes_after_writes
         from opkit._crd.changes import changes
 
-        if part == "status" and self._own_writes:
+        if part != "status":
+            # The server fills in the defaults of a spec, except those that are meant to stay absent.
+            return changes(self._stored.get(part), model, defaults=False)
+        if self._own_writes:
             written = as_known(dict(self._stored), self._own_writes).get(part)
-            return changes_after_writes(self._stored.get(part), written, model)
-        # The server fills in the defaults of a spec, except those that are meant to stay absent.
-        return changes(self._stored.get(part), model, defaults=part == "status")
+            found = changes_after_writes(self._stored.get(part), written, model)
+        else:
+            found = changes(self._stored.get(part), model)
+        # A model that is built anew must not erase the only record of an external resource.
+        return {key: value for key, value in found.items() if is_set(value) or not self._must_keep(key, model)}
+
+    def _must_keep(self, field: str, model: Any) -> bool:
+        """Return whether a status field belongs to `external`, and the handler has not cleared it on purpose."""
+        if field not in self._external_fields and stored_intent(self._stored, field) is None:
+            return False
+        from opkit._crd.models import given
+
+        return not (is_set((self._stored.get("status") or {}).get(field)) and field in given(type(model), model))
 
     def _follow_models(self) -> None:
         """

@@ -17,11 +17,11 @@ MISSING: Any = type("Missing", (), {"__repr__": lambda _: "unset"})()
 _TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?")
 _UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
-# What the API server allocates or counts, and kopf's own progress.
+# What the API server allocates or counts, and the progress that opkit and kopf record.
 _ALLOCATED = frozenset({"clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"})
 _BOOKKEEPING = re.compile(
     r"metadata\.(name|namespace|uid|resourceVersion|creationTimestamp)$|status\.kopf\."
-    r"|metadata\.annotations\.(kopf\.|deprecated\.daemonset\.|.*/(last-handled-configuration|touch-dummy|kopf-managed)$)"
+    r"|metadata\.annotations\.(opkit/external-|kopf\.|deprecated\.daemonset\.|.*/(last-handled-configuration|touch-dummy|kopf-managed)$)"
 )
 GENERATION = ("metadata", "generation")
 _GENERATE_NAME = ("metadata", "generateName")
