@@ -134,6 +134,7 @@ def reconcile(
     default_filters: bool = True,
     strategy: ReconcileStrategy | None = None,
     owns: Iterable[ResourceName | Watch] | Watch = (),
+    cross_namespace: bool = False,
     retry: Retry | None = None,
     timeout: Seconds | FromSettings | None = FROM_SETTINGS,
     resync: Seconds | FromSettings | None = FROM_SETTINGS,
@@ -160,6 +161,8 @@ def reconcile(
     - `strategy`: which updates the default filters accept.
     - `owns`: secondary resources with owner references to this one. Their events reconcile the owner. Each is a
       resource name or an `opkit.watch(...)`.
+    - `cross_namespace`: whether `cluster.sync` may write children in other namespaces, and cluster-scoped ones. A
+      finalizer deletes them with their owner. An object there that opkit did not create is never changed.
     - `retry`: the retry policy for failed reconciles.
     - `timeout`: the time limit for one reconcile, in seconds; `None` means no limit.
     - `resync`: seconds after the last reconcile until an unchanged object is reconciled again; `None` disables resync.
@@ -266,7 +269,10 @@ def secondary(
 
 @recording_mistakes
 def references(
-    *resource: ResourceNamePart | Watch, of: ResourceName | None = None, registry: Registry | None = None
+    *resource: ResourceNamePart | Watch,
+    of: ResourceName | None = None,
+    protect: bool = False,
+    registry: Registry | None = None,
 ) -> Callable[[F], F]:
     """
     Register a function that returns the names of the objects that a primary object refers to.
@@ -277,7 +283,8 @@ def references(
     The function takes the primary object's `body` or `spec`, and must depend on nothing else. It returns a name (in the
     primary object's namespace), a `(namespace, name)` pair, an iterable of these, or `None`.
 
-    - `of`: the primary resource.
+    - `of`: the primary resource, or a resource that it refers to. The references then form a chain.
+    - `protect`: whether a finalizer keeps each named object from being deleted while any object refers to it.
     - `registry`: the registry to use.
 
     ```python

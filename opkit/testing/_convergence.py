@@ -19,6 +19,7 @@ from typing import Any, Protocol, Self, TypeVar, cast
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, clone, metadata
+from opkit._core.api.children import is_anchor
 from opkit._core.api.intents import INTENT_PREFIX
 from opkit._core.api.patches import differing_paths
 from opkit.errors import NotFound
@@ -218,7 +219,8 @@ def state(store: ClusterStore, ignore: Collection[str] = ()) -> dict[str, Raw]:
             raw = endpoint.decode(record)
             meta = metadata(raw)
             where = f"{meta['namespace']}/{meta['name']}" if meta.get("namespace") else meta["name"]
-            bodies[f"{resource} {where}"] = raw
+            if not is_anchor(raw):  # its name has a UID
+                bodies[f"{resource} {where}"] = raw
     names = {metadata(raw)["uid"]: where for where, raw in bodies.items()}
     return {where: _normalised(raw, names, ignore) for where, raw in sorted(bodies.items())}
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import difflib
 from collections.abc import Iterator
 
-from opkit._cli.manifests import builtin_api
+from opkit._cli.manifests import builtin_api, external_notes
 from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import ResourceSelector
@@ -26,6 +26,8 @@ def notes(plan: Plan, kinds: Kinds) -> Iterator[str]:
     for handler, effect, resource in _watches(plan):
         if reason := _why_missing(resource, kinds) or _why_unwatchable(resource, kinds):
             yield _note(handler, f"{handler.name}() {effect}: {reason}")
+    for handler, problem in external_notes.problems(plan, kinds):
+        yield _note(handler, f"{handler.name}() {problem}")
     for webhook in plan.webhooks:
         yield from (_note(webhook.handler, f"{webhook.name} {one}") for one in _webhook_problems(webhook, kinds))
     for conversion in plan.conversions:
@@ -44,7 +46,8 @@ def _watches(plan: Plan) -> Iterator[tuple[Handler | KopfHandler, str, ResourceS
             yield controller.reconcile, _NEVER, resource.resource
             yield from ((controller.reconcile, f"can't own {one}", one) for one in controller.owns)
         yield from ((one.mapper, _NEVER, one.resource) for one in resource.secondaries)
-        yield from ((one.function, f"can't refer to {one.resource}", one.resource) for one in resource.references)
+        for one in (*resource.references, *resource.chained):
+            yield one.function, f"can't refer to {one.resource}", one.resource
     yield from ((one, _NEVER, one.resource) for one in plan.kopf_handlers if one.needs_watch and one.resource)
 
 

@@ -19,7 +19,7 @@ from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._leaderelection.election_loop import LEASES
 from opkit._leaderelection.permissions import NEEDED, NEEDED_FOR_SHARDING, RECOMMENDED
-from opkit._registry.plan.parts import Handler, Permission, ResourcePlan
+from opkit._registry.plan.parts import ANCHORS, ControllerPlan, Handler, Permission, ResourcePlan
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.webhook_manifests import KINDS
 from opkit.errors import Problem, RegistrationError
@@ -163,19 +163,35 @@ class _ResourceRules:
     def add(self, resource: ResourcePlan) -> None:
         """Add the RBAC rules for a reconciled resource, and for the resources that it owns or watches."""
         for kind in self._named([resource.resource], resource.controllers[0].reconcile):
-            self._add_primary(kind, has_finalizers=bool(resource.finalizers))
+            crosses = any(controller.cross_namespace for controller in resource.controllers)
+            self._add_primary(kind, has_finalizers=bool(resource.finalizers) or crosses)
+            if resource.external_handlers:
+                # Needed even if no test creates anything.
+                self._rules.allow(kind, ("patch",))
+                self._rules.allow(kind, ("patch",), "status")
             if any(controller.error_condition for controller in resource.controllers):
                 # Needed even if no test makes a reconcile fail.
                 self._rules.allow(kind, ("get", "patch"), "status" if kind.has_status else "")
         for controller in resource.controllers:
-            for kind in self._named(controller.owns, controller.reconcile):
-                self._rules.allow(kind, {*_READ, *self._used(kind, _OWNED)})
+            self._add_owned(controller)
         for secondary in resource.secondaries:
             for kind in self._named([secondary.resource], secondary.mapper):
                 self._rules.allow(kind, _READ)
-        for reference in resource.references:
+        for reference in (*resource.references, *resource.chained):
             for kind in self._named([reference.resource], reference.function):
                 self._rules.allow(kind, _READ)
+                if reference.protect:
+                    self._rules.allow(kind, ("patch",))
+                    self._rules.add("", "events", _EVENTS, at=self._rules.event_namespaces(kind))
+
+    def _add_owned(self, controller: ControllerPlan) -> None:
+        owned = dict.fromkeys(one.resource for one in controller.owned if one != ANCHORS)
+        # opkit deletes children in other namespaces itself, or releases them after an orphan deletion.
+        required = ("delete", "patch") if controller.cross_namespace else ()
+        for kind in self._named(owned, controller.reconcile):
+            self._rules.allow(kind, {*_READ, *required, *self._used(kind, _OWNED)})
+        for kind in self._named([ANCHORS.resource] if controller.cross_namespace else (), controller.reconcile):
+            self._rules.allow(kind, (*_READ, "create", "delete"))
 
     def _add_primary(self, kind: RbacKind, *, has_finalizers: bool) -> None:
         self._rules.allow(kind, {*_READ, *(("patch",) if has_finalizers else self._used(kind, ("patch",)))})

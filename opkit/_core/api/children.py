@@ -8,7 +8,7 @@ import hashlib
 import re
 from typing import Any, overload
 
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.selector import is_label_value
 
 GROUP_LABEL = "opkit/group"
@@ -19,6 +19,12 @@ INSTALLATION_LABEL = "opkit/installation"
 
 ORIGIN_ANNOTATION = "opkit/origin"
 """The annotation that records which operator synced a child that is not adopted by default, and for which owner."""
+
+OWNER_LABEL = "opkit/owner"
+"""The label with the owner's UID, on a child that can't have an owner reference because of its namespace."""
+
+ANCHOR_LABEL = "opkit/anchor"
+"""The label of the child whose owner reference shows whether its owner's deletion is an orphan deletion."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -81,6 +87,20 @@ def origin_of(raw: Raw) -> str:
     """Return the value of an object's origin annotation, or an empty string."""
     annotations = metadata(raw).get("annotations")
     return str(annotations.get(ORIGIN_ANNOTATION) or "") if isinstance(annotations, dict) else ""
+
+
+def remote_owner_of(raw: Raw) -> str | None:
+    """Return the UID in an object's owner label, unless the label was copied from an object with another name."""
+    labels = metadata(raw).get("labels")
+    if not isinstance(labels, dict) or not (uid := labels.get(OWNER_LABEL)):
+        return None
+    origin = origin_of(raw)
+    return str(uid) if f":{reference(raw)}:" in origin and origin.endswith(f":{uid}") else None
+
+
+def is_anchor(raw: Raw) -> bool:
+    """Return whether an object has the label of an anchor."""
+    return ANCHOR_LABEL in (metadata(raw).get("labels") or ())
 
 
 def group_of(raw: Raw) -> str | None:

@@ -36,11 +36,20 @@ from opkit._registry.declarations.declarations import (
 )
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options, resources
+from opkit._registry.plan.chains import with_chains
 from opkit._registry.plan.conversions import compile_conversions, missing_conversions
 from opkit._registry.plan.crds import compile_definitions, declared_classes
 from opkit._registry.plan.functions import compile_handler
 from opkit._registry.plan.group import ResourceGroup
-from opkit._registry.plan.parts import AdmissionWebhook, ControllerPlan, Handler, KopfHandler, Permission, ResourcePlan
+from opkit._registry.plan.parts import (
+    AdmissionWebhook,
+    ControllerPlan,
+    Handler,
+    KopfHandler,
+    Permission,
+    Reference,
+    ResourcePlan,
+)
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.resource_names import group_of
@@ -240,10 +249,15 @@ class _Compiler:
     def plan(self) -> Plan:
         self._name_resources()
         self._make_groups()
-        for declaration in self._declarations:
-            # A second pass, because a finalizer or filter may be declared before its reconcile handler.
-            if not isinstance(declaration, _APART):
-                self._place(declaration, self._primary(declaration))
+        indirect: list[tuple[ReferenceDeclaration, ResourceSelector]] = []
+        # A second pass, because a finalizer or filter may be declared before its reconcile handler.
+        for declaration in (one for one in self._declarations if not isinstance(one, _APART)):
+            primary = self._primary(declaration)
+            is_indirect = primary is not None and not any(one.resource.may_equal(primary) for one in self._groups)
+            if isinstance(declaration, ReferenceDeclaration) and primary is not None and is_indirect:
+                indirect.append((declaration, primary))
+            else:
+                self._place(declaration, primary)
         # Compile these groups only to report their problems.
         for strays in self._strays:
             strays.plan()
@@ -251,7 +265,7 @@ class _Compiler:
         converters = [one for one in self._declarations if isinstance(one, ConvertDeclaration)]
         conversions = compile_conversions(converters, definitions.bodies, self.problems)
         return Plan(
-            resources=named_for_metrics([group.plan() for group in self._groups]),
+            resources=named_for_metrics(self._resources(indirect)),
             startup=self._activities(Activity.STARTUP),
             shutdown=self._activities(Activity.SHUTDOWN),
             logins=self._activities(Activity.LOGIN),
@@ -263,6 +277,26 @@ class _Compiler:
             webhooks=self._webhooks(definitions.bodies),
             conversions=conversions,
         )
+
+    def _resources(self, indirect: Sequence[tuple[ReferenceDeclaration, ResourceSelector]]) -> list[ResourcePlan]:
+        """Compile the primary resources. `indirect` are the references functions for resources without a controller."""
+        references: list[Reference] = []
+        for declaration, resource in indirect:
+            group = ResourceGroup(resource, self.problems)
+            group.take(declaration, self._named.get(id(declaration), _UNREADABLE))
+            references += group.plan().references
+        plans = with_chains([group.plan() for group in self._groups], references)
+        reached = {one.function for plan in plans for one in plan.chained}
+        for (declaration, resource), reference in zip(indirect, references, strict=True):
+            if reference.function not in reached:
+                why = ", and to which no references function leads through a watch of whole objects"
+                self.problems.add(declaration.place, self._no_handler(resource, declaration, why))
+        return plans
+
+    def _no_handler(self, resource: ResourceSelector, declaration: Declaration, detail: str = "") -> str:
+        message = f"a {_NOUNS[type(declaration)]} for {resource}, which has no reconcile handler{detail}"
+        served = ", ".join(str(group.resource) for group in self._groups)
+        return message + (f" (there are handlers for {served}; spell the resource the same way)" if served else "")
 
     def _webhooks(self, definitions: Sequence[dict[str, Any]]) -> tuple[AdmissionWebhook, ...]:
         found = [one for one in self._declarations if isinstance(one, AdmissionDeclaration)]
@@ -306,9 +340,7 @@ class _Compiler:
             choice = " or ".join(str(group.resource) for group in found)
             message = f"{resource} may be {choice}: name the group and the version"
         else:
-            message = f"a {_NOUNS[type(declaration)]} for {resource}, which has no reconcile handler"
-            served = ", ".join(str(group.resource) for group in self._groups)
-            message += f" (there are handlers for {served}; spell the resource the same way)" if served else ""
+            message = self._no_handler(resource, declaration)
         self.problems.add(declaration.place, message)
         return None
 

@@ -21,7 +21,16 @@ from opkit._registry.declarations.declarations import (
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options
 from opkit._registry.plan.functions import compile_filter, compile_filters, compile_handler, declared_filter
-from opkit._registry.plan.parts import ControllerPlan, Finalizer, Handler, Poll, Reference, ResourcePlan, Secondary
+from opkit._registry.plan.parts import (
+    ANCHORS,
+    ControllerPlan,
+    Finalizer,
+    Handler,
+    Poll,
+    Reference,
+    ResourcePlan,
+    Secondary,
+)
 from opkit._registry.plan.problems import Problems
 from opkit._registry.predicates.expressions import FilterKind, function_name
 
@@ -154,6 +163,9 @@ class ResourceGroup:
             option: attempt(place, check, declaration.options[option]) for option, check in options.CONTROLLER.items()
         }
         reconcile = compile_handler(declaration, HandlerRole.RECONCILE, self.problems)
+        owned = attempt(place, options.watched, declaration.owns, "owns")
+        if checked["cross_namespace"] and owned == ():
+            self.problems.add(place, "cross_namespace=True applies to the kinds in owns=, which is empty; list them")
         return ControllerPlan(
             name=name,
             resource=self.resource,
@@ -163,7 +175,7 @@ class ResourceGroup:
             delete=delete,
             filters=compile_filters(declaration, filters, self.problems),
             when=compile_filter(declaration.when, FilterKind.GENERIC, "when", place, self.problems),
-            owned=attempt(place, options.watched, declaration.owns, "owns") or (),
+            owned=(*owned, ANCHORS) if owned and checked["cross_namespace"] else owned or (),
             **checked,
         )
 
@@ -230,7 +242,8 @@ class ResourceGroup:
 
     def _reference(self, resource: ResourceSelector, declaration: ReferenceDeclaration) -> Reference:
         function = compile_handler(declaration, HandlerRole.REFERENCES, self.problems)
-        return Reference(resource, function, self._watch(declaration))
+        protect = self.problems.attempt(declaration.place, options.flag, declaration.protect, "protect") is True
+        return Reference(resource, function, self.resource, self._watch(declaration), protect)
 
     def _watch(self, declaration: SecondaryDeclaration | ReferenceDeclaration) -> WatchOptions:
         return self.problems.attempt(declaration.place, options.watch, declaration.resource) or EVERYTHING

@@ -157,6 +157,7 @@ CONTROLLER: Mapping[str, Callable[[Any], Any]] = {
     "label_selector": functools.partial(selector, what="label_selector", parse=LabelSelector.parse),
     "field_selector": functools.partial(selector, what="field_selector", parse=FieldSelector.parse),
     "default_filters": functools.partial(flag, what="default_filters"),
+    "cross_namespace": functools.partial(flag, what="cross_namespace"),
     "strategy": strategy,
     "retry": retry,
     "timeout": _limit("timeout"),

@@ -8,6 +8,7 @@ from collections.abc import Callable, Hashable, Iterator
 from typing import Any
 
 from opkit._core.api.body import Body
+from opkit._core.api.children import ANCHOR_LABEL
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
@@ -64,6 +65,8 @@ class Finalizer:
     handler: Handler
     when: Filter | None = None
     order: int = 0
+    is_builtin: bool = False
+    """Whether it is opkit's own, which is removed even without `finalizers.auto_detach`."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -85,6 +88,12 @@ class Watched:
 
     def __str__(self) -> str:
         return f"{self.resource} ({self.watch})" if self.watch != EVERYTHING else str(self.resource)
+
+
+ANCHORS = Watched(
+    ResourceSelector("controllerrevisions", group="apps", version="v1"), WatchOptions(ANCHOR_LABEL, None, True)
+)
+"""The watch that `cross_namespace=True` adds to `owns`, for the objects that reveal an orphan deletion."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -111,6 +120,7 @@ class ControllerPlan:
     """The `when=` condition that an object must meet to be reconciled, checked before every reconcile."""
     owned: tuple[Watched, ...] = ()
     """The watches that the option `owns` declares."""
+    cross_namespace: bool = False
     strategy: ReconcileStrategy | None = None
     retry: Retry | None = None
     resync: float | FromSettings | None = FROM_SETTINGS
@@ -147,7 +157,11 @@ class Reference:
 
     resource: ResourceSelector
     function: Handler
+    of: ResourceSelector
     watch: WatchOptions = EVERYTHING
+    protect: bool = False
+    via: Reference | None = None
+    """In a chain, the reference that leads to the objects for which the function is called."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -175,11 +189,20 @@ class ResourcePlan:
     secondaries: tuple[Secondary, ...] = ()
     polls: tuple[Poll, ...] = ()
     references: tuple[Reference, ...] = ()
+    chained: tuple[Reference, ...] = ()
+    """The references of the referenced resources, each after the one that it continues."""
+
+    @property
+    def external_handlers(self) -> list[Handler]:
+        """Return the handlers that ask for the `external` argument."""
+        handlers = [one for controller in self.controllers for one in (controller.reconcile, controller.on_invalid)]
+        handlers += [finalizer.handler for finalizer in self.finalizers]
+        return [one for one in handlers if one is not None and "external" in one.arguments]
 
     @property
     def relations(self) -> tuple[Secondary | Reference, ...]:
         """Return the secondary resources that a user's function relates to this resource."""
-        return (*self.secondaries, *self.references)
+        return (*self.secondaries, *self.references, *self.chained)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -63,8 +63,9 @@ def _resource_lines(resource: ResourcePlan) -> Iterator[str]:
     for secondary in resource.secondaries:
         yield f"secondary {Watched(secondary.resource, secondary.watch)}: {_handler(secondary.mapper)}"
         yield from _indented(_filter_lines(secondary.filters))
-    for reference in resource.references:
-        yield f"references {Watched(reference.resource, reference.watch)}: {_handler(reference.function)}"
+    for reference in (*resource.references, *resource.chained):
+        how = (f" through {reference.of}" if reference.via else "") + (", protected" if reference.protect else "")
+        yield f"references {Watched(reference.resource, reference.watch)}{how}: {_handler(reference.function)}"
     for poll in resource.polls:
         each = ", each object" if poll.each else ""
         yield f"poll every {_time(poll.interval)}{each}: {_handler(poll.handler)}"
@@ -89,6 +90,8 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
                 yield _row("owns", _option(value))
             case "error_condition" if value:
                 yield _row("errors", f"set the condition {value} to False")
+            case "cross_namespace" if value:
+                yield _row("children", "also in other namespaces, and cluster-scoped")
             case "throttle_key" if value:
                 yield _row("throttle", f"by {function_name(value)}")
             case "retry":
@@ -226,7 +229,7 @@ def as_dict(plan: Parts) -> dict[str, Any]:
                 "controllers": [_controller_dict(one) for one in resource.controllers],
                 "finalizers": [_finalizer_dict(one) for one in resource.finalizers],
                 "secondaries": [_secondary_dict(one) for one in resource.secondaries],
-                "references": [_reference_dict(one) for one in resource.references],
+                "references": [_reference_dict(one) for one in (*resource.references, *resource.chained)],
                 "polls": [_poll_dict(one) for one in resource.polls],
             }
             for resource in plan.resources
@@ -312,7 +315,12 @@ def _secondary_dict(secondary: Secondary) -> dict[str, Any]:
 
 
 def _reference_dict(reference: Reference) -> dict[str, Any]:
-    return {"resource": str(reference.resource), "function": _handler_dict(reference.function)}
+    return {
+        "resource": str(reference.resource),
+        "function": _handler_dict(reference.function),
+        "through": str(reference.of) if reference.via else None,
+        "protect": reference.protect,
+    }
 
 
 def _poll_dict(poll: Poll) -> dict[str, Any]:

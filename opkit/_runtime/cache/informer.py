@@ -28,6 +28,10 @@ class DependentsListener(Protocol):
     def owner(self) -> str | None:
         """Return the primary kind that owns the secondary objects, or `None` if a function links them instead."""
 
+    @property
+    def crosses_namespaces(self) -> bool:
+        """Return whether the secondary objects may name their owner in a label instead of an owner reference."""
+
     def adopt(self) -> None:
         """Process the secondary objects that are already cached as if they had just been added."""
 

@@ -73,7 +73,7 @@ class FinalizerCalls:
             report.finalizing = True
             if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED) or report.requeue_after is not None:
                 return report
-            if not self._auto_detach:
+            if not (self._auto_detach or finalizer.is_builtin):
                 continue
             try:
                 left = await self._finalizers.detach(raw, finalizer.name, self._selector.field_manager)

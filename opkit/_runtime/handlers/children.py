@@ -7,14 +7,16 @@ See rules 13.13 to 13.19 in docs/reference/guarantees.md.
 from __future__ import annotations
 
 import dataclasses
+import functools
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Protocol
 
-from opkit._core.api.body import Body, Raw, metadata, reference
+from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.children import (
     GROUP_LABEL,
     INSTALLATION_LABEL,
     ORIGIN_ANNOTATION,
+    OWNER_LABEL,
     CreateOnly,
     group_label_value,
     group_of,
@@ -23,8 +25,9 @@ from opkit._core.api.children import (
 )
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.freshness import UNKNOWN
+from opkit._runtime.handlers.child_failures import Failures
 from opkit._runtime.handlers.definitions import Definitions
-from opkit._runtime.handlers.manifests import list_of, manifest_of
+from opkit._runtime.handlers.manifests import add_owner, list_of, manifest_of
 from opkit._runtime.handlers.pruning import Parent, Pruner
 from opkit._runtime.writer.adoption import DATA_KINDS, Decision, Owner, controller_of, has_reference, has_same_name
 from opkit._runtime.writer.writer import Writer
@@ -40,7 +43,7 @@ Synced = dict[str, set[_Key]]
 class ManifestWriter(Protocol):
     """Define the steps of `cluster.apply` and `cluster.create` that `cluster.sync` reuses."""
 
-    async def _complete(self, prepared: Raw, owner: Raw, target: Resource | None = None) -> Resource: ...
+    async def _complete(self, prepared: Raw, owner: None, target: Resource | None = None) -> Resource: ...
 
     async def _resolve_kind(self, manifest: Raw) -> Resource: ...
 
@@ -51,6 +54,8 @@ class ManifestWriter(Protocol):
     ) -> Body: ...
 
     async def _send_create(self, target: Resource, prepared: Raw) -> Body: ...
+
+    async def _is_terminating(self, owner: Raw) -> bool: ...
 
     async def _get(
         self, resource: Resource, name: str, namespace: str | None, missing_ok: bool, subresource: None
@@ -137,12 +142,20 @@ class ChildSync:
         may_prune = self._parent.is_reconciling or group is not None or not bodies
         if not may_prune:
             await self._reject_pruning(pruner, children)
+        failures, stored = Failures(is_enabled=self._parent.crosses_namespaces), list[Body]()
         for child in children:
-            await self._reject_foreign(child)
+            with failures.catching(child.manifest):
+                await self._reject_foreign(child)
         self._reserve(name, children)
-        stored = [await self._write(child) for child in children]
+        if self._parent.remote is not None and any(child.owner.is_remote for child in children):
+            await self._parent.remote.prepare()
+        for child in children:
+            if not failures.blocks(child.manifest):
+                with failures.catching(child.manifest):
+                    stored.append(await self._write(child))
         if may_prune:
-            await pruner.prune()
+            await pruner.prune(failures)
+        failures.check()
         return [_pack(one, stored) for one in layout]
 
     async def _prepare(self, manifest: Raw, is_create_only: bool, label: str, adopt: bool | None) -> _Child:
@@ -150,14 +163,30 @@ class ChildSync:
         if not isinstance(labels := meta.get("labels") or {}, dict):
             raise TypeError(f"cluster.sync(): metadata.labels must be a dict, not a {type(labels).__name__}")
         meta["labels"] = {**labels, GROUP_LABEL: label}
-        resource = await self._cluster._complete(manifest, self._parent.raw, await self._resource_of(manifest))
-        owner = self._cluster._owner(manifest, self._parent.raw, adopt)
-        assert owner is not None
-        child = _Child(resource, manifest, is_create_only, _key_of(resource, manifest), owner)
+        resource = await self._cluster._complete(manifest, None, await self._resource_of(manifest))
+        child = _Child(
+            resource, manifest, is_create_only, _key_of(resource, manifest), self._add_owner(manifest, adopt)
+        )
         if child.key == _key_of(self._parent.resource, self._parent.raw):
             raise ValueError(f"cluster.sync(): {child} is the handled object, which can't own itself")
         self._check_watched(child)
         return child
+
+    def _add_owner(self, manifest: Raw, adopt: bool | None) -> Owner:
+        """Name the handled object in a manifest: in an owner reference, or in a label if that is impossible."""
+        parent, meta = self._parent, manifest["metadata"]
+        namespace = metadata(parent.raw).get("namespace")
+        if parent.remote is not None and meta.get("namespace") != namespace:
+            meta["labels"][OWNER_LABEL] = identity(parent.raw)
+            named = {"kind": parent.resource.kind, "name": reference(parent.raw), "uid": identity(parent.raw)}
+            is_terminating = functools.partial(self._cluster._is_terminating, parent.raw)
+            return Owner(parent.raw, named, is_terminating, adopt=False, is_remote=True)
+        add_owner(manifest, parent.raw)
+        # All children of a cluster-scoped object are outside its namespace.
+        is_strict = adopt is None and parent.crosses_namespaces and namespace is None
+        owner = self._cluster._owner(manifest, parent.raw, False if is_strict else adopt)
+        assert owner is not None
+        return owner
 
     async def _resource_of(self, manifest: Raw) -> Resource:
         """Return the resource of a child. One that an earlier child defines need not be served yet."""
@@ -199,11 +228,12 @@ class ChildSync:
 
     async def _reject_foreign(self, child: _Child) -> None:
         """Raise before any write if the cache suggests, and the server confirms, that a child is not ours to write."""
-        cached, wanted = self._cached(child), child.owner.reference
+        if self._parent.remote is not None and child.owner.is_remote:
+            self._parent.remote.check_watched(child.manifest)
         is_suspect = any(
             child.has_other_group(raw)
-            or (not has_reference(raw, wanted) and (child.owner.adopt is False or controller_of(raw) is not None))
-            for raw in cached
+            or (not child.owner.owns(raw) and (child.owner.adopt is False or controller_of(raw) is not None))
+            for raw in self._cached(child)
         )
         if is_suspect and (live := await self._read(child)) is not None:
             self._check_not_taken(child, live)
@@ -299,7 +329,9 @@ class ChildSync:
             return live
         meta, changes = metadata(live), dict[str, Any]()
         # The garbage collector can't follow a reference in an API version that is no longer served.
-        if decision is Decision.ADOPT or (controller_of(live) or {}).get("apiVersion") != wanted["apiVersion"]:
+        if not child.owner.is_remote and (
+            decision is Decision.ADOPT or (controller_of(live) or {}).get("apiVersion") != wanted["apiVersion"]
+        ):
             others = [one for one in meta.get("ownerReferences") or () if not has_same_name(one, wanted)]
             changes["ownerReferences"] = [*others, wanted]
         if decision is Decision.ADOPT:
@@ -309,6 +341,8 @@ class ChildSync:
         # A child that `sync` did not write stays unlabeled, and so is never pruned.
         if not is_labeled and (group_of(live) is not None or (decision is Decision.ADOPT and child.owner.adopt)):
             changes["labels"] = labels
+        if child.owner.is_remote and not (is_labeled and child.owner.owns(live)):
+            changes["labels"] = {**labels, OWNER_LABEL: wanted["uid"]}
         if not changes:
             return live
         patch = {"metadata": {"resourceVersion": meta.get("resourceVersion"), **changes}}

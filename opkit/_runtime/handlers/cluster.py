@@ -438,6 +438,9 @@ class Cluster:
         for this object, or whose owner reference a user has removed. `adopt=True` adopts those too, and
         `adopt=False` raises `AlreadyOwned` for any object that it did not create.
 
+        With `cross_namespace=True` in `@opkit.reconcile`, a child may be in another namespace or cluster-scoped. An
+        existing object there is never adopted, and an error in one namespace is raised after the others are written.
+
         Raises `ValueError` before any write if a kind is not in `owns=`, a child is listed twice or can't be owned, or
         the group was already synced in this run.
         """
@@ -445,6 +448,11 @@ class Cluster:
             raise TypeError("cluster.sync() needs a handled object; call it in a reconcile handler or a finalizer")
         call = ChildSync(self._parent(), self, self._writer, self._synced)
         return self._calls.note("sync", call.sync(as_list(children), group, adopt))
+
+    async def _finalize_remote_children(self) -> None:
+        assert self._parent is not None
+        if (parent := self._parent()).remote is not None:
+            await parent.remote.finalize(parent.owned)
 
     def apply(
         self,

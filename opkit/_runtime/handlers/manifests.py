@@ -117,7 +117,8 @@ def add_owner(child: Raw, owner: Mapping[str, Any]) -> None:
         what = f"an object in {meta['namespace']!r}" if meta.get("namespace") else "a cluster-scoped object"
         raise ValueError(
             f"an owner in namespace {owning['namespace']!r} can't own {what}: Kubernetes would garbage-collect it. "
-            f"Write {child['kind']} {reference(child)} with cluster.apply() and no owner, and delete it in a finalizer"
+            f"Write {child['kind']} {reference(child)} with cluster.sync(), and set cross_namespace=True in "
+            "@opkit.reconcile"
         )
     added = {
         "apiVersion": owner["apiVersion"],

@@ -13,14 +13,16 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import NamedTuple, TypeVar
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
-from opkit._core.api.children import GROUP_LABEL, group_of, installation_of, obsolete_label_value
+from opkit._core.api.children import GROUP_LABEL, group_of, installation_of, obsolete_label_value, remote_owner_of
 from opkit._core.api.patches import same
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import cached_metadata
 from opkit._registry.plan.parts import Watched
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Origin
-from opkit._runtime.writer.adoption import DATA_KINDS, controller_of
+from opkit._runtime.handlers.child_failures import Failures
+from opkit._runtime.handlers.remote_children import RemoteChildren
+from opkit._runtime.writer.adoption import DATA_KINDS, controlling_uid
 from opkit._runtime.writer.field_managers import managers_of_label, managers_of_owner
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 from opkit._runtime.writer.writer import ObjectGone, Writer, version_of
@@ -125,6 +127,9 @@ class Parent:
     """A function that returns the known children that may match a label selector."""
     requeue: Callable[[float], object]
     pruning: PruningState
+    crosses_namespaces: bool = False
+    remote: RemoteChildren | None = None
+    """Set if the object is namespaced, and may have children outside its namespace."""
 
     def other_labelers(self, live: Raw) -> set[str]:
         """Return the field managers of the object's other controllers that have set a child's group label."""
@@ -158,28 +163,38 @@ class Pruner:
             not self._is_listed(resource, raw)
             and group_of(raw) in (self._label, obsolete_label_value(self._label))
             and installation_of(raw) in (None, self._writer.adoption.installation)
-            and (controller_of(raw) or {}).get("uid") == identity(self._parent.raw)
+            and controlling_uid(raw) == identity(self._parent.raw)
             and not is_deleting(raw)
         )
 
-    async def prune(self) -> None:
+    async def prune(self, failures: Failures) -> None:
         """Delete the group's unlisted children, as far as that is certainly safe. Raises `ApiError`."""
-        state = self._state
+        state, is_complete = self._state, not failures.errors
         for resource, raw in await self.candidates():
             if state.has_unknown_origin(raw) and (state.has_name_conflict or identity(raw) in state.spared):
                 continue
-            for tries_left in reversed(range(_TRIES)):
-                try:
-                    if not await self._prune(resource, raw):
-                        return
-                    break
-                except ObjectGone:
-                    state.unmark(self._parent.raw, raw)
-                    break
-                except (NotFound, Conflict):
-                    if not tries_left:  # otherwise read the child again
-                        raise
+            # The child that was not written may be meant to replace this one.
+            if failures.blocks(raw) or (
+                not is_complete and (resource.kind_key in DATA_KINDS or not resource.namespaced)
+            ):
+                continue
+            with failures.catching(raw):
+                if not await self._prune_changing(resource, raw):
+                    return
         state.postponed.pop((identity(self._parent.raw), self._label), None)
+
+    async def _prune_changing(self, resource: Resource, cached: Raw) -> bool:
+        """Call `_prune`, and again for as long as the child changes between the read and the deletion."""
+        for tries_left in reversed(range(_TRIES)):
+            try:
+                return await self._prune(resource, cached)
+            except ObjectGone:
+                self._state.unmark(self._parent.raw, cached)
+                break
+            except (NotFound, Conflict):
+                if not tries_left:
+                    raise
+        return True
 
     async def _prune(self, resource: Resource, cached: Raw) -> bool:
         """Delete a child if it is obsolete and this operator's. Return `False` if the owner has changed."""
@@ -199,11 +214,11 @@ class Pruner:
     async def _remove(self, resource: Resource, live: Raw) -> None:
         """Delete a child. If another client has given it a second owner, leave it to that one."""
         meta, parent = metadata(live), self._parent
-        others = [one for one in meta["ownerReferences"] if one["uid"] != identity(parent.raw)]
-        managers = [managers_of_owner(live, one["uid"]) for one in others]
-        if any(
-            names and names.isdisjoint(managers_of_label(live, GROUP_LABEL) | {parent.manager}) for names in managers
-        ):
+        if parent.remote is not None and remote_owner_of(live) is not None:
+            await parent.remote.remove(resource, live)
+            return
+        if self._writer.adoption.has_foreign_owner(live, parent.raw, parent.manager):
+            others = [one for one in meta.get("ownerReferences") or () if one["uid"] != identity(parent.raw)]
             await self._patch(resource, live, {"ownerReferences": others, "labels": {GROUP_LABEL: None}})
             logger.info("Left %s %s, which is no longer listed, to its other owner.", resource.kind, reference(live))
             return
@@ -226,6 +241,8 @@ class Pruner:
             return False
         if is_deleting(live) and "orphan" in finalizers(live):
             return False  # the user keeps the children, and the garbage collector has yet to release them
+        if is_deleting(live) and parent.remote is not None and await parent.remote.is_orphaned(live):
+            return False
         key = (identity(live), self._label)
         count = self._state.postponed.get(key, 0)
         known, current = (_inputs(raw, count < _RESTLESS) for raw in (as_known(parent.raw, parent.own_writes), live))

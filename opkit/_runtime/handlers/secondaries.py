@@ -43,6 +43,9 @@ class ObjectReader(Protocol):
     @property
     def resource(self) -> Resource: ...
 
+    @property
+    def via(self) -> ObjectReader | None: ...
+
     def read(self, primary: Raw) -> list[Raw]: ...
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]: ...
@@ -185,6 +188,10 @@ class Secondaries:
         """Return the watches of the resources whose objects a handler may write with `cluster.sync`."""
         return [one for member in self._visible_to(handler) for one in member._plan.owned]
 
+    def crosses_namespaces(self, handler: Handler) -> bool:
+        """Return whether a handler may write children in other namespaces with `cluster.sync`."""
+        return any(member._plan.cross_namespace for member in self._visible_to(handler))
+
     def caches_of(self, resource: Resource) -> list[OwnedCache]:
         """Return the caches with which an apply to this resource may be compared."""
         self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
@@ -241,19 +248,30 @@ class Secondaries:
             if not watched:
                 raise LookupError(f"{name} watches no secondary resources; name them in owns=[...]")
             raise LookupError(f"{name} does not watch {resource!r} as secondary; it watches: {', '.join(watched)}")
-        uid = identity(primary)
+        for one in unserved:
+            if (reason := reasons[one]) is not None:
+                self._retry(identity(primary), is_timed=False)
+                raise NotSynced(f"{one} can't be watched yet: {reason}")
+        # A list of an object's own Secrets must not also have the credentials of what it refers to.
+        direct, chained = [one for one in readers if one.via is None], [one for one in readers if one.via is not None]
+        found = self._read_from(direct or chained, primary, child, namespace)
+        if not found and direct and chained and child is not _ALL:
+            return self._read_from(chained, primary, child, namespace)
+        return found
+
+    def _read_from(
+        self, readers: list[ObjectReader], primary: Raw, child: str | None, namespace: str | None
+    ) -> list[Body]:
+        uid, needed = identity(primary), [one for reader in readers for one in _chain_of(reader)]
         problems = self._unrefreshed.get(uid, {})
         try:
-            for one in unserved:
-                if (reason := reasons[one]) is not None:
-                    raise NotSynced(f"{one} can't be watched yet: {reason}")
-            for reader in readers:
+            for reader in needed:
                 if reader in problems:
                     raise NotSynced(f"{reader.resource.kind_name} {problems[reader]}")
             # If several watches have an object, prefer a whole body, and then the newest.
             ranked = [(one, raw) for one in readers for raw in one.read(primary)]
         except NotSynced:
-            self._retry(uid, is_timed=any(one in problems or one.needs_refresh(primary) for one in readers))
+            self._retry(uid, is_timed=any(one in problems or one.needs_refresh(primary) for one in needed))
             raise
         if len(readers) > 1:
             ranked.sort(key=lambda one: (not one[0].options.metadata_only, version_number(one[1]) or 0))
@@ -288,6 +306,10 @@ class Secondaries:
                 reference(raw),
                 owned[0].options,
             )
+
+
+def _chain_of(reader: ObjectReader | None) -> list[ObjectReader]:
+    return [] if reader is None else [*_chain_of(reader.via), reader]
 
 
 def _narrowed(found: list[Raw], primary: Raw, name: str | None, namespace: str | None) -> list[Raw]:

@@ -21,6 +21,7 @@ from opkit._runtime.handlers.cluster import Cluster, HandledObject
 from opkit._runtime.handlers.external.argument import BlockingExternal, External
 from opkit._runtime.handlers.external.status_field import Caller
 from opkit._runtime.handlers.pruning import Parent
+from opkit._runtime.handlers.remote_children import RemoteChildren
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -32,6 +33,7 @@ from opkit._runtime.resource.kind import KindState
 from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.writer.own_writes import OwnWrite
+from opkit._runtime.writer.writer import Writer
 
 
 class HandlerTools:
@@ -82,9 +84,10 @@ class HandlerTools:
 
     def cluster(self, run: Run) -> Cluster | BlockingCluster:
         """Return a handler's `cluster` argument: its Kubernetes API client, async or blocking like the handler."""
+        writer = self._runtime.writer.for_run()
         cluster = Cluster(
             self._runtime.cluster,
-            self._runtime.writer.for_run(),
+            writer,
             manager=self._selector.field_manager,
             namespace=run.namespace,
             origin=(self._full_name, identity(run.raw)),
@@ -97,7 +100,7 @@ class HandlerTools:
             ),
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.
-            parent=functools.partial(self._parent, run.handler, run.raw, run.own_writes),
+            parent=functools.partial(self._parent, run.handler, run.raw, run.own_writes, writer),
             owned_caches=self._secondaries.caches_of,
             # A finalizer or a delete handler may be the last run, so no later event could correct a stale cache.
             may_skip=run.handler is self._plan.reconcile and Trigger.RESYNC not in run.trigger,
@@ -118,8 +121,8 @@ class HandlerTools:
         )
         return (External if run.handler.is_async else BlockingExternal)(caller, run.calls)
 
-    def _parent(self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite]) -> Parent:
-        uid = identity(raw)
+    def _parent(self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite], writer: Writer) -> Parent:
+        uid, crosses = identity(raw), self._secondaries.crosses_namespaces(handler)
         return Parent(
             resource=self._resource.current,
             raw=raw,
@@ -133,6 +136,20 @@ class HandlerTools:
             find=functools.partial(self._secondaries.children, handler, raw),
             requeue=lambda after: self._scheduler.schedule(uid, after, Trigger.REQUEUE),
             pruning=self._runtime.pruning,
+            crosses_namespaces=crosses,
+            remote=self._remote_children(raw, writer) if crosses and self._resource.current.namespaced else None,
+        )
+
+    def _remote_children(self, raw: Raw, writer: Writer) -> RemoteChildren:
+        return RemoteChildren(
+            resource=self._resource.current,
+            owner=raw,
+            namespaces=self._selection.namespaces,
+            origin=(self._full_name, identity(raw)),
+            manager=self._selector.field_manager,
+            finalizer_manager=self._selector.finalizer_manager,
+            server=self._runtime.cluster,
+            writer=writer,
         )
 
     def _other_managers(self, raw: Raw) -> list[str]:

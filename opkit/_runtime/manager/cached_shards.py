@@ -58,8 +58,9 @@ class CachedShards:
         Compute which shards of a resource to cache: its own shards if it is primary, and its owners' shards if it is
         secondary.
         """
-        # `None` stands for a mapper or a references function.
-        owners = {one.owner for informer in served.caches.informers.values() for one in informer.dependents}
+        dependents = [one for informer in served.caches.informers.values() for one in informer.dependents]
+        # `None` stands for any relation but an owner reference.
+        owners = {None if one.crosses_namespaces else one.owner for one in dependents}
         shards, own = self._ownership.shards, {served.resource.kind_name} if served.controllers else set()
         # Only the UID in an owner reference reliably maps a secondary object to a shard.
         shard_filter.is_whole = None in owners or (bool(owners) and shards.by != "uid")

@@ -10,16 +10,18 @@ from typing import Any
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector, TrackedResource
 from opkit._core.api.watch import WatchOptions
-from opkit._core.config.settings import ConflictStrategy, ReconcileStrategy, Settings
+from opkit._core.config.settings import ConflictStrategy, ReconcileStrategy
 from opkit._registry.plan.parts import Filters, Handler, Reference, Secondary
+from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
-from opkit._runtime.cache.store import Store
 from opkit._runtime.handlers.run import ObjectSource
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.modes import Mode
 from opkit._runtime.manager.served_resource import Controller, ServedResource
 from opkit._runtime.manager.wiring import secondary_informer
-from opkit._runtime.sources.references import Referenced, ReferenceIndex
+from opkit._runtime.sources.protection import Hop, Protector, Referrers
+from opkit._runtime.sources.reader import SecondaryReader
+from opkit._runtime.sources.references import ChainedIndex, Referenced, ReferenceIndex
 from opkit._runtime.sources.secondary import Dependents, Name, named, owners
 from opkit._runtime.writer.no_op_applies import OwnedCache
 
@@ -37,55 +39,126 @@ class Link:
     relation: Secondary | Reference | None = None
     """The user's function that relates secondary and primary objects, or `None` to follow owner references."""
 
-    def connect(self, runtime: Runtime, mode: Mode) -> None:
-        """Make changes of the secondary resource trigger reconciles of the controller."""
-        watch, secondaries = secondary_informer(self.secondary, self.options), self.controller.secondaries
-        dependents = self._dependents(watch.store, runtime)
-        reader = mode.secondary_reader(
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class _Connected:
+    """List the components of a reference that a chain may continue."""
+
+    served: ServedResource
+    hop: Hop
+    dependents: Dependents
+    reader: SecondaryReader
+
+
+class Linker:
+    """Create the components that make changes of secondary resources trigger reconciles."""
+
+    def __init__(self, runtime: Runtime, mode: Mode) -> None:
+        self._runtime = runtime
+        self._mode = mode
+        self._references: dict[tuple[Controller, Reference], _Connected] = {}
+        self._protectors: dict[tuple[str, str], Protector] = {}
+
+    def connect(self, link: Link) -> None:
+        """Connect a link. The earlier links of a chain must be connected already."""
+        watch, relation = secondary_informer(link.secondary, link.options), link.relation
+        if isinstance(relation, Reference):
+            self._connect_reference(link, relation, watch)
+            return
+        primary, crosses = link.primary.served_as, link.controller.plan.cross_namespace
+        if relation is None:
+            dependents = Dependents(
+                relate=lambda raw: owners(primary.current, cross_namespace=crosses)(raw),
+                owner=primary.current.kind_name,
+                crosses_namespaces=crosses,
+                **self._options(link, watch),
+            )
+        else:
+            relate = _names_from(relation.mapper, link.secondary.served_as, primary, self._runtime)
+            dependents = Dependents(relate=relate, **self._options(link, watch))
+        self._attach(link, watch, dependents)
+
+    def _connect_reference(self, link: Link, relation: Reference, watch: Informer) -> None:
+        controller = link.controller
+        via = self._references[controller, relation.via] if relation.via is not None else None
+        referring = link.primary if via is None else via.served
+        source = link.primary.caches.informers[controller.watch] if via is None else via.hop.informer
+        names_in = _names_from(relation.function, referring.served_as, link.secondary.served_as, self._runtime)
+        index = ReferenceIndex(relation.function.name, names_in, source.store)
+        source.add_index(index.update)
+        chained = index if via is None else ChainedIndex(index, via.reader.read, via.dependents.related)
+        dependents = Referenced(chained, **self._options(link, watch))
+        reader = self._attach(link, watch, dependents)
+        reader.via = via.reader if via is not None else None
+        hop = Hop(index, link.secondary.served_as, watch, via.hop if via is not None else None)
+        self._references[controller, relation] = _Connected(link.secondary, hop, dependents, reader)
+
+        # An object could leave a selector unobserved, and keep its finalizer forever.
+        if relation.protect and (link.options.label_selector or link.options.field_selector):
+            watch = secondary_informer(link.secondary, WatchOptions(metadata_only=True))
+        # Even without `protect`, to remove the finalizers from the time when it was set.
+        protector = self._protector(referring, link.secondary)
+        protector.add(Referrers(referring.served_as, source, index, relation.protect), watch)
+        if relation.protect:
+            controller.protections.hops.append((dataclasses.replace(hop, informer=watch), protector))
+
+    def _protector(self, referring: ServedResource, referenced: ServedResource) -> Protector:
+        """Return the protector for a pair of kinds, whose functions and API versions share one finalizer."""
+        runtime, key = self._runtime, (referring.resource.kind_name, referenced.resource.kind_name)
+        if key not in self._protectors:
+            protector = self._protectors[key] = Protector(
+                referenced.served_as,
+                referring.resource.kind_name,
+                coordinator=referring.coordinator if self._mode.has_watches else None,
+                settings=runtime.settings,
+                cluster=runtime.cluster,
+                writer=runtime.writer,
+                events=runtime.events,
+                now=runtime.clock.now,
+                random=runtime.random,
+            )
+            referring.protectors.append(protector)
+        return self._protectors[key]
+
+    def _attach(self, link: Link, watch: Informer, dependents: Dependents) -> SecondaryReader:
+        runtime, secondaries = self._runtime, link.controller.secondaries
+        reader = self._mode.secondary_reader(
             dependents, watch, secondaries.wake, runtime.cluster, runtime.writer, runtime.settings.watch
         )
         secondaries.attach(reader)
-        if self._can_skip_applies(runtime.settings):
+        if self._can_skip_applies(link):
             cache = OwnedCache(watch.store, watch.progress, dependents.related, runtime.cluster)
             secondaries.owned_caches.append((reader, cache))
         if secondaries.is_used:
             watch.progress.listeners.append(reader)
         watch.add_dependents(dependents)
+        return reader
 
-    def _can_skip_applies(self, settings: Settings) -> bool:
+    def _can_skip_applies(self, link: Link) -> bool:
         """Return whether whole children are cached, and no filter or conflict strategy can drop their events."""
-        is_complete = self.relation is None and not self.options.metadata_only
-        is_wanted = settings.reconcile.skip_no_op_applies and self.controller.secondaries.is_used
+        settings = self._runtime.settings
+        is_complete = link.relation is None and not link.options.metadata_only
+        is_wanted = settings.reconcile.skip_no_op_applies and link.controller.secondaries.is_used
         return is_complete and is_wanted and settings.parallel.conflict is not ConflictStrategy.DISCARD
 
-    def _dependents(self, store: Store, runtime: Runtime) -> Dependents:
-        relation, primary, secondary = self.relation, self.primary.served_as, self.secondary.served_as
-        scheduler = self.controller.scheduler
-        common: dict[str, Any] = {
-            "resource": secondary,
-            "store": store,
+    def _options(self, link: Link, watch: Informer) -> dict[str, Any]:
+        """Return the arguments that all kinds of `Dependents` take."""
+        runtime, scheduler = self._runtime, link.controller.scheduler
+        return {
+            "resource": link.secondary.served_as,
+            "store": watch.store,
             "scheduler": scheduler,
-            "on_refusal": self.primary.kind.observer.on_refusal,
+            "on_refusal": link.primary.kind.observer.on_refusal,
             # The metadata alone does not show whether anything else has changed too.
-            "kopf_state": None if self.options.metadata_only else runtime.kopf_state(),
+            "kopf_state": None if link.options.metadata_only else runtime.kopf_state(),
             "predicates": PredicateChain(
-                FilterEvaluator(scheduler.full_name, runtime.clock.now, self.controller.stats.filter_errors),
-                filters=relation.filters if isinstance(relation, Secondary) else Filters(),
+                FilterEvaluator(scheduler.full_name, runtime.clock.now, link.controller.stats.filter_errors),
+                filters=link.relation.filters if isinstance(link.relation, Secondary) else Filters(),
                 # A child's status matters most, and does not change its generation.
                 strategy=ReconcileStrategy.BY_RESOURCE_VERSION,
                 default_filters=False,
             ),
         }
-        if relation is None:
-            return Dependents(
-                relate=lambda raw: owners(primary.current)(raw), owner=primary.current.kind_name, **common
-            )
-        if isinstance(relation, Secondary):
-            return Dependents(relate=_names_from(relation.mapper, secondary, primary, runtime), **common)
-        names_in = _names_from(relation.function, primary, secondary, runtime)
-        index = ReferenceIndex(relation.function.name, names_in, self.controller.store)
-        self.primary.caches.informers[self.controller.watch].add_index(index.update)
-        return Referenced(index, **common)
 
 
 def _names_from(
@@ -103,7 +176,12 @@ def _names_from(
 
 def links_of(primary: ServedResource, served: Callable[[ResourceSelector], ServedResource | None]) -> Iterator[Link]:
     """Yield a link from each controller of a primary resource to each secondary resource that `served` can resolve."""
-    relations = [one for plan in primary.plans for one in plan.relations]
+
+    def is_reachable(relation: Secondary | Reference) -> bool:
+        via = relation.via if isinstance(relation, Reference) else None
+        return via is None or (served(via.resource) is not None and is_reachable(via))
+
+    relations = [one for plan in primary.plans for one in plan.relations if is_reachable(one)]
     for controller in primary.controllers:
         for owned in controller.plan.owned:
             if (secondary := served(owned.resource)) is not None:

@@ -32,6 +32,7 @@ from opkit._runtime.resource.tracking import ObjectTracker
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.scheduling.throttle import Throttle
 from opkit._runtime.sources.polling import Poller
+from opkit._runtime.sources.protection import Protections, Protector
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.requests import Request
 
@@ -50,6 +51,7 @@ class Controller:
     controller_queue: ControllerQueue
     current: CurrentState
     secondaries: Secondaries
+    protections: Protections
     finalizer_calls: FinalizerCalls
     results: Results
     throttle: Throttle
@@ -77,6 +79,8 @@ class ServedResource:
     tracker: ObjectTracker
     controllers: list[Controller] = dataclasses.field(default_factory=list)
     pollers: list[Poller] = dataclasses.field(default_factory=list)
+    protectors: list[Protector] = dataclasses.field(default_factory=list)
+    """For each kind that this resource refers to, the component that keeps its objects while they are in use."""
     selector_exit: SelectorExit | None = None
     """Set if the resource has finalizers, and an object can stop matching all selectors."""
 

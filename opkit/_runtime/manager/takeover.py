@@ -67,7 +67,9 @@ def evict_reassigned(served: ServedResource, options: WatchOptions, uids: Collec
 
 
 def _check_finalizers(served: ServedResource) -> None:
-    """Look for finalizers that another replica may have left behind: kopf's, and ours on unselected objects."""
+    """Look for finalizers that another replica has left behind: kopf's, and ours on unselected or unused objects."""
     served.kind.kopf_leftovers.check_later()
     if served.selector_exit is not None:
         served.selector_exit.sweep_again()
+    for protector in served.protectors:
+        protector.check_all()

@@ -25,7 +25,7 @@ from opkit._runtime.cache.reflector import Reflector
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.cache_sync import CacheSync
 from opkit._runtime.manager.grouping import ResourceKey, refers_to, resource_key_of
-from opkit._runtime.manager.links import links_of
+from opkit._runtime.manager.links import Linker, links_of
 from opkit._runtime.manager.modes import choose_mode
 from opkit._runtime.manager.served_resource import ServedResource
 from opkit._runtime.manager.wiring import Wiring
@@ -73,6 +73,7 @@ class Watches:
         self._clusterwide = clusterwide
         self._mode = choose_mode(runtime.settings, runtime.queue_client, runtime.clock)
         self._wiring = Wiring(runtime, self._mode)
+        self._linker = Linker(runtime, self._mode)
         self._served: dict[ResourceKey, ServedResource] = {}
         self.caches = CacheLookup()
         self._running: dict[_WatchKey, _Running] = {}
@@ -232,7 +233,7 @@ class Watches:
                 key = (resource_key, link.controller.name, source, link.options, link.relation)
                 if key not in self._links:
                     self._links.add(key)
-                    link.connect(self._runtime, self._mode)
+                    self._linker.connect(link)
                     self._gates.add_source(resource_key, source)
 
     def _adjust_polls(self, resources: dict[ResourceKey, Resource]) -> None:

@@ -32,6 +32,8 @@ from opkit._runtime.controller.reporter import Reporter
 from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.runner import Runner
 from opkit._runtime.controller.selector_exit import SelectorExit
+from opkit._runtime.handlers import remote_children
+from opkit._runtime.handlers.children_finalizer import children_finalizer
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
 from opkit._runtime.handlers.tools import HandlerTools
@@ -49,6 +51,7 @@ from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
 from opkit._runtime.scheduling.priority import LowPriorityRuns
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
 from opkit._runtime.scheduling.throttle import Throttle
+from opkit._runtime.sources.protection import Protections
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
 from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
@@ -76,6 +79,9 @@ class Wiring:
         """Create the caches and the controllers of a resource. Raises `StartupError`."""
         runtime, settings = self._runtime, self._runtime.settings
         declared = [finalizer for plan in plans for finalizer in plan.finalizers]
+        planned = [controller for plan in plans for controller in plan.controllers]
+        if resource.namespaced and any(plan.cross_namespace for plan in planned):
+            declared.append(children_finalizer(settings.name))
         names = [finalizer.name for finalizer in declared]
         if runtime.kopf is not None:
             runtime.kopf.check_finalizers(resource, names)
@@ -83,7 +89,6 @@ class Wiring:
         caches = Caches(kind, runtime.clock.now, keep_managed_fields=settings.watch.keep_managed_fields)
         kept_names = names if settings.finalizers.on_leave is OnLeave.KEEP else []
         kept = KeptObjects(kept_names)
-        planned = [controller for plan in plans for controller in plan.controllers]
         # A shared watch serves several selectors, and an object that keeps its finalizers must stay in the cache.
         watches_all = bool(kept_names) or (settings.watch.strategy is WatchStrategy.SHARED and len(planned) > 1)
         informers = [caches.informer(_watch_options(plan, watches_all=watches_all)) for plan in planned]
@@ -137,7 +142,7 @@ class Wiring:
             return self._kinds[resource.kind_key]
         runtime, parallel, kopf = self._runtime, self._runtime.settings.parallel, self._runtime.kopf
         decision_log, kopf_finalizer = DecisionLog(runtime.clock.now), kopf_finalizer_of(runtime.settings)
-        undeclared = UndeclaredFinalizers(kopf_finalizer)
+        undeclared = UndeclaredFinalizers(kopf_finalizer, own=remote_children.finalizer_name(runtime.settings.name))
         kind = self._kinds[resource.kind_key] = KindState(
             key=resource.kind_key,
             coordinator=Coordinator(
@@ -305,6 +310,7 @@ class Wiring:
             writer=runtime.writer,
             leader_state=runtime.leader_state,
         )
+        protections = Protections(runtime.cluster, runtime.writer, has_watches=mode.has_watches)
         reconciler = Reconciler(
             selector=selector,
             selection=selection,
@@ -312,6 +318,7 @@ class Wiring:
             finalizers=finalizers,
             calls=calls,
             finalizer_calls=finalizer_calls,
+            protections=protections,
             auto_attach=settings.finalizers.auto_attach,
         )
         controller_queue.serve = Runner(
@@ -380,6 +387,7 @@ class Wiring:
             controller_queue=controller_queue,
             current=current,
             secondaries=secondaries,
+            protections=protections,
             finalizer_calls=finalizer_calls,
             results=results,
             throttle=throttle,

@@ -21,8 +21,9 @@ _MAX_SHOWN = 20
 class UndeclaredFinalizers:
     """Track the objects of one kind that have an undeclared finalizer, and log each name once (guarantee 8.14)."""
 
-    def __init__(self, *ignored: str) -> None:
-        """Create the tracker, which never reports the names in `ignored`."""
+    def __init__(self, *ignored: str, own: str = "") -> None:
+        """Create the tracker, which never reports the names in `ignored`, and reports `own` whatever its domain."""
+        self._own = own
         self.declared: set[str] = set()
         self._ignored = ignored
         self._logged: set[str] = set()
@@ -39,7 +40,7 @@ class UndeclaredFinalizers:
         domains = {name.partition("/")[0] for name in self.declared}
         if "." in resource.group and not resource.group.endswith(".k8s.io"):
             domains.add(resource.group)
-        return [name for name in dict.fromkeys(names) if name.partition("/")[0] in domains]
+        return [name for name in dict.fromkeys(names) if name.partition("/")[0] in domains or name == self._own]
 
     def note(self, raw: Raw, resource: Resource) -> None:
         """Record the undeclared finalizers that an object has now."""

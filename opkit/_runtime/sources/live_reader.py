@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from opkit._core.api.body import Raw, identity
+from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.children import OWNER_LABEL
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import WatchSettings
@@ -50,7 +51,12 @@ class LiveReader(SecondaryReader):
         snapshot = self._snapshots[uid] = Overlay(Store(), WatchProgress())
         self._listed_for[uid] = namespaces
         names = self._dependents.names(primary)
-        if names is None:
+        if self._dependents.crosses_namespaces and (own := metadata(primary).get("namespace")) and namespaces:
+            if self.resource.namespaced:
+                await self._list((own, None), snapshot, primary)
+            for namespace in namespaces:  # not every object of the kind in the whole cluster
+                await self._list((namespace, None), snapshot, primary, f"{OWNER_LABEL}={uid}")
+        elif names is None:
             for namespace in namespaces:
                 await self._list((namespace, None), snapshot, primary)
         for name in names or ():

@@ -54,6 +54,8 @@ class SecondaryReader:
     ) -> None:
         self.options = watch.options
         self.is_owned = dependents.owner is not None
+        self.via: SecondaryReader | None = None
+        """In a chain of references, the reader of the objects that refer to this one's."""
         self._dependents = dependents
         self._progress = watch.progress
         self._cluster = cluster
@@ -159,7 +161,13 @@ class SecondaryReader:
     def _namespaces(self, primary: Raw) -> list[str | None]:
         """Return the namespaces that can contain the secondary objects of a primary object."""
         namespace, scopes = metadata(primary).get("namespace"), self._progress.scopes
-        if scopes and namespace and self.is_owned and self.resource.namespaced:
+        if (
+            scopes
+            and namespace
+            and self.is_owned
+            and self.resource.namespaced
+            and not self._dependents.crosses_namespaces
+        ):
             return [namespace]
         scopes = self._scopes(namespace)
         if (names := self._dependents.names(primary)) is None or not scopes:
@@ -187,20 +195,23 @@ class SecondaryReader:
                 namespace,
             )
 
-    async def _list(self, query: _Query, overlay: Overlay, primary: Raw | None = None) -> None:
+    async def _list(
+        self, query: _Query, overlay: Overlay, primary: Raw | None = None, labels: str | None = None
+    ) -> None:
         """
         List secondary objects from the API server into `overlay`, the store of responses that are newer than the cache.
 
-        With `primary`, keep only the objects that belong to it.
+        With `primary`, keep only the objects that belong to it. `labels` is a further label selector.
         """
-        missing = overlay.uids(*query)
+        missing = set() if labels else overlay.uids(*query)
+        options = self.options._replace(label_selector=both_selectors(self.options.label_selector, labels))
 
         def take(raw: Raw) -> None:
             missing.discard(identity(raw))
             if primary is None or self._belonging(raw, primary):
                 self._put(overlay, raw)
 
-        version = await self._stream(query, self.options, take)
+        version = await self._stream(query, options, take)
         for uid in missing:
             overlay.delete(uid, version)
 

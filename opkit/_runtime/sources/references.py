@@ -13,7 +13,7 @@ from typing import Any
 from opkit._core.api.body import Raw, identity, reference
 from opkit._runtime.cache.store import Change, Store
 from opkit._runtime.sources.secondary import Dependents, Key, Name, name_of
-from opkit.errors import InvalidObject, PermanentError, describe
+from opkit.errors import InvalidObject, NotSynced, PermanentError, describe
 
 logger = logging.getLogger("opkit.secondary")
 
@@ -30,6 +30,7 @@ class ReferenceIndex:
         self._uids: dict[Name, dict[str, None]] = {}
         self._last: tuple[Raw, tuple[Name, ...], str | None] | None = None
         """The last body passed to the function, its names and any error. One reconcile needs them several times."""
+        self._is_last_known = False
 
     def update(self, uid: str) -> None:
         """Index the newest cached body of a primary object, or remove the object if it is no longer cached."""
@@ -57,11 +58,18 @@ class ReferenceIndex:
         if (error := self._evaluate(primary)[1]) is not None:
             raise PermanentError(f"the references function {self._function} failed: {error}")
 
+    def is_known(self, primary: Raw) -> bool:
+        """Return whether the function succeeds for a primary object, or has returned names for it earlier."""
+        self._evaluate(primary)
+        return self._is_last_known
+
     def _evaluate(self, primary: Raw) -> tuple[tuple[Name, ...], str | None]:
         if self._last is None or self._last[0] is not primary:
             names, problem = self._names.get(identity(primary), ()), None
+            self._is_last_known = bool(names)
             try:
                 names = tuple(dict.fromkeys(name for name in self._names_in(primary) if name[1]))
+                self._is_last_known = True
             except InvalidObject:
                 pass  # the object's reconcile reports this
             except Exception as error:
@@ -74,11 +82,46 @@ class ReferenceIndex:
         """Return the UIDs of the primary objects that refer to a name."""
         return tuple(self._uids.get(name, ()))
 
+    def bodies(self, name: Name) -> list[Raw]:
+        """Return the cached objects that refer to a name."""
+        return [raw for uid in self._uids.get(name, ()) if (raw := self._primaries.get(uid)) is not None]
+
+
+class ChainedIndex:
+    """Relate primary objects to the names that their referenced objects refer to in turn."""
+
+    def __init__(
+        self, index: ReferenceIndex, read: Callable[[Raw], list[Raw]], related: Callable[[Raw], Iterable[Key]]
+    ) -> None:
+        """
+        Create the index. `index` has the objects in the middle. `read` returns those of a primary object, and `related`
+        the primary objects of one.
+        """
+        self._index = index
+        self._read = read
+        self._related = related
+
+    def names(self, primary: Raw) -> tuple[Name, ...]:
+        """Return the names at the end of a primary object's chain, as far as they are known."""
+        try:
+            return tuple(dict.fromkeys(name for raw in self._read(primary) for name in self._index.names(raw)))
+        except (NotSynced, PermanentError):
+            return ()  # `check` raises it
+
+    def check(self, primary: Raw) -> None:
+        """Raise `NotSynced` or `PermanentError` if a step of a primary object's chain is unknown."""
+        for raw in self._read(primary):
+            self._index.check(raw)
+
+    def referrers(self, name: Name) -> tuple[Key, ...]:
+        """Return the UIDs of the primary objects whose chain ends at a name."""
+        return tuple(key for raw in self._index.bodies(name) for key in self._related(raw))
+
 
 class Referenced(Dependents):
     """Relate the objects of one secondary resource to the primary objects that refer to them by name."""
 
-    def __init__(self, index: ReferenceIndex, **options: Any) -> None:
+    def __init__(self, index: ReferenceIndex | ChainedIndex, **options: Any) -> None:
         super().__init__(relate=lambda raw: index.referrers(name_of(raw)), **options)
         self._references = index
 

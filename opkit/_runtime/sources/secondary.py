@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from opkit._core.api.body import Raw, metadata, reference
+from opkit._core.api.children import remote_owner_of
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.safe_text import safe_repr
 from opkit._runtime.cache.predicates import PredicateChain
@@ -38,7 +39,7 @@ Relate = Callable[[Raw], Iterable[Key]]
 """A function that returns the primary objects of a secondary object."""
 
 
-def owners(resource: Resource) -> Relate:
+def owners(resource: Resource, *, cross_namespace: bool = False) -> Relate:
     """
     Return a function that yields the UIDs of an object's owners of the kind `resource`, whether controlling or not.
     """
@@ -48,6 +49,8 @@ def owners(resource: Resource) -> Relate:
             group, _, _ = str(owner.get("apiVersion") or "").rpartition("/")
             if owner.get("kind") == resource.kind and group == resource.group and owner.get("uid"):
                 yield str(owner["uid"])
+        if cross_namespace and (uid := remote_owner_of(raw)) is not None:
+            yield uid
 
     return relate
 
@@ -94,6 +97,7 @@ class Dependents:
         predicates: PredicateChain,
         on_refusal: Callable[[Refusal], None],
         owner: str | None = None,
+        crosses_namespaces: bool = False,
         kopf_state: KopfState | None = None,
     ) -> None:
         """
@@ -108,6 +112,8 @@ class Dependents:
         self._predicates = predicates
         self._kopf_state = kopf_state
         self.owner = owner
+        self.crosses_namespaces = crosses_namespaces
+        """Whether children may be in another namespace than their owner, and so have no owner reference."""
         self._keys: dict[str, tuple[Key, ...]] = {}
         self._uids: dict[Key, set[str]] = {}
         self._tracked: dict[Name, tuple[Key, ...]] = {}

@@ -21,9 +21,10 @@ from opkit._core.api.children import (
     group_of,
     installation_of,
     origin_of,
+    remote_owner_of,
 )
 from opkit._core.api.resource import Resource
-from opkit._runtime.writer.field_managers import managers_of_label
+from opkit._runtime.writer.field_managers import managers_of_annotation, managers_of_label, managers_of_owner
 from opkit.errors import AlreadyExists, AlreadyOwned, ApiError
 
 logger = logging.getLogger("opkit.objects")
@@ -61,6 +62,12 @@ class Owner:
     """A function that reads the owner. It raises `ApiError` if that was deleted after the handler received it."""
     adopt: bool | None = None
     """The `adopt` argument of `cluster.sync`."""
+    is_remote: bool = False
+    """Whether the child can't have the reference, because of its namespace, and gets a label instead."""
+
+    def owns(self, raw: Raw) -> bool:
+        """Return whether an object names this owner."""
+        return remote_owner_of(raw) == self.reference["uid"] if self.is_remote else has_reference(raw, self.reference)
 
     def adopts_any(self, resource: Resource, *, is_create_only: bool = False) -> bool:
         """Return whether such a child is adopted even if it is not on record as this owner's."""
@@ -83,6 +90,11 @@ def controller_of(raw: Raw) -> Raw | None:
     """Return the owner reference of an object's controller."""
     found: Raw | None = next((one for one in metadata(raw).get("ownerReferences") or () if one.get("controller")), None)
     return found
+
+
+def controlling_uid(raw: Raw) -> str | None:
+    """Return the UID of the owner in another namespace that an object names, or else that of its controller."""
+    return remote_owner_of(raw) or (controller_of(raw) or {}).get("uid")
 
 
 def reference_to(raw: Raw, uid: str) -> Raw | None:
@@ -144,9 +156,26 @@ class Adoption:
 
     def has_synced(self, live: Raw) -> bool:
         """Return whether `cluster.sync` of an operator with this name and installation has written an object."""
+        if remote_owner_of(live) is not None:
+            return self.has_created(live)
         if group_of(live) is None or installation_of(live) not in (None, self.installation):
             return False
         return origin_of(live).startswith(f"{self.operator}:{reference(live)}:") or self._has_set_label(live)
+
+    def has_created(self, live: Raw) -> bool:
+        """Return whether this operator has set an object's origin annotation, which it does only in a creation."""
+        managers = managers_of_annotation(live, ORIGIN_ANNOTATION)  # anyone can copy the annotation itself
+        return (
+            origin_of(live).startswith(f"{self.operator}:{reference(live)}:")
+            and installation_of(live) in (None, self.installation)
+            and any(one.startswith(f"{self.operator}/") for one in managers)
+        )
+
+    def has_foreign_owner(self, live: Raw, owner: Raw, manager: str) -> bool:
+        """Return whether another client has given a synced child a second owner."""
+        ours = managers_of_label(live, GROUP_LABEL) | {manager}
+        others = [one["uid"] for one in metadata(live).get("ownerReferences") or () if one["uid"] != identity(owner)]
+        return any((names := managers_of_owner(live, uid)) and names.isdisjoint(ours) for uid in others)
 
     def _has_set_label(self, live: Raw) -> bool:
         managers = managers_of_label(live, GROUP_LABEL)  # anyone can copy a label
@@ -154,6 +183,11 @@ class Adoption:
 
     def is_foreign(self, live: Raw, owner: Owner) -> bool:
         """Return whether an object is someone else's. Raises `AlreadyOwned` if it must not even be written."""
+        if owner.is_remote:
+            recorded, wanted = (origin.rpartition(":")[0] for origin in (origin_of(live), self.origin(live, owner)))
+            if recorded != wanted or not self.has_created(live):
+                raise _taken(live, f"opkit did not create it for {_name_of(owner)}; delete it, or rename the child")
+            return False
         other = controller_of(live)
         if other is not None and has_same_name(other, owner.reference):
             return False  # a recreated owner inherits the child
@@ -163,15 +197,14 @@ class Adoption:
         if self.has_synced(live) and recorded in ("", wanted):
             return False
         if owner.adopt is False:
-            raise AlreadyTaken(
-                f"{live.get('kind')} {reference(live)} already exists, and is not on record as a child of "
-                f"{_name_of(owner)}; give the child another name, or allow its adoption in cluster.sync(adopt=...)",
-                details={"name": metadata(live).get("name")},
-            )
+            remedy = "give the child another name, or allow its adoption in cluster.sync(adopt=...)"
+            raise _taken(live, f"is not on record as a child of {_name_of(owner)}; {remedy}")
         return True
 
     async def decide(self, resource: Resource, live: Raw, owner: Owner, *, is_create_only: bool = False) -> Decision:
         """Decide on the owner reference of an object that was just read. Raises `AlreadyOwned` or `ApiError`."""
+        if owner.is_remote:
+            return await self._decide_remote(live, owner)
         if has_reference(live, owner.reference):
             return Decision.KEEP
         is_foreign, is_unowned = self.is_foreign(live, owner), controller_of(live) is None
@@ -186,6 +219,14 @@ class Adoption:
         # Once the garbage collector has orphaned a child, nothing in the owner shows which deletion the user chose.
         if await owner.is_terminating() and (is_foreign or is_unowned):
             return Decision.FOREIGN if is_foreign else Decision.OMIT
+        return Decision.ADOPT
+
+    async def _decide_remote(self, live: Raw, owner: Owner) -> Decision:
+        self.is_foreign(live, owner)  # raises unless it is the child of an owner with this name
+        if origin_of(live) == self.origin(live, owner):
+            return Decision.KEEP
+        if await owner.is_terminating():
+            raise _taken(live, f"can't be adopted, because {_name_of(owner)} is being deleted")
         return Decision.ADOPT
 
     def _was_released(self, live: Raw, owner: Owner) -> bool:
@@ -225,6 +266,11 @@ class Adoption:
             problem,
             _name_of(owner),
         )
+
+
+def _taken(live: Raw, detail: str) -> AlreadyTaken:
+    message = f"{live.get('kind')} {reference(live)} already exists, and {detail}"
+    return AlreadyTaken(message, details={"name": metadata(live).get("name")})
 
 
 def _name_of(owner: Owner) -> str:

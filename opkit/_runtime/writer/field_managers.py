@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata
+from opkit._core.api.children import OWNER_LABEL
 from opkit._runtime.writer.field_sets import union
 
 # The API server's limit.
@@ -44,8 +45,16 @@ def managers_of_label(raw: Raw, key: str) -> set[str]:
 
 
 def managers_of_owner(raw: Raw, uid: str) -> set[str]:
-    """Return the field managers that own an object's owner reference with this UID."""
-    return _managers_of(raw, "f:ownerReferences", f'k:{{"uid":"{uid}"}}')
+    """Return the field managers that own an object's owner reference with this UID, or the label in its place."""
+    found = _managers_of(raw, "f:ownerReferences", f'k:{{"uid":"{uid}"}}')
+    # The cached entries of a child come without its labels.
+    is_labeled = (metadata(raw).get("labels") or {}).get(OWNER_LABEL, uid) == uid
+    return found | managers_of_label(raw, OWNER_LABEL) if is_labeled else found
+
+
+def managers_of_annotation(raw: Raw, key: str) -> set[str]:
+    """Return the field managers that own an annotation on an object."""
+    return _managers_of(raw, "f:annotations", f"f:{key}")
 
 
 def is_last_writer(raw: Raw, manager: str | None) -> bool:

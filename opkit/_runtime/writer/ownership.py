@@ -61,7 +61,7 @@ class ApplyOwnership:
         """Return whether a cached child lacks its owner reference, and may not get it."""
         if self.owner is None or self.owner.adopts_any(resource) or not cached:
             return False
-        return not has_reference(cached[0], self.owner.reference)
+        return not self.owner.owns(cached[0])
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -215,7 +215,8 @@ class ChildWriter:
             return ApplyPlan(body, {})
         wanted = claim.owner.reference
         if cached:
-            is_ours = all(has_reference(raw, wanted) for raw in cached)
+            # Anyone can copy a label, so only the `managedFields` of a remote child show that it is ours.
+            is_ours = not claim.owner.is_remote and all(has_reference(raw, wanted) for raw in cached)
             return ApplyPlan(body, _pinned(max(cached, key=lambda raw: version_number(raw) or 0))) if is_ours else None
         if "resourceVersion" in metadata(body):
             return None  # it would replace our precondition
@@ -228,7 +229,7 @@ class ChildWriter:
         self._applied.pop(path, None)
         if owner is not None and metadata(child).get("uid"):
             # Without an owner, the next apply begins with a read.
-            uid = owner.reference["uid"] if has_reference(child, owner.reference) else ""
+            uid = owner.reference["uid"] if owner.owns(child) else ""
             self._applied[path] = (_pinned(child), uid)
             if len(self._applied) > _MAX_REMEMBERED:
                 self._applied.popitem(last=False)

@@ -18,7 +18,7 @@ from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
-from opkit._runtime.writer.adoption import DATA_KINDS, controller_of
+from opkit._runtime.writer.adoption import DATA_KINDS, controlling_uid
 from opkit._runtime.writer.collisions import Collisions, is_validation_error
 from opkit._runtime.writer.creators import without_creators
 from opkit._runtime.writer.field_managers import field_manager, former_managers, may_be_former, transferred
@@ -52,7 +52,7 @@ class Applier:
 
     def controls(self, live: Raw) -> bool:
         """Return whether the reconciled object is a child's controller."""
-        return self.handled is not None and (controller_of(live) or {}).get("uid") == self.handled
+        return self.handled is not None and controlling_uid(live) == self.handled
 
 
 class Takeover:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from opkit._apiserver.store import ClusterStore
+from opkit._core.api.children import is_anchor
 
 Path = tuple[str, ...]
 
@@ -70,6 +71,8 @@ def snapshot(store: ClusterStore, ignore: Collection[str]) -> State:
     for kind, record in records:
         body = {} if kind.plural == "customresourcedefinitions" else record.body()
         body.get("metadata", {}).pop("managedFields", None)
+        if is_anchor(body):
+            continue
         state[Key(kind.kind, record.namespace, record.name)] = {
             path: value
             for path, value in _leaves(_cleaned(body, uids), ())

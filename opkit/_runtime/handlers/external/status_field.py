@@ -17,7 +17,7 @@ from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Origin
-from opkit._runtime.handlers.external.attempts import Attempt
+from opkit._runtime.handlers.external_attempts import Attempt
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 from opkit._runtime.writer.unsent import UnsentPatch, UnsentPatches
@@ -186,11 +186,8 @@ class StatusField:
 
     async def store(self, result: Any) -> Any:
         """Write the result of `create` or `find` to the status, and return the stored value."""
-        caller, intent, value = (
-            self._caller,
-            self._intent(),
-            str(result) if isinstance(result, uuid.UUID) else as_json(result),
-        )
+        caller, intent = self._caller, self._intent()
+        value = str(result) if isinstance(result, uuid.UUID) else as_json(result)
         if not is_set(value):
             raise TypeError(f"create() must return the value for status.{self.name}, not {safe_repr(result)}")
         attempt = self._attempts.of(intent) if intent is not None else Attempt()

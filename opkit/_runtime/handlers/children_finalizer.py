@@ -1,0 +1,21 @@
+"""Define the finalizer that `cross_namespace=True` adds to a namespaced resource."""
+
+from __future__ import annotations
+
+from opkit._registry.plan.parts import Finalizer, Handler
+from opkit._runtime.handlers.cluster import Cluster
+from opkit._runtime.handlers.remote_children import finalizer_name
+
+
+def children_finalizer(operator: str) -> Finalizer:
+    """Return the finalizer that deletes an operator's remote children. It must follow the user's finalizers."""
+    code = delete_children.__code__
+    handler = Handler(
+        delete_children, code.co_name, code.co_filename, code.co_firstlineno, True, frozenset({"cluster"})
+    )
+    return Finalizer(finalizer_name(operator), handler, is_builtin=True)
+
+
+async def delete_children(cluster: Cluster) -> None:
+    """Delete the remote children of the handled object, or release them in an orphan deletion."""
+    await cluster._finalize_remote_children()

@@ -1,0 +1,343 @@
+"""
+Keep a finalizer on the objects that `@opkit.references(..., protect=True)` names (guarantees 13.24 to 13.26).
+
+The cache decides where a finalizer is added. It only proposes removals: those can't be undone, so the referring
+objects are first listed from the API server.
+"""
+
+from __future__ import annotations
+
+import collections
+import dataclasses
+import functools
+import logging
+import random
+from collections.abc import Callable, Collection, Iterable
+
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
+from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import TrackedResource
+from opkit._core.config.operator_name import dns_label
+from opkit._core.config.settings import Settings
+from opkit._core.reconcile.triggers import Trigger
+from opkit._runtime.cache.informer import Informer
+from opkit._runtime.cache.progress import Scope
+from opkit._runtime.recorder.recorder import EventRecorder
+from opkit._runtime.resource.foreign_finalizers import edit_command
+from opkit._runtime.sources.references import ReferenceIndex
+from opkit._runtime.sources.secondary import Name, name_of
+from opkit._runtime.writer import finalizer_list
+from opkit._runtime.writer.writer import ObjectGone, Writer
+from opkit._workqueue.coordinator import ControllerQueue, Coordinator
+from opkit._workqueue.queue import InMemoryQueue
+from opkit._workqueue.requests import RESYNC_ONLY, Request
+from opkit.errors import ApiError, NotFound
+
+logger = logging.getLogger("opkit.finalizers")
+
+# The end of a finalizer's name for a cluster-wide watch. No namespace has a dot in its name.
+_ALL_NAMESPACES = "all.namespaces"
+
+# Seconds between checks of an object whose referrers are not cached here: if it is terminating, and if it is not.
+_URGENT_RECHECK, _RECHECK = 10.0, 300.0
+
+# After a list, the next one waits for this many times its duration, so that a mass deletion needs only a few.
+_LIST_SPACING = 5
+
+_FINALIZER = frozenset({Trigger.FINALIZER})
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Referrers:
+    """Pair one references function with a cache of the objects that it is called for."""
+
+    resource: TrackedResource
+    informer: Informer
+    index: ReferenceIndex
+    protects: bool
+
+
+@dataclasses.dataclass(slots=True)
+class _Usage:
+    """Hold the result of listing the referrers in one scope."""
+
+    users: dict[Name, str] = dataclasses.field(default_factory=dict)
+    """A description of one referrer, for each name that is in use."""
+    doubt: str | None = None
+    """The reason why any other name may be in use too."""
+
+
+class Protector:
+    """Protect the objects of one kind while objects of another kind refer to them."""
+
+    def __init__(
+        self,
+        resource: TrackedResource,
+        referring_kind: str,
+        *,
+        coordinator: Coordinator | None,
+        settings: Settings,
+        cluster: ClusterApi,
+        writer: Writer,
+        events: EventRecorder,
+        now: Callable[[], float],
+        random: random.Random,
+    ) -> None:
+        """Create the component. Without a coordinator, as in a worker, it only adds finalizers when it is asked to."""
+        self._resource = resource
+        self._prefix = f"{dns_label(settings.name)}.in-use.{referring_kind}/"
+        self._coordinator = coordinator
+        self._settings = settings
+        self._cluster = cluster
+        self._writer = writer
+        self._events = events
+        self._now = now
+        self._random = random
+        self._referrers: list[Referrers] = []
+        self._informers: list[Informer] = []
+        self._uses: dict[tuple[Referrers, str], tuple[str | None, tuple[Name, ...]]] = {}
+        """The namespace of each cached referrer, and the names that it protects."""
+        self._users: dict[Name, collections.Counter[str | None]] = {}
+        """The number of cached referrers of each name, by their namespace."""
+        self._due: dict[Name, None] = {}
+        self._kept: set[Name] = set()
+        """The names whose finalizers stay for referrers that are not cached, so that no event will release them."""
+        self._reported: dict[Name, str] = {}
+        self._next_list = 0.0
+        # The space keeps the key distinct from UIDs.
+        self._key = f"protection of {resource.current.kind_name}"
+        self._queue = ControllerQueue(self._key, InMemoryQueue(), self._serve, urgent=True)
+        if coordinator is not None:
+            coordinator.join(self._queue)
+
+    def add(self, referrers: Referrers, referenced: Informer) -> None:
+        """Follow a references function, and a cache of the objects that it names."""
+        self._referrers.append(referrers)
+        if self._coordinator is None:
+            return
+        if referrers.protects:
+            referrers.informer.add_index(functools.partial(self._on_referrer, referrers))
+        if referenced not in self._informers:
+            self._informers.append(referenced)
+            referenced.add_index(functools.partial(self._on_referenced, referenced))
+
+    def check_all(self) -> None:
+        """Check every cached object, because another replica may have left work undone."""
+        for informer in self._informers:
+            for uid in informer.store:
+                self._on_referenced(informer, uid)
+
+    async def protect(self, raw: Raw, namespaces: Iterable[str | None]) -> None:
+        """Add the finalizers for referrers in these namespaces, unless the object is gone. Raises `ApiError`."""
+        wanted = sorted({self._finalizer_of(namespace) for namespace in namespaces})
+        try:
+            await finalizer_list.append(
+                self._writer,
+                self._resource.current,
+                raw,
+                lambda body: [name for name in wanted if name not in finalizers(body)],
+                self._settings.name,
+            )
+        except ObjectGone:
+            pass
+
+    def _finalizer_of(self, namespace: str | None) -> str:
+        """Return the finalizer for a watch's scope, so that installations for other namespaces don't remove it."""
+        return self._prefix + (self._referrers[0].informer.progress.scope_of(namespace) or _ALL_NAMESPACES)
+
+    def _on_referrer(self, referrers: Referrers, uid: str) -> None:
+        raw = referrers.informer.store.get(uid)
+        before = self._uses.pop((referrers, uid), (None, ()))
+        after = (name_of(raw)[0], self._names_in(referrers, raw)) if raw is not None else (None, ())
+        if after[1]:
+            self._uses[referrers, uid] = after
+        for (namespace, names), step in ((after, 1), (before, -1)) if before != after else ():
+            for name in names:
+                counts = self._users.setdefault(name, collections.Counter())
+                counts[namespace] += step
+                if counts[namespace] == max(step, 0):  # the first referrer has come, or the last one has gone
+                    self._check_soon(name)
+                if not counts[namespace]:
+                    del counts[namespace]
+                if not counts:
+                    del self._users[name]
+
+    def _names_in(self, referrers: Referrers, raw: Raw) -> tuple[Name, ...]:
+        """Return the names that an object protects. Its deletion must not wait for one that waits for it."""
+        if is_deleting(raw) and list(finalizers(raw)) == ["foregroundDeletion"]:
+            return ()
+        is_same_kind = referrers.resource.current.kind_key == self._resource.current.kind_key
+        return tuple(name for name in referrers.index.names(raw) if not (is_same_kind and name == name_of(raw)))
+
+    def _on_referenced(self, informer: Informer, uid: str) -> None:
+        if (raw := informer.store.get(uid)) is not None and (name_of(raw) in self._users or self._present(raw)):
+            self._check_soon(name_of(raw))
+
+    def _present(self, raw: Raw) -> list[str]:
+        return [name for name in finalizers(raw) if name.startswith(self._prefix)]
+
+    def _wanted(self, name: Name) -> set[str]:
+        return {self._finalizer_of(namespace) for namespace in self._users.get(name, ())}
+
+    def _find(self, name: Name) -> Raw | None:
+        return next(iter(self._writer.cached(self._resource.current, name[1], name[0])), None)
+
+    def _check_soon(self, name: Name) -> None:
+        assert self._coordinator is not None
+        if (raw := self._find(name)) is None:
+            self._reported.pop(name, None)
+        elif is_deleting(raw) or self._wanted(name) != set(self._present(raw)):
+            self._due[name] = None
+            self._coordinator.add(self._queue, Request(self._key, self._now(), _FINALIZER, afresh=True))
+
+    async def _serve(self, request: Request) -> Request | None:
+        """Check the objects that are due, and return the request for the next check."""
+        if request.triggers == RESYNC_ONLY:
+            self._due |= dict.fromkeys(sorted(self._kept, key=str))
+        names, self._due = list(self._due), {}
+        usages: dict[Scope, _Usage] = {}
+        may_list, has_failed = self._now() >= self._next_list, False
+        try:
+            while names:
+                try:
+                    if not await self._check(names[-1], usages, may_list):
+                        self._due[names[-1]] = None
+                except ApiError as error:
+                    self._due[names[-1]], has_failed = None, True
+                    what = (self._resource.current.kind, "/".join(filter(None, names[-1])), error)
+                    logger.warning("Failed to update the in-use finalizer of %s %s; will retry: %s", *what)
+                names.pop()
+        finally:
+            self._due |= dict.fromkeys(names)  # after a cancellation
+        return self._next_request(request, has_failed)
+
+    def _next_request(self, request: Request, has_failed: bool) -> Request | None:
+        now = self._now()
+        if has_failed:
+            delay = self._settings.retry.delay(request.attempt, self._random.random())
+            return Request(self._key, now + delay, frozenset({Trigger.RETRY}), attempt=request.attempt + 1)
+        if self._due:
+            return Request(self._key, max(now, self._next_list), _FINALIZER)
+        if not self._kept:
+            return None
+        is_urgent = any(is_deleting(self._find(name) or {}) for name in self._kept)
+        return Request(self._key, now + (_URGENT_RECHECK if is_urgent else _RECHECK), RESYNC_ONLY)
+
+    async def _check(self, name: Name, usages: dict[Scope, _Usage], may_list: bool) -> bool:
+        """Add and remove one object's finalizers. Return `False` if that must wait for the next list."""
+        self._kept.discard(name)
+        if (raw := self._find(name)) is None:
+            self._reported.pop(name, None)
+            return True
+        await self.protect(raw, self._users.get(name, ()))
+        for finalizer in self._present(raw):
+            scope = None if (end := finalizer.removeprefix(self._prefix)) == _ALL_NAMESPACES else end
+            if finalizer in self._wanted(name):
+                self._report(raw, finalizer, f"{self._referrers[0].resource.current.kind_name} refer to it")
+            elif is_deleting(raw) or self._is_responsible(scope):
+                if scope not in usages and not may_list:
+                    return False
+                if scope not in usages:
+                    usages[scope] = await self._list(scope)
+                if reason := usages[scope].users.get(name) or usages[scope].doubt:
+                    self._kept.add(name)
+                    self._report(raw, finalizer, reason)
+                elif finalizer not in self._wanted(name):  # a referrer may have arrived during the list
+                    await self._release(raw, finalizer)
+        return True
+
+    def _is_responsible(self, scope: Scope) -> bool:
+        """Return whether this installation adds a scope's finalizer. It removes others only for a deletion."""
+        progress = self._referrers[0].informer.progress
+        is_watched = not progress.scopes or progress.scope_of(scope) in progress.scopes
+        return is_watched and any(one.protects for one in self._referrers)
+
+    async def _list(self, scope: Scope) -> _Usage:
+        """Return the names that objects in a scope refer to, according to the API server."""
+        usage, began = _Usage(), self._now()
+        relevant = [one for one in self._referrers if one.protects] or self._referrers
+        for tracked in dict.fromkeys(one.resource for one in relevant):
+            resource = tracked.current
+            try:
+                found = await self._writer.bounded(functools.partial(self._cluster.list, resource, scope))
+            except ApiError as error:
+                is_served = any(one.informer.progress.scopes for one in relevant if one.resource is tracked)
+                if is_served or not isinstance(error, NotFound):  # otherwise discovery confirms that the CRD is gone
+                    usage.doubt = f"{resource.kind_name} can't be listed: {error}"
+                continue
+            self._note_uses(usage, [one for one in relevant if one.resource is tracked], found)
+        self._next_list = self._now() + _LIST_SPACING * (self._now() - began)
+        return usage
+
+    def _note_uses(self, usage: _Usage, functions: Collection[Referrers], found: Iterable[Raw]) -> None:
+        for raw in found:
+            for one in functions:
+                user = f"{one.resource.current.kind} {reference(raw)}"
+                usage.users |= dict.fromkeys(self._names_in(one, raw), f"{user} refers to it")
+                # An object without finalizers has no cleanup that could need what it refers to.
+                if finalizers(raw) and not one.index.is_known(raw):
+                    usage.doubt = f"the references of {user} can't be read"
+
+    async def _release(self, raw: Raw, finalizer: str) -> None:
+        try:
+            await finalizer_list.remove(
+                self._writer, self._resource.current, raw, finalizer, self._settings.name, lambda raw, name: None
+            )
+        except ObjectGone:
+            pass
+        self._reported.pop(name_of(raw), None)
+
+    def _report(self, raw: Raw, finalizer: str, reason: str) -> None:
+        """Say once why an object's deletion waits."""
+        if not is_deleting(raw) or self._reported.get(name_of(raw)) == identity(raw):
+            return
+        self._reported[name_of(raw)] = identity(raw)
+        message = f"The deletion of {self._resource.current.kind} {reference(raw)} waits, because {reason}."
+        self._events.post(raw, "InUse", message, action="Protect", is_ours=True)
+        command = edit_command(raw, self._resource.current)
+        logger.info("%s To delete it anyway, remove the finalizer %s with: %s", message, finalizer, command)
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Hop:
+    """Describe one step from a primary object to the objects that it refers to, directly or through others."""
+
+    index: ReferenceIndex
+    resource: TrackedResource
+    informer: Informer
+    previous: Hop | None
+
+
+class Protections:
+    """Protect what one controller's object refers to before its handler is called, and so can start to use it."""
+
+    def __init__(self, cluster: ClusterApi, writer: Writer, *, has_watches: bool) -> None:
+        self.hops: list[tuple[Hop, Protector]] = []
+        self._cluster = cluster
+        self._writer = writer
+        self._has_watches = has_watches
+
+    async def protect(self, primary: Raw) -> None:
+        """Add the missing finalizers. Raises `ApiError`."""
+        for hop, protector in self.hops:
+            for referrer, raw in await self._follow(hop, primary):
+                if identity(raw) != identity(referrer):
+                    await protector.protect(raw, [metadata(referrer).get("namespace")])
+
+    async def _follow(self, hop: Hop, primary: Raw) -> list[tuple[Raw, Raw]]:
+        """Return the existing objects at the end of a hop, each after the object that refers to it."""
+        referrers = [primary] if hop.previous is None else [raw for _, raw in await self._follow(hop.previous, primary)]
+        found = [(one, await self._get(hop, name)) for one in referrers for name in hop.index.names(one)]
+        return [(one, raw) for one, raw in found if raw is not None]
+
+    async def _get(self, hop: Hop, name: Name) -> Raw | None:
+        if self._has_watches:
+            return hop.informer.store.find(name[1], name[0])
+        try:
+            return await self._writer.bounded(lambda: self._cluster.get(hop.resource.current, name[1], name[0]))
+        except ValueError:  # the name comes from a spec, and may be invalid
+            return None
+        except ApiError as error:
+            if error.status not in (400, 403, 404):
+                raise
+            return None
