@@ -22,6 +22,7 @@ from typing import Any
 
 from opkit._client.undecodable import UNDECODABLE, reason_of
 from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.children import remote_owner_of
 from opkit._core.api.protocol import Batch, EventType, Mark, WatchEvent
 from opkit._core.api.watch import cached_metadata
 from opkit._runtime.cache.applied_fields import AppliedFields
@@ -406,7 +407,8 @@ class Store:
     ) -> None:
         meta = raw["metadata"]
         if self.keeps_applied_fields:
-            self._applied.put(uid, meta.get("managedFields") if meta.get("ownerReferences") else None)
+            is_child = meta.get("ownerReferences") or remote_owner_of(raw)
+            self._applied.put(uid, meta.get("managedFields") if is_child else None)
         if not self._keep_managed_fields:
             meta.pop("managedFields", None)
         if uid not in self._seen:

@@ -12,7 +12,7 @@ from opkit._core.api.conditions import are_changed, were_read
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import Settings
 from opkit._core.counters import ControllerCounters
-from opkit._core.reconcile.report import Call, Outcome, Report, Subject
+from opkit._core.reconcile.report import Call, Outcome, Report, Subject, failed_request
 from opkit._core.reconcile.results import LONGEST_DELAY, Result, success
 from opkit._core.reconcile.triggers import DeleteReason
 from opkit._core.timing.clock import Clock
@@ -27,9 +27,10 @@ from opkit._runtime.handlers.secondaries import Secondaries
 from opkit._runtime.handlers.tools import HandlerTools
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.scheduling.throttle import Throttle
+from opkit._runtime.sources.protected_references import Protections
 from opkit._workqueue.coordinator import Coordinator
 from opkit._workqueue.requests import Request
-from opkit.errors import InvalidObject, Throttled, describe
+from opkit.errors import ApiError, InvalidObject, Throttled, describe
 
 
 class HandlerCalls:
@@ -43,6 +44,7 @@ class HandlerCalls:
         settings: Settings,
         tools: HandlerTools,
         secondaries: Secondaries,
+        protections: Protections,
         invoker: Invoker,
         results: Results,
         throttle: Throttle,
@@ -58,6 +60,7 @@ class HandlerCalls:
         self._settings = settings
         self._tools = tools
         self._secondaries = secondaries
+        self._protections = protections
         self._invoker = invoker
         self._results = results
         self._throttle = throttle
@@ -75,9 +78,13 @@ class HandlerCalls:
             return _waiting(wait)
         handler = self._plan.reconcile
         call = self._call_typed if handler.typed else self._call
-        if not self._secondaries.is_used:
+        if not (self._secondaries.is_used or self._protections.hops):
             return await call(handler, self._make_run(raw, request), request.key)
         async with self._secondaries.prepared(raw, handler, self._plan.on_invalid):
+            try:
+                await self._protections.protect(raw)
+            except ApiError as error:
+                return failed_request("protecting the referenced objects", error)
             return await call(handler, self._make_run(raw, request), request.key)
 
     async def finalize(self, handler: Handler, raw: Raw, request: Request) -> Report:
@@ -134,6 +141,8 @@ class HandlerCalls:
         return await self._call(handler, run, uid)
 
     async def _call(self, handler: Handler, run: Run, uid: str) -> Report:
+        if wait := self._throttle.pause(run.raw):  # the requests that prepare a call take time
+            return _waiting(wait)
         timeout, started, subject = self._timeout, self._clock.now(), _subject(run)
         call: Call | None = None
         if self._on_call is not None:

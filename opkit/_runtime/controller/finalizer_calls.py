@@ -69,10 +69,13 @@ class FinalizerCalls:
         for finalizer in pending:
             if only is not None and finalizer.name not in only:
                 continue
+            previous = report
             report = await self._finalize_one(finalizer, self._unsent.applied_to(raw), request, is_settled)
             report.finalizing = True
             if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED) or report.requeue_after is not None:
                 return report
+            if finalizer.is_builtin and previous.outcome is Outcome.SUCCESS:
+                report = previous  # the log and `opkit explain` name the last handler, which should be the user's
             if not (self._auto_detach or finalizer.is_builtin):
                 continue
             try:

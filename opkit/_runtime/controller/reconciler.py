@@ -14,7 +14,6 @@ from opkit._runtime.controller.current_state import CurrentState
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.selection import ControllerSelector, Selection
-from opkit._runtime.sources.protection import Protections
 from opkit._runtime.writer.writer import ObjectGone
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError
@@ -32,7 +31,6 @@ class Reconciler:
         finalizers: Finalizers,
         calls: HandlerCalls,
         finalizer_calls: FinalizerCalls,
-        protections: Protections,
         auto_attach: bool,
     ) -> None:
         self._selector = selector
@@ -41,7 +39,6 @@ class Reconciler:
         self._finalizers = finalizers
         self._calls = calls
         self._finalizer_calls = finalizer_calls
-        self._protections = protections
         self._attaches = auto_attach and bool(finalizers.declared)  # most controllers have none
 
     async def reconcile(self, request: Request) -> Report:
@@ -71,11 +68,6 @@ class Reconciler:
             raw = attached
             if is_deleting(raw):
                 return await self._finalizer_calls.finalize(raw, request, is_settled=True)
-        if self._protections.hops:
-            try:
-                await self._protections.protect(raw)
-            except ApiError as error:
-                return failed_request("protecting the referenced objects", error)
         return await self._calls.reconcile(raw, request)
 
     async def _attach(self, raw: Raw) -> Raw | Report:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from types import TracebackType
 
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Raw, metadata, reference
 from opkit.errors import ApiError, is_not_leading
 
 # The errors that are named after the first.
@@ -37,6 +37,8 @@ class Failures:
         # Without a response or without leadership, the other requests would fail too.
         if not (self._is_enabled and isinstance(error, ApiError)) or not error.status or is_not_leading(error):
             return False
+        if (name := reference(self._child)) not in error.message:  # a quota or a policy may not name the namespace
+            error.message = f"{self._child.get('kind')} {name}: {error.message}"
         self.errors.setdefault(_place_of(self._child), error)
         return True
 

@@ -11,7 +11,7 @@ def children_finalizer(operator: str) -> Finalizer:
     """Return the finalizer that deletes an operator's remote children. It must follow the user's finalizers."""
     code = delete_children.__code__
     handler = Handler(
-        delete_children, code.co_name, code.co_filename, code.co_firstlineno, True, frozenset({"cluster"})
+        delete_children, "opkit.delete_children", code.co_filename, code.co_firstlineno, True, frozenset({"cluster"})
     )
     return Finalizer(finalizer_name(operator), handler, is_builtin=True)
 

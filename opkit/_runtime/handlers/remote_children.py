@@ -73,15 +73,21 @@ class RemoteChildren:
             lambda body: [] if name in finalizers(body) else [name],
             self.finalizer_manager,
         )
-        if name not in finalizers(owner):
-            raise Conflict(f"{reference(owner)} is being deleted, so nothing would delete a child in another namespace")
+        if name not in finalizers(owner) or is_deleting(owner) != is_deleting(self.owner):
+            raise self._too_late()
         anchors, namespace = await self.server.resolve(ANCHORS.resource), metadata(owner)["namespace"]
         # A new anchor says nothing about a deletion that has already begun.
         if is_deleting(owner) or writer.cached(anchors, self._anchor_name(), namespace):
             return
-        if await self._read_anchor(anchors) is None:
-            with contextlib.suppress(AlreadyExists):
-                await writer.create(anchors, self._anchor(anchors), namespace, origin=self.origin, manager=self.manager)
+        if await self._read_anchor(anchors) is not None:
+            return
+        with contextlib.suppress(AlreadyExists):
+            await writer.create(anchors, self._anchor(anchors), namespace, origin=self.origin, manager=self.manager)
+        if is_deleting(await writer.refresh(self.resource, owner)):
+            raise self._too_late()
+
+    def _too_late(self) -> Conflict:
+        return Conflict(f"{reference(self.owner)} is being deleted, so it gets no child outside its namespace")
 
     async def is_orphaned(self, live: Raw) -> bool:
         """Return whether the deletion of the owner, which was just read, keeps its children."""

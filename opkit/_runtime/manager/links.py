@@ -19,7 +19,8 @@ from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.modes import Mode
 from opkit._runtime.manager.served_resource import Controller, ServedResource
 from opkit._runtime.manager.wiring import secondary_informer
-from opkit._runtime.sources.protection import Hop, Protector, Referrers
+from opkit._runtime.sources.protected_references import Hop
+from opkit._runtime.sources.protection import Protector, Referrers
 from opkit._runtime.sources.reader import SecondaryReader
 from opkit._runtime.sources.references import ChainedIndex, Referenced, ReferenceIndex
 from opkit._runtime.sources.secondary import Dependents, Name, named, owners
@@ -90,7 +91,7 @@ class Linker:
         dependents = Referenced(chained, **self._options(link, watch))
         reader = self._attach(link, watch, dependents)
         reader.via = via.reader if via is not None else None
-        hop = Hop(index, link.secondary.served_as, watch, via.hop if via is not None else None)
+        hop = Hop(index, link.secondary.served_as, watch, reader.read, via.hop if via is not None else None)
         self._references[controller, relation] = _Connected(link.secondary, hop, dependents, reader)
 
         # An object could leave a selector unobserved, and keep its finalizer forever.

@@ -32,7 +32,8 @@ from opkit._runtime.resource.tracking import ObjectTracker
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.scheduling.throttle import Throttle
 from opkit._runtime.sources.polling import Poller
-from opkit._runtime.sources.protection import Protections, Protector
+from opkit._runtime.sources.protected_references import Protections
+from opkit._runtime.sources.protection import Protector
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.requests import Request
 

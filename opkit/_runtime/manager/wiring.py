@@ -51,7 +51,7 @@ from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
 from opkit._runtime.scheduling.priority import LowPriorityRuns
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
 from opkit._runtime.scheduling.throttle import Throttle
-from opkit._runtime.sources.protection import Protections
+from opkit._runtime.sources.protected_references import Protections
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
 from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
@@ -275,12 +275,14 @@ class Wiring:
             kind=kind,
             runtime=runtime,
         )
+        protections = Protections(runtime.cluster, runtime.writer)
         calls = HandlerCalls(
             plan,
             resource=resource,
             settings=settings,
             tools=tools,
             secondaries=secondaries,
+            protections=protections,
             invoker=runtime.invoker,
             results=results,
             throttle=throttle,
@@ -310,7 +312,6 @@ class Wiring:
             writer=runtime.writer,
             leader_state=runtime.leader_state,
         )
-        protections = Protections(runtime.cluster, runtime.writer, has_watches=mode.has_watches)
         reconciler = Reconciler(
             selector=selector,
             selection=selection,
@@ -318,7 +319,6 @@ class Wiring:
             finalizers=finalizers,
             calls=calls,
             finalizer_calls=finalizer_calls,
-            protections=protections,
             auto_attach=settings.finalizers.auto_attach,
         )
         controller_queue.serve = Runner(

@@ -73,6 +73,10 @@ class _Schedule:
         self._starts.append((now, uid))
         return 0.0
 
+    def pause(self, now: float) -> float:
+        """Return the seconds that remain of the delay."""
+        return remaining if (remaining := self._resumes_at - now) > _TOLERANCE else 0.0
+
     def is_over(self, now: float) -> bool:
         """Return whether calls have not been refused for so long that they need no schedule."""
         return now > self._resumes_at + _END * self._doubling
@@ -101,11 +105,9 @@ class Throttle:
             self._schedules = {other: one for other, one in self._schedules.items() if not one.is_over(now)}
         self._schedules.setdefault(key, _Schedule()).slow_down(identity(raw), delay, now)
         self.waiting.add(identity(raw))
-        which = "calls" if self._key is None else f"the calls that share a throttle_key with {reference(raw)}"
+        which = "The controller's calls" if self._key is None else "The calls with this object's throttle_key"
         level = logging.INFO if self._should_log("throttled") else logging.DEBUG
-        logger.log(
-            level, "%s is throttled: %s pause for %g s, and then resume gradually.", self._controller, which, delay
-        )
+        logger.log(level, "%s pause for %g s, as an external service asks, and then resume gradually.", which, delay)
 
     def wait(self, raw: Raw) -> float:
         """Return the seconds until a handler may be called for an object. After zero, the caller must call it."""
@@ -119,6 +121,14 @@ class Throttle:
             return remaining
         self.waiting.discard(uid)
         return 0.0
+
+    def pause(self, raw: Raw) -> float:
+        """Return the remaining seconds of a delay that has begun since `wait` admitted an object's call."""
+        if not self._schedules or (schedule := self._schedules.get(self._key_of(raw))) is None:
+            return 0.0
+        if remaining := schedule.pause(self._now()):
+            self.waiting.add(identity(raw))
+        return remaining
 
     def _key_of(self, raw: Raw) -> Hashable:
         if self._key is None:

@@ -7,21 +7,24 @@ objects are first listed from the API server.
 
 from __future__ import annotations
 
+import asyncio
 import collections
+import contextlib
 import dataclasses
 import functools
 import logging
 import random
+import weakref
 from collections.abc import Callable, Collection, Iterable
 
-from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.operator_name import dns_label
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.cache.informer import Informer
-from opkit._runtime.cache.progress import Scope
+from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.resource.foreign_finalizers import edit_command
 from opkit._runtime.sources.references import ReferenceIndex
@@ -103,6 +106,7 @@ class Protector:
         self._kept: set[Name] = set()
         """The names whose finalizers stay for referrers that are not cached, so that no event will release them."""
         self._reported: dict[Name, str] = {}
+        self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
         self._next_list = 0.0
         # The space keeps the key distinct from UIDs.
         self._key = f"protection of {resource.current.kind_name}"
@@ -127,19 +131,22 @@ class Protector:
             for uid in informer.store:
                 self._on_referenced(informer, uid)
 
-    async def protect(self, raw: Raw, namespaces: Iterable[str | None]) -> None:
-        """Add the finalizers for referrers in these namespaces, unless the object is gone. Raises `ApiError`."""
+    async def protect(self, raw: Raw, namespaces: Iterable[str | None]) -> bool:
+        """Add the finalizers for referrers in these namespaces. Return whether any was missing."""
         wanted = sorted({self._finalizer_of(namespace) for namespace in namespaces})
-        try:
-            await finalizer_list.append(
-                self._writer,
-                self._resource.current,
-                raw,
-                lambda body: [name for name in wanted if name not in finalizers(body)],
-                self._settings.name,
-            )
-        except ObjectGone:
-            pass
+
+        def missing(body: Raw) -> list[str]:
+            return [name for name in wanted if name not in finalizers(body)]
+
+        if is_deleting(raw) or not missing(raw):
+            return False
+        # Many runs may want the same finalizer at once, and only one of their patches could succeed.
+        async with self._locks.setdefault(identity(raw), asyncio.Lock()):
+            known = [raw, *(one for one in [self._find(name_of(raw))] if one and identity(one) == identity(raw))]
+            newest = max(known, key=lambda one: version_number(one) or 0)
+            with contextlib.suppress(ObjectGone):
+                await finalizer_list.append(self._writer, self._resource.current, newest, missing, self._settings.name)
+        return True
 
     def _finalizer_of(self, namespace: str | None) -> str:
         """Return the finalizer for a watch's scope, so that installations for other namespaces don't remove it."""
@@ -155,12 +162,12 @@ class Protector:
             for name in names:
                 counts = self._users.setdefault(name, collections.Counter())
                 counts[namespace] += step
-                if counts[namespace] == max(step, 0):  # the first referrer has come, or the last one has gone
-                    self._check_soon(name)
                 if not counts[namespace]:
                     del counts[namespace]
                 if not counts:
                     del self._users[name]
+                if counts[namespace] == max(step, 0):  # the first referrer has come, or the last one has gone
+                    self._check_soon(name)
 
     def _names_in(self, referrers: Referrers, raw: Raw) -> tuple[Name, ...]:
         """Return the names that an object protects. Its deletion must not wait for one that waits for it."""
@@ -233,7 +240,7 @@ class Protector:
         for finalizer in self._present(raw):
             scope = None if (end := finalizer.removeprefix(self._prefix)) == _ALL_NAMESPACES else end
             if finalizer in self._wanted(name):
-                self._report(raw, finalizer, f"{self._referrers[0].resource.current.kind_name} refer to it")
+                self._report(raw, finalizer)
             elif is_deleting(raw) or self._is_responsible(scope):
                 if scope not in usages and not may_list:
                     return False
@@ -279,65 +286,21 @@ class Protector:
                     usage.doubt = f"the references of {user} can't be read"
 
     async def _release(self, raw: Raw, finalizer: str) -> None:
-        try:
+        with contextlib.suppress(ObjectGone):
             await finalizer_list.remove(
                 self._writer, self._resource.current, raw, finalizer, self._settings.name, lambda raw, name: None
             )
-        except ObjectGone:
-            pass
         self._reported.pop(name_of(raw), None)
 
-    def _report(self, raw: Raw, finalizer: str, reason: str) -> None:
-        """Say once why an object's deletion waits."""
+    def _report(self, raw: Raw, finalizer: str, reason: str | None = None) -> None:
+        """Say once why an object's deletion waits. The default reason is a cached referrer."""
         if not is_deleting(raw) or self._reported.get(name_of(raw)) == identity(raw):
             return
         self._reported[name_of(raw)] = identity(raw)
+        if reason is None:
+            one, uid = next(key for key, (_, names) in self._uses.items() if name_of(raw) in names)
+            reason = f"{one.resource.current.kind} {reference(one.informer.store.get(uid) or {})} refers to it"
         message = f"The deletion of {self._resource.current.kind} {reference(raw)} waits, because {reason}."
         self._events.post(raw, "InUse", message, action="Protect", is_ours=True)
         command = edit_command(raw, self._resource.current)
         logger.info("%s To delete it anyway, remove the finalizer %s with: %s", message, finalizer, command)
-
-
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class Hop:
-    """Describe one step from a primary object to the objects that it refers to, directly or through others."""
-
-    index: ReferenceIndex
-    resource: TrackedResource
-    informer: Informer
-    previous: Hop | None
-
-
-class Protections:
-    """Protect what one controller's object refers to before its handler is called, and so can start to use it."""
-
-    def __init__(self, cluster: ClusterApi, writer: Writer, *, has_watches: bool) -> None:
-        self.hops: list[tuple[Hop, Protector]] = []
-        self._cluster = cluster
-        self._writer = writer
-        self._has_watches = has_watches
-
-    async def protect(self, primary: Raw) -> None:
-        """Add the missing finalizers. Raises `ApiError`."""
-        for hop, protector in self.hops:
-            for referrer, raw in await self._follow(hop, primary):
-                if identity(raw) != identity(referrer):
-                    await protector.protect(raw, [metadata(referrer).get("namespace")])
-
-    async def _follow(self, hop: Hop, primary: Raw) -> list[tuple[Raw, Raw]]:
-        """Return the existing objects at the end of a hop, each after the object that refers to it."""
-        referrers = [primary] if hop.previous is None else [raw for _, raw in await self._follow(hop.previous, primary)]
-        found = [(one, await self._get(hop, name)) for one in referrers for name in hop.index.names(one)]
-        return [(one, raw) for one, raw in found if raw is not None]
-
-    async def _get(self, hop: Hop, name: Name) -> Raw | None:
-        if self._has_watches:
-            return hop.informer.store.find(name[1], name[0])
-        try:
-            return await self._writer.bounded(lambda: self._cluster.get(hop.resource.current, name[1], name[0]))
-        except ValueError:  # the name comes from a spec, and may be invalid
-            return None
-        except ApiError as error:
-            if error.status not in (400, 403, 404):
-                raise
-            return None

@@ -21,7 +21,7 @@ from opkit.testing._references import endpoint_of
 from opkit.testing._search.expectations import Comparison, Expectations, has_swapped_values
 from opkit.testing._search.faults import Fault, Outage
 from opkit.testing._search.recording import Step
-from opkit.testing._search.requests import Interference, Request
+from opkit.testing._search.requests import Interference, Request, is_plain_list
 from opkit.testing._search.state import MISSING, Difference, Key, Path, State
 from opkit.testing._search.traced import TracedInjector
 
@@ -189,7 +189,7 @@ class AttemptInjector(TracedInjector):
 
     def _stale_list(self, request: Request) -> Interference | None:
         """Make a starting operator's cache as old as if the operator had been running before the test's changes."""
-        if request.verb != "list" or request.resource.plural != self._faults.held:
+        if request.verb != "list" or request.resource.plural != self._faults.held or is_plain_list.get():
             return None
         # A CRD that the test has created has no history from before.
         old_kinds = self._first_kinds.difference(self._guesses.successors.values())

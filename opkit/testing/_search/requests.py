@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import builtins
 import contextlib
+import contextvars
 import dataclasses
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar
@@ -11,12 +13,15 @@ from typing import Any, Protocol, TypeVar
 from opkit._apiserver.cluster import NOTHING_SENT, Sent
 from opkit._apiserver.faults import Fault
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._core.api.body import metadata
+from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import Resource
 from opkit.errors import ApiError
 from opkit.testing._connection import ProcessConnection
 
 T = TypeVar("T")
+
+is_plain_list = contextvars.ContextVar("opkit_plain_list", default=False)
+"""A flag that is true during a list that does not start a watch, and so is never behind."""
 
 _ACTIONS = {"get": "reading", "create": "creating", "apply": "applying", "update": "replacing", "delete": "deleting"}
 
@@ -85,6 +90,13 @@ class InterceptedConnection(ProcessConnection):
     """Ask an interceptor about each request. A request of a killed process never returns."""
 
     interceptor: Interceptor
+
+    async def list(self, *arguments: Any, **options: Any) -> builtins.list[Raw]:
+        token = is_plain_list.set(True)
+        try:
+            return await super().list(*arguments, **options)
+        finally:
+            is_plain_list.reset(token)
 
     async def _request(
         self, verb: str, resource: Resource, subresource: str | None, request: Any, *, sent: Sent = NOTHING_SENT

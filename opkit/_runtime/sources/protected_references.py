@@ -1,0 +1,80 @@
+"""Protect what an object refers to before its handler is called, and so can start to use it (guarantee 13.24)."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable
+
+from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import TrackedResource
+from opkit._runtime.cache.informer import Informer
+from opkit._runtime.sources.protection import Protector
+from opkit._runtime.sources.references import ReferenceIndex
+from opkit._runtime.sources.secondary import Name, name_of
+from opkit._runtime.writer.writer import Writer
+from opkit.errors import ApiError, NotSynced, PermanentError
+
+# A reference may change while a finalizer is added. The `Protector` follows any later change.
+_PASSES = 3
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Hop:
+    """Describe one step from a primary object to the objects that it refers to, directly or through others."""
+
+    index: ReferenceIndex
+    resource: TrackedResource
+    informer: Informer
+    read: Callable[[Raw], list[Raw]]
+    """A function that returns these objects for a primary object, as `secondary()` does."""
+    previous: Hop | None
+
+
+class Protections:
+    """Follow the references of one controller that have `protect=True`."""
+
+    def __init__(self, cluster: ClusterApi, writer: Writer) -> None:
+        self.hops: list[tuple[Hop, Protector]] = []
+        self._cluster = cluster
+        self._writer = writer
+
+    async def protect(self, primary: Raw) -> None:
+        """Add the missing finalizers. Raises `ApiError`."""
+        for _ in range(_PASSES if self.hops else 0):
+            added = [
+                await protector.protect(raw, [metadata(referrer).get("namespace")])
+                for hop, protector in self.hops
+                for referrer, raw in await self._follow(hop, primary)
+                if identity(raw) != identity(referrer)
+            ]
+            if not any(added):
+                return
+
+    async def _follow(self, hop: Hop, primary: Raw) -> list[tuple[Raw, Raw]]:
+        """Return the existing objects at the end of a hop, each after the object that refers to it."""
+        referrers = [primary] if hop.previous is None else [raw for _, raw in await self._follow(hop.previous, primary)]
+        try:
+            seen = {name_of(raw): raw for raw in hop.read(primary)}  # these may be newer than the cache
+        except (NotSynced, PermanentError):
+            seen = {}
+        names = [(one, name) for one in referrers for name in hop.index.names(one)]
+        found = [(one, seen.get(name) or await self._get(hop, name)) for one, name in names]
+        return [(one, raw) for one, raw in found if raw is not None]
+
+    async def _get(self, hop: Hop, name: Name) -> Raw | None:
+        """Return a watched object. A handler may find one on the API server that the cache lacks, so look there too."""
+        informer, progress = hop.informer, hop.informer.progress
+        if (raw := informer.store.find(name[1], name[0])) is not None or progress.scope_of(
+            name[0]
+        ) not in progress.scopes:
+            return raw
+        try:
+            raw = await self._writer.bounded(lambda: self._cluster.get(hop.resource.current, name[1], name[0]))
+        except ValueError:  # the name comes from a spec, and may be invalid
+            return None
+        except ApiError as error:
+            if error.status not in (400, 404):
+                raise
+            return None
+        return raw if informer.options.selects(raw) else None
