@@ -1,11 +1,14 @@
 """Provide a private registry, a virtual-time event loop and an operator factory for the runtime tests."""
 
 import asyncio
+import contextlib
 
 import pytest
 
 import opkit
 from opkit.testing._virtual_time import VirtualLoop
+from tests.unit.leaderelection.operators.test_ring import scoped
+from tests.unit.workqueue.backends.group import Group
 
 
 @pytest.fixture
@@ -59,3 +62,22 @@ def webapps(registry, event_injector):
 def outcomes():
     """Return a function that lists the outcomes of an operator's calls as strings."""
     return lambda op, *args: [str(call.outcome) for call in op.calls(*args)]
+
+
+@pytest.fixture(params=["alone", "cold shards", "workers"])
+def start(request, event_injector, replicas):
+    """Return a function that runs a registry in one of the ways of deploying an operator."""
+    with contextlib.ExitStack() as stack:
+
+        def start(registry):
+            if request.param == "alone":
+                return event_injector(registry)
+            if request.param == "cold shards":
+                group = replicas(registry, n=2, settings=scoped(warm=False))
+            else:
+                group = stack.enter_context(Group(registry))
+                group.start("worker")
+            group.advance(30)
+            return group
+
+        yield start

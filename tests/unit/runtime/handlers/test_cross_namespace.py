@@ -1,0 +1,201 @@
+"""Test `cluster.sync` with `cross_namespace=True`."""
+
+import pytest
+
+import opkit
+
+APPS = ("example.com", "v1", "apps")
+OWNS = ["secrets", "clusterroles.rbac.authorization.k8s.io"]
+
+
+def secret(namespace, name="copy", **fields):
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "namespace": namespace}, **fields}
+
+
+def declare(registry, wrap=lambda child: child):
+    @opkit.reconcile(*APPS, owns=OWNS, cross_namespace=True, registry=registry)
+    async def reconcile(spec, cluster, secondary, patch):
+        role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "a:role"}}
+        copies = [wrap(secret(one, stringData=spec.get("data", {"k": "v"}))) for one in spec["targets"]]
+        await cluster.sync([*copies, role if spec.get("role") else None], adopt=spec.get("adopt"))
+        patch.status["seen"] = [one.namespace for one in secondary("secrets")]
+
+    return registry
+
+
+def populate(op, targets=("default", "one", "two"), **spec):
+    for name in ("one", "two"):
+        op.add("namespaces", name)
+    return op.add("apps", "a", spec={"targets": list(targets), **spec})
+
+
+def places(op):
+    return sorted(one.namespace or "cluster" for one in (*op.list("secrets"), *op.list("clusterroles")))
+
+
+@pytest.mark.rule("13.27", "13.29")
+def test_children_are_written_repaired_pruned_and_deleted(start, registry):
+    op = start(declare(registry))
+    app = populate(op, role=True)
+    op.advance(5)
+    assert (places(op), op.get(app).status["seen"]) == (["cluster", "default", "one", "two"], ["default", "one", "two"])
+    op.modify(("secrets", "copy", "one"), {"stringData": {"k": "edited"}, "metadata": {"labels": None}})
+    op.delete(("secrets", "copy", "two"))
+    op.advance(5)
+    assert [one["data"] for one in op.list("secrets")] == [{"k": "dg=="}] * 3
+    op.modify(app, {"spec": {"targets": ["one"]}})
+    op.advance(15)
+    assert places(op) == ["cluster", "one"]
+    op.delete(app)
+    op.advance(5)
+    assert (places(op), op.list("apps"), op.list("controllerrevisions")) == ([], [], [])
+
+
+@pytest.mark.rule("13.29")
+@pytest.mark.opkit_faults
+@pytest.mark.parametrize("propagation", ["background", "foreground", "orphan"])
+def test_only_an_orphan_deletion_keeps_the_children(event_injector, registry, propagation):
+    op = event_injector(declare(registry))
+    app = populate(op, ["one"])
+    op.settle()
+    op.delete(app, propagation=propagation)
+    op.settle()
+    assert (op.list("apps"), op.list("controllerrevisions")) == ([], [])
+    assert places(op) == (["one"] if propagation == "orphan" else [])
+
+
+@pytest.mark.rule("13.27", "13.29")
+def test_an_orphan_deletion_survives_a_deleted_anchor_and_a_pruning_finalizer(event_injector, registry):
+    @opkit.finalizer(*APPS, name="example.com/x", registry=declare(registry))
+    async def cleanup(cluster):
+        await cluster.sync([])
+
+    op = event_injector(registry)
+    app = populate(op)
+    op.settle()
+    op.delete(("controllerrevisions", op.list("controllerrevisions")[0].name))
+    op.settle()
+    op.delete(app, propagation="orphan")
+    op.settle()
+    assert (op.list("apps"), places(op)) == ([], ["default", "one", "two"])
+
+
+def test_deleting_the_owners_namespace_deletes_the_children(event_injector, registry):
+    settings = opkit.Settings()
+    settings.finalizers.auto_attach = settings.finalizers.auto_detach = False
+    op = event_injector(declare(registry), settings)
+    populate(op, [])
+    op.add("apps", "b", namespace="two", spec={"targets": ["one"]})
+    op.settle()
+    assert places(op) == ["one"]
+    op.delete(("namespaces", "two"))
+    op.settle()
+    assert (places(op), op.exists("namespaces", "two")) == ([], False)
+
+
+@pytest.mark.rule("13.28")
+@pytest.mark.parametrize("wrap", [lambda child: child, opkit.create_only], ids=["applied", "create-only"])
+@pytest.mark.parametrize("name", ["copy", "other"])
+@pytest.mark.parametrize("end", ["prune", "delete"])
+def test_an_object_with_copied_marks_is_never_touched(event_injector, registry, wrap, name, end):
+    op = event_injector(declare(registry, wrap))
+    app = populate(op, ["one", "two"], adopt=True)
+    op.settle()
+    meta = op.get("secrets", "copy", "one").metadata
+    op.delete(("secrets", "copy", "one"))
+    marks = {"labels": meta["labels"], "annotations": meta["annotations"]}
+    op.add({**secret("one"), "metadata": {"name": name, "namespace": "one", **marks}, "stringData": {"k": "mine"}})
+    before = op.get("secrets", name, "one")
+    op.advance(5)
+    assert (name == "copy") == ("opkit did not create it for App default/a" in str(op.calls()[-1].error))
+    op.delete(app) if end == "delete" else op.modify(app, {"spec": {"targets": []}})
+    op.settle()
+    assert op.list("secrets") == [before]
+
+
+@pytest.mark.rule("13.28")
+@pytest.mark.parametrize("wrap", [lambda child: child, opkit.create_only], ids=["applied", "create-only"])
+def test_only_an_owner_with_the_same_name_adopts_an_orphan(event_injector, registry, wrap):
+    op = event_injector(declare(registry, wrap))
+    app = populate(op, ["one"])
+    op.settle()
+    op.delete(app, propagation="orphan")
+    op.settle()
+    rival = op.add("apps", "a", namespace="two", spec={"targets": ["one"]})
+    op.drain()
+    assert isinstance(op.calls()[-1].error, opkit.AlreadyOwned)
+    op.delete(rival)
+    app = op.add("apps", "a", spec={"targets": ["one"]})
+    op.settle()
+    assert op.get("secrets", "copy", "one").labels["opkit/owner"] == op.get(app).uid
+    op.delete(app)
+    op.settle()
+    assert places(op) == []
+
+
+@pytest.mark.rule("13.29")
+def test_a_child_with_another_owner_is_released(event_injector, registry):
+    op = event_injector(declare(registry))
+    app = populate(op, ["one"])
+    op.settle()
+    other = op.get(op.add("configmaps", "other", namespace="one"))
+    owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "other", "uid": other.uid}
+    op.modify(("secrets", "copy", "one"), {"metadata": {"ownerReferences": [owner]}})
+    op.delete(app)
+    op.settle()
+    assert (op.list("apps"), places(op)) == ([], ["one"])
+
+
+@pytest.mark.rule("13.30")
+def test_a_failing_namespace_does_not_block_the_others(event_injector, registry):
+    op = event_injector(declare(registry))
+    app = populate(op, ["one"], role=True)
+    op.settle()
+    op.add(secret("kube-public"))
+    op.modify(app, {"spec": {"targets": ["missing", "kube-public", "two"], "role": False}})
+    op.advance(5)
+    assert places(op) == ["cluster", "kube-public", "two"]
+    error = op.calls()[-1].error
+    assert (
+        isinstance(error, opkit.ApiError) and '"missing" not found' in str(error) and "kube-public/copy" in str(error)
+    )
+    op.modify(app, {"spec": {"targets": ["two"]}})
+    op.settle()
+    assert places(op) == ["kube-public", "two"]
+
+
+def test_unchanged_children_need_no_request(event_injector, registry):
+    op = event_injector(declare(registry))
+    app = populate(op)
+    op.settle()
+    op.restart()
+    op.fail("get").times(9)
+    writes = len(op.writes())
+    op.settle()
+    assert (len(op.writes()), op.calls("reconcile", app)[-1].outcome) == (writes, "success")
+
+
+def test_replays_agree(event_injector, registry):
+    op = event_injector(declare(registry))
+    populate(op)
+    op.settle()
+    op.add("apps", "b", spec={"targets": ["kube-public"]})
+    op.settle()
+    op.check_converges()
+    assert len(places(op)) == 4
+
+
+@pytest.mark.rule("13.28")
+def test_a_cluster_scoped_owner_adopts_nothing_and_needs_no_finalizer(event_injector, registry):
+    @opkit.reconcile("v1", "namespaces", owns=["secrets"], label_selector="a", cross_namespace=True, registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([secret("kube-public"), secret("default")])
+
+    op = event_injector(registry)
+    op.add(secret("kube-public"))
+    owner = op.add("namespaces", "owner", labels={"a": "b"})
+    op.advance(5)
+    assert (places(op), op.get(owner).metadata.get("finalizers")) == (["default", "kube-public"], None)
+    op.delete(owner)
+    op.settle()
+    assert places(op) == ["kube-public"]
