@@ -214,7 +214,7 @@ class Oracle:
         # Any further write during a request is the garbage collector's.
         request, self._sender = self._sender, None
         pod, plural, name = request and request.pod, commit.key[1], commit.record.name
-        new = None if commit.body is None else commit.record.body()
+        new = None if commit.body is None else self.world.store.kind_at(commit.key).preferred.decode(commit.record)
         if plural == "leases":
             self._on_lease(pod, new["spec"].get("holderIdentity"))
         elif plural == "events":
@@ -224,11 +224,16 @@ class Oracle:
             old = self.objects.pop(name, None)
             if new:
                 self.objects[name] = new
-            self.log(f"{pod.name if pod else 'cluster'} stores {name} v{self.world.store.version}: {_summary(new)}")
+            self.log(
+                f"{pod.name if pod else 'cluster'} stores {name} v{self.world.store.version}: {self._describe(new)}"
+            )
             if plural == "widgets":
                 self._on_widget(pod, name, old, new)
             else:
                 self._on_child(request, plural, name, old, new)
+
+    def _describe(self, body):
+        return _summary(body)
 
     def _on_lease(self, pod, holder):
         if not holder:

@@ -7,9 +7,10 @@ import copy
 import datetime
 import math
 import random
+import types
 
 import opkit
-from opkit._apiserver.cluster import bookmark
+from opkit._apiserver.cluster import NOTHING_SENT, bookmark
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.protocol import Mark
@@ -34,19 +35,21 @@ class Connection(ProcessConnection):
     async def _travel(self, fault):
         await asyncio.sleep(self.world.random.uniform(0.01, 0.03) + (1.5 if self.pod.has(fault) else 0))
 
-    async def _request(self, verb, resource, subresource, request, **_):
+    async def _request(self, verb, resource, subresource, request, *, sent=NOTHING_SENT):
         self.check()
         pod, oracle = self.pod, self.world.oracle
-        target = subresource or {"widgets": "owner", "leases": "lease", "events": "event"}.get(resource.plural, "child")
+        target = subresource or self.world.roles.get(resource.plural, "child")
         what = f"{'write' if verb in ('apply', 'create', 'patch', 'update') else verb} {target}"
         self.world.reach(what)
-        with oracle.request(pod, what) as sent:
+        with oracle.request(pod, what) as record:
             await self._travel(f"slow request: {what}")
             self.check()
             if pod.has(f"fail: {what}"):
                 raise opkit.ApiError.of(self.world.random.choice([0, 429, 500, 503]), message="injected")
+            if sent.namespace in self.world.read_only and verb != "get":
+                raise opkit.ApiError.of(403, message="the namespace rejects writes")
             try:
-                response = oracle.execute(sent, lambda: request(self._endpoint(resource)))
+                response = oracle.execute(record, lambda: request(self._endpoint(resource)))
             finally:
                 self.world.reach(f"{what} done")
                 await self._travel(f"slow response: {what}")
@@ -67,7 +70,8 @@ class Connection(ProcessConnection):
             yield [bookmark(endpoint, old)]
             since = str(old)
             self.pod.suffer("stall: widgets", 3)
-        fault = f"stall: {scope.label_selector or 'widgets' if is_primary else 'children'}"
+        role = self.world.roles.get(scope.resource.plural, "children")
+        fault = f"stall: {scope.label_selector or 'widgets' if is_primary else role}"
         async with contextlib.aclosing(super().watch(scope, since=since, cached=cached, **options)) as batches:
             async for batch in batches:
                 is_listing = is_listing and batch != ()  # an empty batch starts the watch
@@ -99,7 +103,7 @@ class Pod(Observer):
         self.process = Process(
             loop=self.loop,
             cluster=Connection(self),
-            registry=registry_of(self),
+            registry=world.registry_of(self),
             settings=settings,
             observers=[self],
             gates=Gates(),
@@ -134,10 +138,17 @@ class Pod(Observer):
 class World:
     """Hold the cluster, the processes and the clock of one scenario."""
 
+    oracle_type = Oracle
+    registry_of = staticmethod(registry_of)
+    manifests = (CRD,)
+    rivals = (None, "named", None, "installed", None, "anonymous")
+    roles = types.MappingProxyType({"widgets": "owner", "leases": "lease", "events": "event"})
+    """The word for each resource in the names of faults and points. Any other is a child."""
+
     def __init__(self, seed):
         self.random = random.Random(seed)
         self.now = 0.0
-        self.rival = [None, "named", None, "installed", None, "anonymous"][seed % 6]
+        self.rival = self.rivals[seed % len(self.rivals)]
         """How the second operator differs from the first, if there is one."""
         self.has_election = self.rival != "anonymous" and self.random.random() < 0.5
         self.has_audit = self.random.random() < 0.5
@@ -145,13 +156,14 @@ class World:
         self.plurals = collections.defaultdict(lambda: "configmaps", plain="configmaps", once="secrets", data=data)
         self.work = {}
         """The seconds that the next handler call spends in a thread, by operator and widget."""
+        self.read_only = set()
+        """The namespaces that reject the operators' writes."""
         self.store = ClusterStore(
             lambda: START + datetime.timedelta(seconds=self.now), random.Random(seed), collect_garbage=True
         )
-        self.store.create(
-            self.store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions"), copy.deepcopy(CRD)
-        )
-        self.oracle = Oracle(self)
+        for body in self.manifests:
+            self.store.create(self.store.endpoint_of(body), copy.deepcopy(body))
+        self.oracle = self.oracle_type(self)
         # Go before the garbage collector, whose own writes would otherwise be reported ahead of their cause.
         self.store._storage._subscribers.insert(0, self.oracle.on_commit)
         self.loops, self._reached = [], set()
