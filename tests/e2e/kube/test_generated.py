@@ -51,7 +51,8 @@ SPARE = {
 
 
 def test_every_sample_is_covered():
-    elsewhere = ("database", "versioned")  # see test_database.py and test_generated_webhooks.py
+    # See test_buckets.py, test_database.py and test_generated_webhooks.py.
+    elsewhere = ("buckets", "database", "versioned")
     assert {path.parent.name for path in SAMPLES.glob("*/handlers.py")} == {*SPARE, *elsewhere}
 
 
