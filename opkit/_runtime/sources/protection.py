@@ -107,6 +107,8 @@ class Protector:
         """The names whose finalizers stay for referrers that are not cached, so that no event will release them."""
         self._reported: dict[Name, str] = {}
         self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
+        self._releasing: set[str] = set()
+        """The UIDs of the objects with a removal whose outcome is not known, so that the cache can't be trusted."""
         self._next_list = 0.0
         # The space keeps the key distinct from UIDs.
         self._key = f"protection of {resource.current.kind_name}"
@@ -138,14 +140,17 @@ class Protector:
         def missing(body: Raw) -> list[str]:
             return [name for name in wanted if name not in finalizers(body)]
 
-        if is_deleting(raw) or not missing(raw):
+        if is_deleting(raw) or not (missing(raw) or (wanted and identity(raw) in self._releasing)):
             return False
         # Many runs may want the same finalizer at once, and only one of their patches could succeed.
-        async with self._locks.setdefault(identity(raw), asyncio.Lock()):
-            known = [raw, *(one for one in [self._find(name_of(raw))] if one and identity(one) == identity(raw))]
-            newest = max(known, key=lambda one: version_number(one) or 0)
+        async with self._locks.setdefault(uid := identity(raw), asyncio.Lock()):
             with contextlib.suppress(ObjectGone):
+                known = [raw, *(one for one in [self._find(name_of(raw))] if one and identity(one) == uid)]
+                if uid in self._releasing:
+                    known.append(await self._writer.refresh(self._resource.current, raw))
+                newest = max(known, key=lambda one: version_number(one) or 0)
                 await finalizer_list.append(self._writer, self._resource.current, newest, missing, self._settings.name)
+            self._releasing.discard(uid)
         return True
 
     def _finalizer_of(self, namespace: str | None) -> str:
@@ -249,7 +254,7 @@ class Protector:
                 if reason := usages[scope].users.get(name) or usages[scope].doubt:
                     self._kept.add(name)
                     self._report(raw, finalizer, reason)
-                elif finalizer not in self._wanted(name):  # a referrer may have arrived during the list
+                else:
                     await self._release(raw, finalizer)
         return True
 
@@ -286,10 +291,15 @@ class Protector:
                     usage.doubt = f"the references of {user} can't be read"
 
     async def _release(self, raw: Raw, finalizer: str) -> None:
-        with contextlib.suppress(ObjectGone):
-            await finalizer_list.remove(
-                self._writer, self._resource.current, raw, finalizer, self._settings.name, lambda raw, name: None
-            )
+        async with self._locks.setdefault(uid := identity(raw), asyncio.Lock()):
+            if finalizer in self._wanted(name_of(raw)):  # a referrer has arrived during the list
+                return
+            self._releasing.add(uid)
+            with contextlib.suppress(ObjectGone):
+                await finalizer_list.remove(
+                    self._writer, self._resource.current, raw, finalizer, self._settings.name, lambda raw, name: None
+                )
+            self._releasing.discard(uid)
         self._reported.pop(name_of(raw), None)
 
     def _report(self, raw: Raw, finalizer: str, reason: str | None = None) -> None:
