@@ -13,6 +13,7 @@ import contextlib
 import dataclasses
 import functools
 import logging
+import math
 import random
 import weakref
 from collections.abc import Callable, Collection, Iterable
@@ -68,6 +69,7 @@ class _Usage:
     """A description of one referrer, for each name that is in use."""
     doubt: str | None = None
     """The reason why any other name may be in use too."""
+    error: ApiError | None = None
 
 
 class Protector:
@@ -109,7 +111,7 @@ class Protector:
         self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
         self._releasing: set[str] = set()
         """The UIDs of the objects with a removal whose outcome is not known, so that the cache can't be trusted."""
-        self._next_list = 0.0
+        self._next_list, self._next_recheck = 0.0, math.inf
         # The space keeps the key distinct from UIDs.
         self._key = f"protection of {resource.current.kind_name}"
         self._queue = ControllerQueue(self._key, InMemoryQueue(), self._serve, urgent=True)
@@ -204,36 +206,37 @@ class Protector:
 
     async def _serve(self, request: Request) -> Request | None:
         """Check the objects that are due, and return the request for the next check."""
-        if request.triggers == RESYNC_ONLY:
+        if request.triggers == RESYNC_ONLY or self._now() >= self._next_recheck:
             self._due |= dict.fromkeys(sorted(self._kept, key=str))
+            self._next_recheck = math.inf
         names, self._due = list(self._due), {}
         usages: dict[Scope, _Usage] = {}
-        may_list, has_failed = self._now() >= self._next_list, False
+        may_list, failures = self._now() >= self._next_list, list[tuple[Name, ApiError]]()
         try:
             while names:
                 try:
                     if not await self._check(names[-1], usages, may_list):
                         self._due[names[-1]] = None
                 except ApiError as error:
-                    self._due[names[-1]], has_failed = None, True
-                    what = (self._resource.current.kind, "/".join(filter(None, names[-1])), error)
-                    logger.warning("Failed to update the in-use finalizer of %s %s; will retry: %s", *what)
+                    self._due[names[-1]] = None
+                    failures.append((names[-1], error))
                 names.pop()
         finally:
             self._due |= dict.fromkeys(names)  # after a cancellation
-        return self._next_request(request, has_failed)
+        return self._retry(request, failures) if failures else self._next_request()
 
-    def _next_request(self, request: Request, has_failed: bool) -> Request | None:
-        now = self._now()
-        if has_failed:
-            delay = self._settings.retry.delay(request.attempt, self._random.random())
-            return Request(self._key, now + delay, frozenset({Trigger.RETRY}), attempt=request.attempt + 1)
+    def _retry(self, request: Request, failures: list[tuple[Name, ApiError]]) -> Request:
+        name, error = failures[0]
+        what = "/".join(filter(None, name)) + (f" and {len(failures) - 1} more" if len(failures) > 1 else "")
+        kind = self._resource.current.kind
+        logger.warning("Failed to update the finalizer %s* of %s %s; will retry: %s", self._prefix, kind, what, error)
+        delay = self._settings.retry.delay(request.attempt, self._random.random())
+        return Request(self._key, self._now() + delay, frozenset({Trigger.RETRY}), attempt=request.attempt + 1)
+
+    def _next_request(self) -> Request | None:
         if self._due:
-            return Request(self._key, max(now, self._next_list), _FINALIZER)
-        if not self._kept:
-            return None
-        is_urgent = any(is_deleting(self._find(name) or {}) for name in self._kept)
-        return Request(self._key, now + (_URGENT_RECHECK if is_urgent else _RECHECK), RESYNC_ONLY)
+            return Request(self._key, max(self._now(), self._next_list), _FINALIZER)
+        return Request(self._key, self._next_recheck, RESYNC_ONLY) if self._kept else None
 
     async def _check(self, name: Name, usages: dict[Scope, _Usage], may_list: bool) -> bool:
         """Add and remove one object's finalizers. Return `False` if that must wait for the next list."""
@@ -251,8 +254,13 @@ class Protector:
                     return False
                 if scope not in usages:
                     usages[scope] = await self._list(scope)
+                if (error := usages[scope].error) is not None:
+                    self._report(raw, finalizer, f"the objects that may refer to it can't be listed: {error}")
+                    raise error
                 if reason := usages[scope].users.get(name) or usages[scope].doubt:
                     self._kept.add(name)
+                    delay = _URGENT_RECHECK if is_deleting(raw) else _RECHECK
+                    self._next_recheck = min(self._next_recheck, self._now() + delay)
                     self._report(raw, finalizer, reason)
                 else:
                     await self._release(raw, finalizer)
@@ -275,7 +283,7 @@ class Protector:
             except ApiError as error:
                 is_served = any(one.informer.progress.scopes for one in relevant if one.resource is tracked)
                 if is_served or not isinstance(error, NotFound):  # otherwise discovery confirms that the CRD is gone
-                    usage.doubt = f"{resource.kind_name} can't be listed: {error}"
+                    usage.error = error
                 continue
             self._note_uses(usage, [one for one in relevant if one.resource is tracked], found)
         self._next_list = self._now() + _LIST_SPACING * (self._now() - began)

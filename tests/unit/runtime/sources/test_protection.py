@@ -141,12 +141,12 @@ def test_only_the_api_server_releases(event_injector, registry, doubt):
     op.delete(("configs", "c"))
     op.modify(app, {"spec": {"config": "d"}})
     if doubt == "no list":
-        op.fail("list", "apps").times(2)
+        op.fail("list", "apps").times(4)
     else:
         meta = {"name": "b", "finalizers": ["example.org/y"], "labels": {"other": "x"}}
         spec = {} if doubt == "unreadable" else {"config": "c"}
         op.add({"apiVersion": "example.com/v1", "kind": "App", "metadata": meta, "spec": spec})
-    op.advance(15)
+    op.advance(11)
     assert op.exists("configs", "c")
     if doubt != "no list":
         op.modify(("apps", "b"), {"spec": {"config": "d"}})
@@ -216,3 +216,16 @@ def test_the_end_of_a_chain_is_unknown_until_its_middle_is_listed(event_injector
     op.settle()
     assert isinstance(op.calls()[0].error, opkit.NotSynced)
     assert op.get(app).status == {"n": 1}
+
+
+@pytest.mark.rule("13.25")
+def test_the_removal_of_the_referring_crd_releases(event_injector, registry):
+    opkit.references("secrets", of=APPS, protect=True, registry=registry)(lambda: "s")
+    opkit.reconcile(*APPS, registry=registry)(lambda: None)
+    op = event_injector(registry)
+    secret, _ = op.add("secrets", "s"), op.add("apps", "a")
+    op.settle()
+    assert op.get(secret).metadata["finalizers"] == [BY_APPS]
+    op.delete(("customresourcedefinitions", "apps.example.com"))
+    op.settle()
+    assert not op.get(secret).metadata.get("finalizers")
