@@ -33,5 +33,5 @@ def test_a_burst_beyond_the_rate_limit_causes_no_failure_or_duplicate(tmp_path):
             service.kill()
     print(done.stdout, done.stderr)
     assert done.returncode == 0 and done.stdout.count(" success") == 8
-    assert "is throttled" in done.stderr and "reconcile failed" not in done.stderr
+    assert "resume gradually" in done.stderr and "reconcile failed" not in done.stderr
     assert len(tags) == len(set(tags)) == 8
