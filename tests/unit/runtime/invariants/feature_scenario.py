@@ -156,6 +156,9 @@ class FeatureScenario(Scenario):
     def meet_foreign(self):
         self.maybe(self.settled_widget)
         self.maybe(self.stall)
+        if self.pick([True, False]):
+            self.create() or self.edit_spec()
+            self.wait_for("write child", "delete child", "get child done")
         for part in self.random.sample(list(PARTS), 2):
             if original := self.oracle.objects.get(f"{self.name}-{part}"):
                 name = self.pick([name_of(original), f"{self.name}-copy{part}"])
