@@ -82,7 +82,8 @@ class FeatureOracle(Oracle):
                 error, opkit.OpkitError | opkit.TemporaryError | ConnectionError | asyncio.CancelledError
             )
             self.check(is_expected or not pod.is_alive, "bug", f"{what}, which raises {error!r}")
-            if isinstance(error, opkit.Throttled):
+            # The result of a thread that outlasts its process's leadership is discarded.
+            if isinstance(error, opkit.Throttled) and pod not in self.standbys:
                 self._pauses.append((pod, account, self.world.now, self.world.now + error.delay))
             raise
         if handler == "finalize":
