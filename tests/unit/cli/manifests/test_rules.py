@@ -147,3 +147,15 @@ class TestObserved:
             "the tests use list on deployments, which no RBAC rule allows: "
             'add opkit.rbac("deployments", verbs=["list"], group="apps")',
         ]
+
+
+def test_external_protection_and_remote_children_get_their_rules_even_if_no_test_used_them(registry, rules):
+    configs = ("example.com", "v1", "configs")
+    opkit.reconcile(*WEBAPPS, owns=["configmaps"], cross_namespace=True, registry=registry)(lambda external: None)
+    opkit.references(*configs, of=WEBAPPS, registry=registry)(handler)
+    opkit.references("secrets", of=configs, protect=True, registry=registry)(handler)
+    found = rules(Usage({}))[None]
+    assert (found["configs.example.com"], found["secrets"]) == (FOLLOW, "get list patch watch")
+    assert (found["webapps.example.com"], found["webapps/status.example.com"]) == ("get list patch watch", "patch")
+    assert found["configmaps"] == "delete get list patch watch"
+    assert found["controllerrevisions.apps"] == "create delete get list watch"

@@ -1,0 +1,84 @@
+"""
+Check the stored formats of `external`, `protect` and `cross_namespace`, and handlers that are older than `external`.
+
+The formats are spelled out here, so that a change of the code can't change the expected values too.
+"""
+
+import copy
+import json
+import uuid
+
+import pytest
+
+import opkit
+
+APPS = ("example.com", "v1", "apps")
+
+
+@pytest.fixture
+def registry():
+    return opkit.Registry()
+
+
+def test_a_stored_intent_is_resolved_with_the_same_token(event_injector, registry):
+    @opkit.reconcile(*APPS, registry=registry)
+    async def reconcile(external):
+        await external.create_once("bucketId", lambda token: "duplicate", find=lambda token: token)
+
+    op = event_injector(registry)
+    app = op.add("apps", "a")
+    uid = op.get(app).uid
+    op.modify(app, {"metadata": {"annotations": {"opkit/external-bucketId": f"{uid} 2030-01-01T00:00:00Z 0badf00d"}}})
+    op.drain()
+    assert op.get(app).status["bucketId"] == str(uuid.uuid5(uuid.NAMESPACE_URL, f"opkit:{uid}/bucketId"))
+
+
+def test_finalizers_and_marks_keep_their_names(event_injector, registry):
+    opkit.references("configmaps", of=APPS, protect=True, registry=registry)(lambda: "settings")
+
+    @opkit.reconcile(*APPS, owns=["secrets"], cross_namespace=True, registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s", "namespace": "other"}}])
+
+    settings = opkit.Settings()
+    settings.name = "My Operator"
+    op = event_injector(registry, settings)
+    op.add("namespaces", "other")
+    config, app = op.add("configmaps", "settings"), op.add("apps", "a")
+    op.drain()
+    uid, child, (anchor,) = op.get(app).uid, op.get("secrets", "s", "other"), op.list("controllerrevisions")
+    assert op.get(config).metadata["finalizers"] == ["my-operator.in-use.apps.example.com/all.namespaces"]
+    assert op.get(app).metadata["finalizers"] == ["opkit/children-of-my-operator"]
+    assert child.labels == {"opkit/group": "reconcile", "opkit/owner": uid}
+    assert child.annotations == {"opkit/origin": f"My Operator:other/s:App/default/a:{uid}"}
+    assert (anchor.name, anchor.labels) == (f"my-operator-anchor-{uid}", {"opkit/anchor": "true"})
+
+
+def describe(body):
+    return json.loads(json.dumps(copy.deepcopy(body)))["spec"]["n"] + body.spec["n"]
+
+
+def passed_on(external, patch):
+    patch.status["n"] = describe(external)
+
+
+def annotated(external: opkit.Body, patch):
+    patch.status["n"] = describe(external)
+
+
+def with_default(body, patch, external=2, **_):
+    patch.status["n"] = external
+
+
+@pytest.mark.parametrize("handler", [passed_on, annotated, with_default])
+def test_a_parameter_named_external_keeps_its_meaning(event_injector, registry, handler):
+    deleted = []
+    opkit.reconcile(*APPS, registry=registry)(handler)
+    opkit.delete(*APPS, registry=registry)(lambda external: deleted.append(external.name))
+    op = event_injector(registry)
+    app = op.add("apps", "a", spec={"n": 1})
+    op.drain()
+    assert op.get(app).status == {"n": 2}
+    op.delete(app)
+    op.drain()
+    assert deleted == ["a"]
