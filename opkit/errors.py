@@ -24,6 +24,7 @@ Define the errors that opkit raises, and those that handlers raise to control re
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import datetime
 import math
@@ -484,23 +485,27 @@ class Throttled(TemporaryError):
     """
     Pause the controller's handlers for `delay` seconds, because an external service has refused a request as too many.
 
-    They then resume gradually. This is no failure: it costs no attempt, condition or Event. From the `create` function
-    of `external.create_once`, it also says that nothing was made. `throttle_key=` of `@opkit.reconcile` limits the
-    pause to some objects. Each process throttles its own handlers.
+    `delay` may also be the text of a `Retry-After` header. If it is `None` or invalid text, the pause lasts 1 s.
+
+    Handlers then resume gradually. This is no failure: it costs no attempt, condition or Event. From the `create`
+    function of `external.create_once`, it also says that nothing was made. `throttle_key=` of `@opkit.reconcile` limits
+    the pause to some objects. Each process throttles its own handlers.
 
     ```python
     def check_response(status, headers):
         if status == 429:
-            raise opkit.Throttled(float(headers.get("Retry-After", 1)))
+            raise opkit.Throttled(headers.get("Retry-After"))
     ```
     """
 
     delay: float
 
-    def __init__(self, delay: float | datetime.timedelta = 1.0) -> None:
+    def __init__(self, delay: float | datetime.timedelta | str | None = None) -> None:
         seconds = delay.total_seconds() if isinstance(delay, datetime.timedelta) else delay
+        if seconds is None or isinstance(seconds, str):
+            seconds = _retry_after(seconds or "")
         if isinstance(seconds, bool) or not isinstance(seconds, int | float):
-            raise TypeError(f"opkit.Throttled takes seconds or a timedelta, not {delay!r}; convert it with float()")
+            raise TypeError(f"opkit.Throttled takes seconds, a timedelta or a Retry-After header, not {delay!r}")
         if not math.isfinite(seconds):
             raise ValueError(f"the delay of opkit.Throttled must be finite, not {delay!r}")
         # A delay that is computed from a service's reset time may be negative.
@@ -509,6 +514,18 @@ class Throttled(TemporaryError):
 
     def __str__(self) -> str:
         return f"an external service asks to wait for {self.delay:g} s"
+
+
+def _retry_after(header: str) -> float:
+    """Return the seconds in a Retry-After header, or 1 if it is invalid: the request was refused in any case."""
+    import email.utils  # rarely needed
+
+    with contextlib.suppress(ValueError):
+        if math.isfinite(seconds := float(header)):
+            return seconds
+    with contextlib.suppress(ValueError, TypeError, OverflowError):
+        return (email.utils.parsedate_to_datetime(header) - datetime.datetime.now(datetime.UTC)).total_seconds()
+    return 1.0
 
 
 class PermanentError(Exception):

@@ -57,7 +57,7 @@ class Storage:
         request = self._session.request(method, path, headers=self._headers, allow_redirects=False, **options)
         async with request as response:
             if response.status == 429:
-                raise opkit.Throttled(float(response.headers.get("Retry-After", 1)))
+                raise opkit.Throttled(response.headers.get("Retry-After"))
             if response.status == 404 and missing_ok:
                 return None
             if response.status >= 300:

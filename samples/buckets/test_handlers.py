@@ -14,9 +14,6 @@ COPY = ("secrets", "photos-bucket", "reports")
 CREDENTIALS = ("secrets", "default", "storage")
 PROVIDER = ("providerconfigs", "default")
 
-# For tests in which the operator keeps failing: their search is slow, and the others cover the same writes.
-no_search = pytest.mark.opkit_faults(limit=0)
-
 
 class FakeService:
     """Keep the buckets across kills of the operator, so that a duplicate or a leak shows."""
@@ -189,7 +186,6 @@ def test_the_credentials_stay_until_the_bucket_is_deleted(op, service, bucket):
     assert not op.exists(CREDENTIALS) and not op.exists(PROVIDER)
 
 
-@no_search
 def test_new_credentials_are_used_at_once(op, service):
     service.revoked.add("default-key")
     bucket = add_bucket(op)
@@ -224,7 +220,6 @@ def test_a_copy_is_repaired_while_the_provider_allows_it(op, service, bucket):
     assert list(service.buckets) == [published_id(op, ("secrets", "photos-bucket", "default"))]
 
 
-@no_search
 @pytest.mark.parametrize("namespace", ["default", "reports"])
 def test_a_foreign_secret_is_left_alone(op, service, namespace):
     secret = op.add("secrets", "photos-bucket", namespace=namespace, stringData={"id": "theirs"})

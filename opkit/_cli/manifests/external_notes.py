@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Iterator
 
 from opkit._cli.manifests.kinds import Kinds, RbacKind
@@ -16,7 +15,7 @@ def problems(plan: Plan, kinds: Kinds) -> Iterator[tuple[Handler, str]]:
     """Yield each such handler, with the cause and the fix."""
     for resource in plan.resources:
         for handler in resource.external_handlers:
-            calls = external_calls(inspect.unwrap(handler.function))
+            calls = external_calls(handler.function)
             fields = [field for _, field in calls if field is not None]
             kind = kinds.get(resource.resource)
             is_used = calls or handler.object_argument != "external"

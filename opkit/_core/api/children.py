@@ -23,6 +23,9 @@ ORIGIN_ANNOTATION = "opkit/origin"
 OWNER_LABEL = "opkit/owner"
 """The label with the owner's UID, on a child that can't have an owner reference because of its namespace."""
 
+CHILDREN_FINALIZER = "opkit/children-of-"
+"""The start of the name of the finalizer that deletes such children."""
+
 ANCHOR_LABEL = "opkit/anchor"
 """The label of the child whose owner reference shows whether its owner's deletion is an orphan deletion."""
 

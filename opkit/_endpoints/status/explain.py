@@ -110,7 +110,7 @@ async def _explain_own(
     if not served.controllers:
         raise UnknownObject(
             f"{served.resource.kind_name} has no controller and is only watched for other objects; run `opkit "
-            "explain` on the object's owner instead"
+            "explain` on the object's owner instead, or on an object that refers to it"
         )
     if not served.resource.namespaced:
         namespace = None

@@ -452,7 +452,7 @@ class Cluster:
     async def _finalize_remote_children(self) -> None:
         assert self._parent is not None
         if (parent := self._parent()).remote is not None:
-            await parent.remote.finalize(parent.owned)
+            await parent.remote.finalize(parent.owned, parent.find)
 
     def apply(
         self,

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 import logging
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple, TypeVar
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
@@ -21,7 +21,7 @@ from opkit._registry.plan.parts import Watched
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.handlers.child_failures import Failures
-from opkit._runtime.handlers.remote_children import RemoteChildren
+from opkit._runtime.handlers.remote_children import FindChildren, RemoteChildren
 from opkit._runtime.writer.adoption import DATA_KINDS, controlling_uid
 from opkit._runtime.writer.field_managers import managers_of_label, managers_of_owner
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
@@ -123,8 +123,7 @@ class Parent:
     owned: Sequence[Watched]
     other_managers: Callable[[], Collection[str]]
     """A function that returns the field managers of this operator's other controllers that reconcile the object."""
-    find: Callable[[str], Awaitable[Sequence[tuple[Resource, Raw]]]]
-    """A function that returns the known children that may match a label selector."""
+    find: FindChildren
     requeue: Callable[[float], object]
     pruning: PruningState
     crosses_namespaces: bool = False

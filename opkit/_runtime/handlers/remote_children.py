@@ -14,11 +14,11 @@ import contextlib
 import dataclasses
 import functools
 import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
-from opkit._core.api.children import ANCHOR_LABEL, OWNER_LABEL, remote_owner_of
+from opkit._core.api.children import ANCHOR_LABEL, CHILDREN_FINALIZER, OWNER_LABEL, remote_owner_of
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import dns_label
@@ -29,14 +29,17 @@ from opkit._runtime.handlers.child_failures import Failures
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.adoption import reference_to
 from opkit._runtime.writer.writer import Writer, version_of
-from opkit.errors import AlreadyExists, ApiError, Conflict, NotFound
+from opkit.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound, is_not_leading
 
 logger = logging.getLogger("opkit.objects")
+
+FindChildren = Callable[[str], Awaitable[Sequence[tuple[Resource, Raw]]]]
+"""A function that returns the known children that may match a label selector."""
 
 
 def finalizer_name(operator: str) -> str:
     """Return the name of the finalizer that deletes an operator's remote children."""
-    return f"opkit/children-of-{dns_label(operator)[:51].rstrip('-')}"
+    return CHILDREN_FINALIZER + dns_label(operator)[:51].rstrip("-")
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -97,13 +100,13 @@ class RemoteChildren:
         anchor = await self._read_anchor(await self.server.resolve(ANCHORS.resource))
         return anchor is not None and reference_to(anchor, identity(live)) is None
 
-    async def finalize(self, owned: Iterable[Watched]) -> None:
-        """Delete the remote children, or release them in an orphan deletion. Raises `ApiError`."""
+    async def finalize(self, owned: Iterable[Watched], known: FindChildren) -> None:
+        """Delete the remote children, or release them in an orphan deletion. `known` returns the cached ones."""
         if not is_deleting(self.owner):
             return  # it has only left a selector
-        children = await self._list(owned)
-        is_orphaned = await self.is_orphaned(await self.writer.fresh(self.resource, self.owner))
         failures = Failures(is_enabled=True)
+        children = await self._list(owned, known, failures)
+        is_orphaned = await self.is_orphaned(await self.writer.fresh(self.resource, self.owner))
         for resource, child in children:
             with failures.catching(child):
                 try:
@@ -130,7 +133,9 @@ class RemoteChildren:
         await self.writer.delete(resource, meta["name"], meta.get("namespace"), **options)
         logger.info("Deleted %s, a child of %s.", what, reference(self.owner))
 
-    async def _list(self, owned: Iterable[Watched]) -> list[tuple[Resource, Raw]]:
+    async def _list(
+        self, owned: Iterable[Watched], known: FindChildren, failures: Failures
+    ) -> list[tuple[Resource, Raw]]:
         """List the remote children from the API server, because the cache may lack another replica's last write."""
         uid, found = identity(self.owner), dict[str, tuple[Resource, Raw]]()
         for selector in dict.fromkeys(one.resource for one in owned if one != ANCHORS):
@@ -139,11 +144,34 @@ class RemoteChildren:
             except NotFound:
                 continue  # its CRD is not installed
             for namespace in sorted(self.namespaces, key=str) if resource.namespaced else [None]:
-                request = functools.partial(self.server.list, resource, namespace, f"{OWNER_LABEL}={uid}")
-                for raw in await self.writer.bounded(request):
-                    if remote_owner_of(raw) == uid and self.writer.adoption.has_created(raw) and not is_deleting(raw):
-                        found[identity(raw)] = (resource, raw)
+                with failures.catching({"kind": resource.kind, "metadata": {"namespace": namespace, "name": "*"}}):
+                    for raw in await self._list_in(resource, namespace, known):
+                        if (
+                            remote_owner_of(raw) == uid
+                            and self.writer.adoption.has_created(raw)
+                            and not is_deleting(raw)
+                        ):
+                            found[identity(raw)] = (resource, raw)
         return list(found.values())
+
+    async def _list_in(self, resource: Resource, namespace: str | None, known: FindChildren) -> Sequence[Raw]:
+        labels = f"{OWNER_LABEL}={identity(self.owner)}"
+        try:
+            return await self.writer.bounded(functools.partial(self.server.list, resource, namespace, labels))
+        except Forbidden as error:
+            # A deleted namespace takes the operator's Role with it, and must not block every deletion elsewhere.
+            is_needed = namespace is None or is_not_leading(error)
+            if is_needed or any(metadata(raw).get("namespace") == namespace for _, raw in await known(labels)):
+                raise
+        logger.warning(
+            "Any %s of %s in the namespace %s are left behind, because the operator may not list them. If that "
+            "namespace was deleted, remove it from -n. Otherwise, delete them by the label %s.",
+            resource.kind_name,
+            reference(self.owner),
+            namespace,
+            labels,
+        )
+        return ()
 
     def _anchor_name(self) -> str:
         return f"{dns_label(self.writer.adoption.operator)}-anchor-{identity(self.owner)}"

@@ -275,8 +275,6 @@ class Run(ObjectSource):
         self.tools = tools
         self.own_writes: list[OwnWrite] = []
         """The handler's writes to this object through `cluster` and injected clients."""
-        self.external_fields: set[str] = set()
-        """The status fields that the handler has passed to `external`."""
 
     def names(self) -> Iterable[str]:
         if "errors" in self.__dict__:
@@ -296,6 +294,8 @@ class Run(ObjectSource):
 
 class Tools(Protocol):
     """Build the handler arguments that depend on the controller, such as `cluster`, `requeue` and `event`."""
+
+    external_fields: set[str]
 
     def cluster(self, run: Run) -> Any: ...
 
@@ -330,7 +330,7 @@ class RunLogger(logging.LoggerAdapter[logging.Logger]):
 
 def _patch(run: Run) -> Patch:
     patch = Patch(stored=run.raw)
-    patch._own_writes, patch._external_fields = run.own_writes, run.external_fields
+    patch._own_writes, patch._external_fields = run.own_writes, run.tools.external_fields
     return patch
 
 

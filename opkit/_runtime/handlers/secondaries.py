@@ -46,7 +46,7 @@ class ObjectReader(Protocol):
     @property
     def via(self) -> ObjectReader | None: ...
 
-    def read(self, primary: Raw) -> list[Raw]: ...
+    def read(self, primary: Raw, namespace: str | None = None) -> list[Raw]: ...
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]: ...
 
@@ -269,7 +269,7 @@ class Secondaries:
                 if reader in problems:
                     raise NotSynced(f"{reader.resource.kind_name} {problems[reader]}")
             # If several watches have an object, prefer a whole body, and then the newest.
-            ranked = [(one, raw) for one in readers for raw in one.read(primary)]
+            ranked = [(one, raw) for one in readers for raw in one.read(primary, namespace)]
         except NotSynced:
             self._retry(uid, is_timed=any(one in problems or one.needs_refresh(primary) for one in needed))
             raise

@@ -64,6 +64,7 @@ class HandlerTools:
         self._secondaries = secondaries
         self._kind = kind
         self._runtime = runtime
+        self.external_fields = kind.external_fields
 
     def now(self) -> datetime.datetime:
         """Return the current time in UTC."""
@@ -117,7 +118,7 @@ class HandlerTools:
             writer=self._runtime.writer.for_run(),
             unsent=self._kind.unsent,
             runtime=self._runtime,
-            fields=run.external_fields,
+            fields=self.external_fields,
         )
         return (External if run.handler.is_async else BlockingExternal)(caller, run.calls)
 

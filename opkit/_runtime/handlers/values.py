@@ -160,16 +160,22 @@ class Patch(dict[str, Any]):
             found = changes_after_writes(self._stored.get(part), written, model)
         else:
             found = changes(self._stored.get(part), model)
-        # A model that is built anew must not erase the only record of an external resource.
-        return {key: value for key, value in found.items() if is_set(value) or not self._must_keep(key, model)}
+        return {key: value for key, value in found.items() if self._may_change(key, value, model)}
 
-    def _must_keep(self, field: str, model: Any) -> bool:
-        """Return whether a status field belongs to `external`, and the handler has not cleared it on purpose."""
+    def _may_change(self, field: str, value: Any, model: Any) -> bool:
+        """Return whether a model may change a status field. A default must not replace an external resource's ID."""
         if field not in self._external_fields and stored_intent(self._stored, field) is None:
-            return False
+            return True
+        import pydantic
+
         from opkit._crd.models import given
 
-        return not (is_set((self._stored.get("status") or {}).get(field)) and field in given(type(model), model))
+        if not isinstance(model, pydantic.BaseModel):  # other models don't record which fields were set
+            return bool(value)
+        # A handler can't mean to clear a value that it has not received.
+        return field in given(type(model), model) and (
+            bool(value) or is_set((self._stored.get("status") or {}).get(field))
+        )
 
     def _follow_models(self) -> None:
         """

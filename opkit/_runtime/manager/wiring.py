@@ -17,6 +17,7 @@ from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.config.settings import OnLeave, WatchStrategy
 from opkit._core.counters import ControllerCounters
 from opkit._registry.declarations.declarations import FromSettings
+from opkit._registry.declarations.external_calls import external_calls
 from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
@@ -117,6 +118,8 @@ class Wiring:
         kind.selections.append(selection)
         kind.primary_stores.update(informer.store for informer in informers)
         kind.undeclared_finalizers.declared.update(names)
+        for handler in (one for plan in plans for one in plan.external_handlers):
+            kind.external_fields.update(field for _, field in external_calls(handler.function) if field is not None)
         if planned and kind.note_write not in runtime.writer.listeners:
             runtime.writer.listeners.append(kind.note_write)
             runtime.writer.skip_listeners.append(kind.note_skipped_apply)

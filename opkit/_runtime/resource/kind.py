@@ -41,6 +41,8 @@ class KindState:
     kopf_leftovers: KopfLeftovers
     cleanups: FinalizerResults = dataclasses.field(default_factory=FinalizerResults)
     memos: dict[str, Any] = dataclasses.field(default_factory=dict)
+    external_fields: set[str] = dataclasses.field(default_factory=set)
+    """The status fields that handlers pass to `external`, as far as their source code and their calls show."""
     stores: list[Mapping[WatchOptions, Store]] = dataclasses.field(default_factory=list)
     """The caches of each watched API version."""
     primary_stores: set[Store] = dataclasses.field(default_factory=set)

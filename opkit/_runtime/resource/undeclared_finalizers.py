@@ -8,6 +8,7 @@ import logging
 from collections.abc import Iterator
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
+from opkit._core.api.children import CHILDREN_FINALIZER, OWNER_LABEL
 from opkit._core.api.resource import Resource
 from opkit._runtime.resource.foreign_finalizers import edit_command
 
@@ -71,9 +72,14 @@ class UndeclaredFinalizers:
 
 def describe(name: str, raw: Raw, resource: Resource) -> str:
     """Return the effect of an undeclared finalizer on an object, and the remedy."""
+    remedy = f'If its function was renamed, declare it with @opkit.finalizer(..., name="{name}")'
+    if name.startswith(CHILDREN_FINALIZER):
+        remedy = (
+            "It deletes children in other namespaces, and needs cross_namespace=True and the earlier settings.name. "
+            f"Those children have the label {OWNER_LABEL}={identity(raw)}"
+        )
     return (
         f"The deletion of {resource.kind} {reference(raw)} {'waits' if is_deleting(raw) else 'will wait'} for the "
-        f"finalizer {name}, which this operator does not declare. If its function was renamed, declare it with "
-        f'@opkit.finalizer(..., name="{name}"). If it is obsolete, and not another controller\'s, remove it with: '
-        f"{edit_command(raw, resource)}"
+        f"finalizer {name}, which this operator does not declare. {remedy}. If it is obsolete, and not another "
+        f"controller's, remove it with: {edit_command(raw, resource)}"
     )

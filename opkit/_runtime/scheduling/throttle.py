@@ -56,7 +56,8 @@ class _Schedule:
             self._doubling = _SLOW_DOUBLING * max(1.0, delay, 1 / self._rate)
         else:
             self._rate, self._doubling = 1.0, _FAST_DOUBLING
-        self._next = self._resumes_at = max(self._resumes_at, now + delay)
+        self._resumes_at = max(self._resumes_at, now + delay)
+        self._next = max(self._resumes_at, now + 1 / self._rate)  # or a delay of zero would be a hot loop
         self.reserved.clear()  # each object gets a new time when its old one arrives
 
     def wait(self, uid: str, now: float) -> float:

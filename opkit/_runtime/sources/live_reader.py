@@ -82,10 +82,10 @@ class LiveReader(SecondaryReader):
         if response is not None or primary is not None:
             super().on_write(write, response, primary)
 
-    def _read_known(self, primary: Raw) -> list[Raw]:
+    def _read_known(self, primary: Raw, required: list[str | None] | None = None) -> list[Raw]:
         if (snapshot := self._snapshots.get(identity(primary))) is not None:
             return snapshot.merge((), self._dependents.keys_of(primary))
-        return super()._read_known(primary)
+        return super()._read_known(primary, required)
 
     def _scopes(self, namespace: str | None) -> frozenset[Scope]:
         scopes = self._progress.scopes

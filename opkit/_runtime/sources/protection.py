@@ -229,7 +229,7 @@ class Protector:
         name, error = failures[0]
         what = "/".join(filter(None, name)) + (f" and {len(failures) - 1} more" if len(failures) > 1 else "")
         kind = self._resource.current.kind
-        logger.warning("Failed to update the finalizer %s* of %s %s; will retry: %s", self._prefix, kind, what, error)
+        logger.warning("Failed to update the in-use finalizers of %s %s; will retry: %s", kind, what, error)
         delay = self._settings.retry.delay(request.attempt, self._random.random())
         return Request(self._key, self._now() + delay, frozenset({Trigger.RETRY}), attempt=request.attempt + 1)
 

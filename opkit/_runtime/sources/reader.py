@@ -83,19 +83,21 @@ class SecondaryReader:
         """Return the secondary resource."""
         return self._dependents.resource
 
-    def read(self, primary: Raw) -> list[Raw]:
-        """Return the secondary objects that belong to a primary object. Raises `NotSynced`."""
+    def read(self, primary: Raw, namespace: str | None = None) -> list[Raw]:
+        """Return a primary object's secondary objects, at least those in `namespace` if given. Raises `NotSynced`."""
         uid, kind = identity(primary), self.resource.kind_name
         self._dependents.check(primary)
         if uid in self._unknown:
             raise NotSynced(
                 f"a write to {kind} failed with an unknown outcome; they are listed again before the next reconcile"
             )
-        return self._read_known(primary)
+        is_narrowed = namespace is not None and self._dependents.crosses_namespaces
+        return self._read_known(primary, [namespace] if is_narrowed else None)
 
-    def _read_known(self, primary: Raw) -> list[Raw]:
+    def _read_known(self, primary: Raw, required: list[str | None] | None = None) -> list[Raw]:
+        """Return the known secondary objects, if the `required` namespaces, by default all of them, are synced."""
         kind = self.resource.kind_name
-        for namespace in self._namespaces(primary):
+        for namespace in self._namespaces(primary) if required is None else required:
             scope = self._progress.scope_of(namespace)
             if scope in self._progress.scopes and scope not in self._progress.synced:
                 where = f" in namespace {scope}" if scope is not None else ""
@@ -112,7 +114,8 @@ class SecondaryReader:
 
         A child that the cache lacks triggers another reconcile when it arrives. Raises `NotSynced` or `ApiError`.
         """
-        return self._read_known(primary)
+        # A namespace that can't be listed must not keep the children in the others from being pruned.
+        return self._read_known(primary, [] if self._dependents.crosses_namespaces else None)
 
     def _belonging(self, raw: Raw, primary: Raw) -> Iterable[Raw]:
         return () if set(self._dependents.keys_of(primary)).isdisjoint(self._dependents.lookup_keys(raw)) else (raw,)

@@ -14,6 +14,7 @@ from typing import Any, Protocol, TypeVar, cast
 
 from opkit._core.api.intents import is_set
 from opkit._core.reconcile.results import seconds
+from opkit._registry.declarations.signature import takes_one_argument
 from opkit._runtime.handlers.external.status_field import Caller, State, StatusField
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
 from opkit._runtime.handlers.run import Calls
@@ -80,12 +81,12 @@ async def _resolve(
 def _checked(grace: Seconds, **functions: object) -> float:
     """Return the grace period in seconds. Raises `TypeError` for a function that could only fail after a write."""
     for name, function in functions.items():
-        if not callable(function) and not (function is None and name == "find"):
+        if not (callable(function) and takes_one_argument(function)) and not (function is None and name == "find"):
             if inspect.iscoroutine(function):
                 function.close()
             raise TypeError(
                 f"external: {name} must be a function that takes the token, as in `lambda token: api.{name}(token)`, "
-                f"not a {type(function).__name__}"
+                f"not {'one with other parameters' if callable(function) else f'a {type(function).__name__}'}"
             )
     if (found := seconds(grace, "grace")) is None:
         raise TypeError("grace must be seconds or a timedelta, not None")

@@ -45,7 +45,7 @@ class Caller:
     unsent: UnsentPatches
     runtime: Runtime
     fields: set[str]
-    """The status fields that the call has passed to `external`."""
+    """The kind's status fields that belong to `external`."""
 
 
 class State(NamedTuple):
@@ -114,7 +114,7 @@ class StatusField:
             f"an earlier attempt may have created the resource for status.{self.name}, with the token {self.token}, "
             "and there is no find= function to look for it. If it exists, store it: `kubectl patch "
             f"""{target} --subresource status --type merge -p '{{"status": {{"{self.name}": "..."}}}}'`. """
-            f"If not, run: `kubectl annotate {target} {intent_key(self.name)}-`",
+            f"If not, run: `kubectl annotate {target} {intent_key(self.name)}-`. Either takes effect within a minute",
             delay=_REPAIR_INTERVAL,
         )
 
@@ -167,7 +167,7 @@ class StatusField:
         if self.name not in (response.get("status") or {}):
             raise OpkitError(
                 f"nothing was created, because the API server would drop status.{self.name} from "
-                f"{self._resource.kind_name}; add that field to the status in the CRD, and apply the CRD"
+                f"{self._resource.kind_name}; add that field to the CRD, or pass the JSON name of a top-level one"
             )
 
     async def cancel(self) -> None:

@@ -52,8 +52,9 @@ def test_children_are_written_repaired_pruned_and_deleted(start, registry):
 
 
 @pytest.mark.rule("13.29")
-@pytest.mark.opkit_faults
-@pytest.mark.parametrize("propagation", ["background", "foreground", "orphan"])
+@pytest.mark.parametrize(
+    "propagation", ["background", "foreground", pytest.param("orphan", marks=pytest.mark.opkit_faults)]
+)
 def test_only_an_orphan_deletion_keeps_the_children(event_injector, registry, propagation):
     op = event_injector(declare(registry))
     app = populate(op, ["one"])
@@ -162,6 +163,41 @@ def test_a_failing_namespace_does_not_block_the_others(event_injector, registry)
     op.modify(app, {"spec": {"targets": ["two"]}})
     op.settle()
     assert places(op) == ["kube-public", "two"]
+
+
+@pytest.mark.rule("13.29", "13.30")
+def test_a_namespace_without_permissions_does_not_block_the_others(event_injector, registry, mocker, caplog):
+    @opkit.reconcile(*APPS, owns=["secrets"], cross_namespace=True, registry=registry)
+    async def reconcile(spec, cluster, secondary, patch):
+        await cluster.sync(map(secret, spec["targets"]))
+        patch.status["seen"] = len(secondary("secrets", namespace="one"))
+
+    def list_unless_forbidden(endpoint, selection, *arguments, **options):
+        if selection.namespace == "two":
+            raise opkit.Forbidden("the Role is gone")
+        return list_objects(endpoint, selection, *arguments, **options)
+
+    op = event_injector(registry, namespaces=["default", "one", "two"])
+    list_objects = op.store.list
+    mocker.patch.object(op.store, "list", list_unless_forbidden)
+    app = populate(op, ["default", "one"])
+    op.advance(5)
+    op.modify(app, {"spec": {"targets": ["kube-public", "one"]}})
+    op.advance(5)
+    assert (places(op), op.get(app).status) == (["one"], {"seen": 1})
+    assert "the operator does not watch that namespace" in str(op.calls()[-1].error)
+    op.delete(app)
+    op.advance(5)
+    assert (places(op), op.list("apps")) == ([], [])
+    assert "in the namespace two are left behind" in caplog.text
+
+
+def test_a_leftover_finalizer_is_explained(event_injector, registry, caplog):
+    opkit.reconcile(*APPS, registry=registry)(lambda: None)
+    op = event_injector(registry)
+    op.modify(op.add("apps", "a"), {"metadata": {"finalizers": ["opkit/children-of-opkit"]}})
+    op.drain()
+    assert "needs cross_namespace=True" in caplog.text
 
 
 def test_unchanged_children_need_no_request(event_injector, registry):

@@ -337,6 +337,28 @@ def test_a_new_status_model_does_not_erase_the_value(event_injector, registry, s
         assert op.get(app).status == {"id": "r1", "runs": n}
 
 
+class NumberedStatus(pydantic.BaseModel):
+    id: int = 0
+    runs: int = 0
+
+
+@pytest.mark.rule("24.7")
+@pytest.mark.parametrize("imported", [None, 7])
+def test_a_run_that_returns_early_neither_sets_nor_erases_the_field(event_injector, registry, imported):
+    @opkit.reconcile(*APPS, registry=registry)
+    async def reconcile(spec, external, patch):
+        patch.status = NumberedStatus(runs=1)
+        if not spec["waits"]:
+            await external.create_once("id", lambda token: 1)
+
+    op = event_injector(registry)
+    app = op.add("apps", "a", spec={"waits": True}, status={"id": imported})
+    op.drain()
+    op.modify(app, {"spec": {"waits": False}})
+    op.drain()
+    assert op.get(app).status == {"id": imported or 1, "runs": 1}
+
+
 @pytest.mark.rule("24.7", "24.8")
 @pytest.mark.parametrize("way", ["forget", "patch", "model"])
 def test_a_resource_that_was_deleted_outside_is_replaced(event_injector, registry, service, way):
@@ -381,6 +403,7 @@ def test_another_process_finds_what_a_killed_one_created(replicas, registry, ser
     ("call", "message"),
     [
         (lambda external: external.create_once("id", "value"), "create must be a function that takes the token"),
+        (lambda external: external.create_once("id", lambda: 1), "not one with other parameters"),
         (lambda external: external.lookup(None), "takes the name of a status field"),
         (lambda external: external.lookup("id", grace=-1), "grace must be finite and not negative"),
         (lambda external: external.create_once("id", lambda token: None), "must return the value for status.id"),

@@ -185,8 +185,25 @@ def test_a_failing_key_function_is_logged_and_still_throttles(webapps, caplog):
     assert caplog.text.count("The throttle_key of reconcile failed for default/a") == 1
 
 
-@pytest.mark.parametrize(("delay", "error"), [("5", TypeError), (None, TypeError), (math.nan, ValueError)])
+def test_a_delay_of_zero_is_no_hot_loop(webapps):
+    async def reconcile():
+        raise opkit.Throttled(0)
+
+    op = webapps(reconcile)
+    op.add("webapps", "a")
+    op.advance(10)
+    assert len(op.calls()) == 11
+
+
+@pytest.mark.parametrize(
+    ("delay", "seconds"),
+    [(-1, 0), (" 30 ", 30), (None, 1), ("soon", 1), ("inf", 1), ("Wed, 21 Oct 2015 07:28:00 GMT", 0)],
+)
+def test_the_delay_may_be_any_retry_after_header(delay, seconds):
+    assert opkit.Throttled(delay).delay == seconds
+
+
+@pytest.mark.parametrize(("delay", "error"), [([], TypeError), (math.nan, ValueError)])
 def test_an_invalid_delay_is_rejected(delay, error):
     with pytest.raises(error, match=r"opkit\.Throttled"):
         opkit.Throttled(delay)
-    assert opkit.Throttled(-1).delay == 0
