@@ -502,8 +502,9 @@ class Throttled(TemporaryError):
 
     def __init__(self, delay: float | datetime.timedelta | str | None = None) -> None:
         seconds = delay.total_seconds() if isinstance(delay, datetime.timedelta) else delay
+        self._until: datetime.datetime | None = None
         if seconds is None or isinstance(seconds, str):
-            seconds = _retry_after(seconds or "")
+            seconds, self._until = _retry_after(seconds or "")
         if isinstance(seconds, bool) or not isinstance(seconds, int | float):
             raise TypeError(f"opkit.Throttled takes seconds, a timedelta or a Retry-After header, not {delay!r}")
         if not math.isfinite(seconds):
@@ -512,20 +513,26 @@ class Throttled(TemporaryError):
         super().__init__(delay=max(0.0, float(seconds)))
         self.args = (self.delay,)
 
+    def _resolve(self, now: datetime.datetime) -> None:
+        """Compute the delay from the operator's clock, if the header has named a time."""
+        if self._until is not None:
+            self.delay = max(0.0, (self._until - now).total_seconds())
+
     def __str__(self) -> str:
         return f"an external service asks to wait for {self.delay:g} s"
 
 
-def _retry_after(header: str) -> float:
-    """Return the seconds in a Retry-After header, or 1 if it is invalid: the request was refused in any case."""
+def _retry_after(header: str) -> tuple[float, datetime.datetime | None]:
+    """Return the seconds and the time in a Retry-After header. An invalid one still means a refusal."""
     import email.utils  # rarely needed
 
     with contextlib.suppress(ValueError):
         if math.isfinite(seconds := float(header)):
-            return seconds
-    with contextlib.suppress(ValueError, TypeError, OverflowError):
-        return (email.utils.parsedate_to_datetime(header) - datetime.datetime.now(datetime.UTC)).total_seconds()
-    return 1.0
+            return seconds, None
+    with contextlib.suppress(ValueError, OverflowError):
+        until = email.utils.parsedate_to_datetime(header)
+        return 1.0, until.replace(tzinfo=until.tzinfo or datetime.UTC)
+    return 1.0, None
 
 
 class PermanentError(Exception):

@@ -171,6 +171,7 @@ class HandlerCalls:
             _withdraw_cancellation()
             report = _failed(error, "the handler was cancelled, but not by opkit")
         except Throttled as error:
+            error._resolve(self._clock.wall())
             delay = min(error.delay, LONGEST_DELAY)
             self._throttle.slow_down(run.raw, delay)
             report = Report(Outcome.THROTTLED, why=str(error), error=error, throttled_for=delay)

@@ -197,10 +197,16 @@ def test_a_delay_of_zero_is_no_hot_loop(webapps):
 
 @pytest.mark.parametrize(
     ("delay", "seconds"),
-    [(-1, 0), (" 30 ", 30), (None, 1), ("soon", 1), ("inf", 1), ("Wed, 21 Oct 2015 07:28:00 GMT", 0)],
+    [(-1, 1), (" 30 ", 30), (None, 1), ("soon", 1), ("inf", 1), ("Tue, 01 Jan 2030 00:00:42 GMT", 42)],
 )
-def test_the_delay_may_be_any_retry_after_header(delay, seconds):
-    assert opkit.Throttled(delay).delay == seconds
+def test_the_delay_may_be_any_retry_after_header(webapps, delay, seconds):
+    async def reconcile():
+        raise opkit.Throttled(delay)
+
+    op = webapps(reconcile)
+    op.add("webapps", "a")
+    op.advance(50)
+    assert op.calls()[1].at - op.calls()[0].at == pytest.approx(seconds)
 
 
 @pytest.mark.parametrize(("delay", "error"), [([], TypeError), (math.nan, ValueError)])
