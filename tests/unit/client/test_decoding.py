@@ -1,10 +1,10 @@
-"""Test that JSON decodes to the same result with any library."""
+"""Test that JSON decodes to the same result as with the standard library."""
 
 import json
 
 import pytest
 
-from opkit._client.decoding import decode, with_json_fallback
+from opkit._client.decoding import decode
 
 EVENT = {"type": "ADDED", "object": {"n": 2**63 - 1, "x": 1.5, "text": "漢字 😀", "none": None, "list": [True, {}]}}
 
@@ -19,14 +19,9 @@ def test_input_that_a_strict_library_rejects_is_still_decoded(text):
     assert repr(decode(text)) == repr(json.loads(text))
 
 
-def test_standard_library_is_only_a_fallback():
-
-    def refusing(text):
-        if text == b"1":
-            raise ValueError("refused")
-        return "fast"
-
-    assert (with_json_fallback(refusing)(b"1"), with_json_fallback(refusing)(b"2")) == (1, "fast")
+@pytest.mark.parametrize("text", [b"123456789012345680000", b"-9223372036854775809", b"1.0", b"1e21", b"1e400", b"-0"])
+def test_numbers_have_the_same_type_and_value_as_in_a_watch_event(text):
+    assert repr(decode(text)) == repr(json.loads(text))
 
 
 @pytest.mark.parametrize("text", [b' {"a": 1}\r\n', b'\xef\xbb\xbf{"a": 1}', '{"a": 1}'.encode("utf-16")])
