@@ -132,7 +132,7 @@ class TypeRules:
         self.is_replaced = "replace" in field.patch
 
     def field(self, name: str) -> MergeRules:
-        return self.below(name) or _SCHEMALESS
+        return self._below.get(name) or self.below(name) or _SCHEMALESS
 
     def declares(self, name: str) -> bool:
         return self.below(name) is not None
@@ -156,7 +156,7 @@ class TypeRules:
 
     def item(self) -> TypeRules:
         # Items inherit only `atomic` from their list's field.
-        return self._element_rules("[]", Field("", "", atomic=self._field.atomic))
+        return self._below.get("[]") or self._element_rules("[]", Field("", "", atomic=self._field.atomic))
 
     def _element_rules(self, start: str, field: Field) -> TypeRules:
         """Return the merge rules of the elements of a list or map."""

@@ -1,31 +1,59 @@
 """
 Keep the `managedFields` of each cached child that was applied, in compressed form.
 
-They show whether an apply would change the child (see rule 7.25 in docs/reference/guarantees.md). The children of one
-kind have nearly the same entries, so the first child's serve as the compression dictionary for all.
+They show whether an apply would change the child (see rule 7.25 in docs/reference/guarantees.md). Most children of one
+kind have the same entries apart from their owner's UID, and share one copy. For the others, the first child's entries
+serve as the compression dictionary.
 """
 
 from __future__ import annotations
 
+import functools
 import zlib
-from typing import Any
+from typing import Any, NamedTuple
+
+import msgspec
 
 from opkit._client.decoding import TooDeep, decode
-from opkit._core.api.body import Raw, serialize
+from opkit._core.api.body import Raw
 
 # A 4 KiB window and little working memory, because setting up larger ones takes longer than the compression.
 _WINDOW_BITS = 12
 _MEMORY_LEVEL = 3
 
+# How many recent variants of the entries are kept uncompressed, for all kinds together.
+_VARIANTS = 32
+
+# Stands for the owner's UID. JSON text never contains this byte.
+_OWNER = b"\0"
+
+_KEYS = ("manager", "operation", "apiVersion", "subresource", "fieldsV1")
+
 
 def relevant_entries(managed_fields: Any) -> list[Raw]:
     """Return the entries of `metadata.managedFields` that can affect an apply, or none if nothing was applied."""
-    entries = [
-        {key: entry[key] for key in ("manager", "operation", "apiVersion", "subresource", "fieldsV1") if key in entry}
-        for entry in (managed_fields if isinstance(managed_fields, list) else ())
-        if isinstance(entry, dict) and isinstance(entry.get("fieldsV1"), dict) and entry.get("subresource") != "status"
-    ]
-    return entries if any(entry.get("operation") == "Apply" for entry in entries) else []
+    entries, is_applied = [], False
+    for entry in managed_fields if isinstance(managed_fields, list) else ():
+        if isinstance(entry, dict) and entry.get("subresource") != "status" and isinstance(entry.get("fieldsV1"), dict):
+            entries.append({key: entry[key] for key in _KEYS if key in entry})
+            is_applied = is_applied or entry.get("operation") == "Apply"
+    return entries if is_applied else []
+
+
+class PackedEntries(NamedTuple):
+    """Hold the compressed `managedFields` entries of one child."""
+
+    compressed: bytes
+    owner: bytes
+    dictionary: bytes
+
+    def unpack(self) -> list[Raw]:
+        """Return the entries, or none if they can't be decoded."""
+        try:
+            entries: list[Raw] = decode(_decompress(self.compressed, self.dictionary).replace(_OWNER, self.owner))
+        except TooDeep:
+            return []
+        return entries
 
 
 class AppliedFields:
@@ -36,34 +64,52 @@ class AppliedFields:
         self._dictionary = b""
         self.stale: set[str] = set()
         """The children that this process may have changed with a write whose result is not in the cache."""
+        self.no_ops: dict[str, bytes] = {}
+        """For each child, the digest of the last comparison that found that an apply would change nothing."""
 
-    def put(self, uid: str, managed_fields: Any) -> None:
-        """Replace the entries of a child with the relevant ones in its `metadata.managedFields`."""
+    def put(self, uid: str, child: Raw | None) -> None:
+        """Replace the entries of a child with the relevant ones in its body, or with none."""
         self._compressed.pop(uid, None)
-        if not (entries := relevant_entries(managed_fields)):
+        if child is None or not (entries := relevant_entries(child["metadata"].get("managedFields"))):
             return
         try:
-            data = serialize(entries)
-        except RecursionError:
-            return  # nested too deeply
-        self._dictionary = self._dictionary or data[: 2**_WINDOW_BITS]
-        compressor = zlib.compressobj(wbits=-_WINDOW_BITS, memLevel=_MEMORY_LEVEL, zdict=self._dictionary)
-        self._compressed[uid] = compressor.compress(data) + compressor.flush()
+            text = msgspec.json.encode(entries)
+        except (RecursionError, UnicodeError):
+            return  # nested too deeply, or with a lone surrogate
+        text = text.replace(_owner_of(child), _OWNER)
+        self._dictionary = self._dictionary or text[: 2**_WINDOW_BITS]
+        self._compressed[uid] = _compress(text, self._dictionary)
 
-    def get(self, uid: str) -> list[Raw]:
-        """Return the `managedFields` entries of a child, or none if they may be outdated."""
+    def get(self, uid: str, child: Raw) -> PackedEntries | None:
+        """Return the entries of the child whose body was last passed to `put`, unless they may be outdated."""
         if uid in self.stale or (compressed := self._compressed.get(uid)) is None:
-            return []
-        try:
-            entries: list[Raw] = decode(zlib.decompressobj(-_WINDOW_BITS, self._dictionary).decompress(compressed))
-        except TooDeep:
-            return []
-        return entries
+            return None
+        return PackedEntries(compressed, _owner_of(child), self._dictionary)
 
     def forget(self, uid: str) -> None:
         """Drop all data about a child that has left the cache."""
         self._compressed.pop(uid, None)
+        self.no_ops.pop(uid, None)
         self.stale.discard(uid)
 
     def __len__(self) -> int:
-        return len(self._compressed) + len(self.stale)
+        return len(self._compressed) + len(self.no_ops) + len(self.stale)
+
+
+def _owner_of(child: Raw) -> bytes:
+    """Return the UID of a child's first owner, or the placeholder itself if it has none."""
+    try:
+        return bytes(child["metadata"]["ownerReferences"][0]["uid"], "utf-8") or _OWNER
+    except (LookupError, TypeError, UnicodeError):
+        return _OWNER
+
+
+@functools.lru_cache(maxsize=_VARIANTS)
+def _compress(text: bytes, dictionary: bytes) -> bytes:
+    compressor = zlib.compressobj(wbits=-_WINDOW_BITS, memLevel=_MEMORY_LEVEL, zdict=dictionary)
+    return compressor.compress(text) + compressor.flush()
+
+
+@functools.lru_cache(maxsize=_VARIANTS)
+def _decompress(compressed: bytes, dictionary: bytes) -> bytes:
+    return zlib.decompressobj(-_WINDOW_BITS, dictionary).decompress(compressed)

@@ -25,7 +25,7 @@ from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.children import remote_owner_of
 from opkit._core.api.protocol import Batch, EventType, Mark, WatchEvent
 from opkit._core.api.watch import cached_metadata
-from opkit._runtime.cache.applied_fields import AppliedFields
+from opkit._runtime.cache.applied_fields import AppliedFields, PackedEntries
 from opkit._runtime.cache.freshness import Freshness
 from opkit._runtime.cache.progress import version_number
 
@@ -220,6 +220,7 @@ class Store:
         self.keeps_applied_fields = False
         """Whether to keep which fields of each owned object were applied, so that no-op applies can be skipped."""
         self._applied = AppliedFields()
+        self.no_ops = self._applied.no_ops
         self.freshness = Freshness(self._seen)
 
     def get(self, uid: str) -> Raw | None:
@@ -240,7 +241,7 @@ class Store:
         own = self._own.get(uid) if own_writes else None
         return own.latest if own is not None else self._seen.get(uid)
 
-    def applied_child(self, name: str, namespace: str | None) -> tuple[Raw, list[Raw]] | None:
+    def applied_child(self, name: str, namespace: str | None) -> tuple[Raw, PackedEntries] | None:
         """
         Return the body with this name and the entries of its `managedFields` that can affect an apply.
 
@@ -249,8 +250,8 @@ class Store:
         uid = self._uids.get((namespace, name))
         if uid is None or uid in self._own or uid in self.outdated or (namespace, name) in self._writing:
             return None
-        entries = self._applied.get(uid)
-        return (raw, entries) if entries and (raw := self._seen.get(uid)) is not None else None
+        raw = self._seen.get(uid)
+        return (raw, entries) if raw is not None and (entries := self._applied.get(uid, raw)) is not None else None
 
     def mark_stale(self, name: str | None, namespace: str | None) -> None:
         """
@@ -408,7 +409,7 @@ class Store:
         meta = raw["metadata"]
         if self.keeps_applied_fields:
             is_child = meta.get("ownerReferences") or remote_owner_of(raw)
-            self._applied.put(uid, meta.get("managedFields") if is_child else None)
+            self._applied.put(uid, raw if is_child else None)
         if not self._keep_managed_fields:
             meta.pop("managedFields", None)
         if uid not in self._seen:

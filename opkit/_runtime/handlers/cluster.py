@@ -520,11 +520,11 @@ class Cluster:
                     force=force,
                     origin=self._origin,
                     claim=claim,
-                    comparison=self._comparison(target, prepared, manager),
+                    comparison=self._comparison(target, prepared, manager, claim),
                 )
             )
 
-    def _comparison(self, target: Resource, prepared: Raw, manager: str) -> CachedApply | None:
+    def _comparison(self, target: Resource, prepared: Raw, manager: str, claim: ApplyOwnership) -> CachedApply | None:
         if self._handled is None or self._owned_caches is None or not (caches := self._owned_caches(target)):
             return None
         meta = metadata(prepared)
@@ -533,6 +533,7 @@ class Cluster:
             manifest=prepared,
             manager=manager,
             owner=identity(self._handled.raw),
+            handled=claim.handled,
             caches=caches,
             may_skip=self._may_skip and not self._server.has_injected_fault("apply", target),
             seen=self._seen.get((target.kind_name, meta.get("namespace"), meta["name"]), 0),

@@ -11,10 +11,11 @@ The merge rules, defaults and normal forms of a kind come from `opkit._kubemodel
 from __future__ import annotations
 
 import functools
-import json
+import itertools
 from collections.abc import Callable
 from typing import Any
 
+from opkit._client.decoding import decode
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import same
 from opkit._core.api.resource import Resource
@@ -27,6 +28,8 @@ _MISSING: Any = object()
 _LEAF: Raw = {}
 _SCALARS = (str, int, bool)
 
+_numbers = itertools.count()
+
 # Malformed data from a handler, a schema or the cache must lead to a request, which the server then judges.
 _MALFORMED = (AttributeError, LookupError, TypeError, ValueError, RecursionError, DecodeError)
 
@@ -37,6 +40,8 @@ class KindModel:
     def __init__(self, resource: Resource, schema: Raw | None = None) -> None:
         """Create the model from the kind's Go type, or else from its OpenAPI v3 schema."""
         self.resource = resource
+        self.number = next(_numbers)
+        """A number that tells this model from one with an earlier schema."""
         self._rules: MergeRules = SchemaRules(schema or {}, is_root=True)
         self._normalize: Callable[[Raw, list[str]], Raw] | None = None
         """A function that returns a manifest as it would be stored, and adds the fields that it drops to the list."""
@@ -101,7 +106,7 @@ def _matches(own: Raw, others: list[Raw], sent: Any, stored: Any, live: Any, rul
     for name, value in sent.items():
         step = "f:" + name
         below, found = own.get(step), live.get(name, _MISSING)
-        if below == _LEAF and type(value) is type(found) in _SCALARS and value == found:  # the most common case
+        if type(value) is type(found) in _SCALARS and value == found and below == _LEAF:  # the most common case
             unmatched -= 1
             continue
         shared, normal = others and _below(others, step), stored.get(name, _MISSING)
@@ -163,7 +168,7 @@ def _owned_items(own: Raw, live: Any) -> list[tuple[str, Any]] | None:
 @functools.lru_cache(maxsize=1024)
 def _parse_items(steps: tuple[str, ...]) -> tuple[tuple[str, ...], dict[Any, str]]:
     """Return the names of a list's keys (none for a set), and each item's step by its key values or its value."""
-    items = {step: json.loads(step[2:]) for step in steps if step != "."}
+    items = {step: decode(step[2:].encode()) for step in steps if step != "."}
     if all(step.startswith("v:") for step in items):
         return (), {value: step for step, value in items.items()}
     (names,) = {tuple(key) for key in items.values()}  # raises if an item lacks an optional key

@@ -4,20 +4,25 @@ Decide from the cache whether a handler's apply can be skipped.
 The cache may lag. A skip is safe only if the event that the cache lacks will reconcile the same object again, so the
 child must be in a working `owns=` watch and name that object as an owner. See rules 7.25 to 7.27 in
 docs/reference/guarantees.md.
+
+Those conditions are checked for every apply. The comparison of the fields is repeated only if its inputs have changed.
 """
 
 from __future__ import annotations
 
 import asyncio
 import dataclasses
+import hashlib
 import logging
 from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from opkit._core.api.body import Raw, is_deleting, metadata
+import msgspec
+
+from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
-from opkit._runtime.cache.applied_fields import relevant_entries
+from opkit._runtime.cache.applied_fields import PackedEntries, relevant_entries
 from opkit._runtime.cache.progress import WatchProgress, version_number
 from opkit._runtime.cache.store import Store
 from opkit.errors import ApiError
@@ -29,6 +34,9 @@ logger = logging.getLogger("opkit.objects")
 
 # Seconds until a schema is requested again, because a CRD's defaults can change.
 _SCHEMA_LIFETIME = 300.0
+
+# Bytes. One digest is kept for each child.
+_DIGEST_SIZE = 15
 
 
 class _Fields(NamedTuple):
@@ -85,6 +93,8 @@ class CachedApply:
     manager: str
     owner: str
     """The UID of the object being reconciled."""
+    handled: str | None
+    """The same UID, unless the handler chose its own field manager."""
     caches: Sequence[OwnedCache]
     may_skip: bool
     seen: float
@@ -94,42 +104,63 @@ class CachedApply:
 
     async def unchanged_child(self, has_former_manager: Callable[[list[Raw]], bool]) -> Raw | None:
         """Return the cached child if the apply would change nothing, and `None` if it must be sent."""
-        if (found := self._find(has_former_manager)) is None:
-            return None
-        cache, child, fields = found
-        if not self.may_skip or "resourceVersion" in metadata(self.manifest):  # the server checks preconditions
-            return None
-        if self._is_no_op(cache, child, fields):
-            return child
-        if not cache.model(self.resource).needs_schema:
-            return None
-        await cache.fetch_model(self.resource)
-        found = self._find(has_former_manager)  # the cache may have changed in the meantime
-        return found[1] if found is not None and self._is_no_op(*found) else None
+        child, incomplete = self._compare(has_former_manager)
+        if incomplete is not None:
+            await incomplete.fetch_model(self.resource)
+            child, _ = self._compare(has_former_manager)  # the cache may have changed in the meantime
+        return child
 
     def holds_for(self, response: Raw) -> bool:
         """Return whether the apply would also change nothing in the child as a later write has returned it."""
         fields = self._fields(relevant_entries(metadata(response).get("managedFields")))
-        return fields is not None and any(self._is_no_op(cache, response, fields) for cache in self.caches)
+        return fields is not None and any(
+            cache.model(self.resource).is_no_op(self.manifest, response, *fields) for cache in self.caches
+        )
 
-    def _find(self, has_former_manager: Callable[[list[Raw]], bool]) -> tuple[OwnedCache, Raw, _Fields] | None:
-        """Return the cache, the body and the managed fields of the child, if they can be trusted."""
-        meta = metadata(self.manifest)
+    def _compare(self, has_former_manager: Callable[[list[Raw]], bool]) -> tuple[Raw | None, OwnedCache | None]:
+        """Return the cached child if it is unchanged, or else its cache if the kind's schema could still show that."""
+        may_skip = self.may_skip and "resourceVersion" not in self.manifest["metadata"]  # the server checks that
         for cache in self.caches:
-            if not cache.progress.is_watching(meta.get("namespace")):
+            if (found := self._trusted_child(cache)) is None:
                 continue
-            if (found := cache.store.applied_child(meta["name"], meta.get("namespace"))) is None:
+            child, packed = found
+            model, compared, uid = cache.model(self.resource), _fields_named_in(self.manifest, child), identity(child)
+            digest = self._digest(model, compared, packed) if may_skip else None
+            if digest is not None and cache.store.no_ops.get(uid) == digest:
+                return child, None
+            entries = packed.unpack()
+            fields = self._fields(entries)
+            self.entries = entries if fields is not None else None
+            if fields is None or (fields.others and has_former_manager(entries)):
                 continue
-            child, entries = found
-            is_current = child.get("apiVersion") == self.resource.api_version and (
-                not self.seen or self.seen <= (version_number(child) or 0)
-            )
-            if is_current and not is_deleting(child) and self.owner in cache.owners(child):
-                fields = self._fields(entries)
-                self.entries = entries if fields is not None else None
-                if fields is not None and not (fields.others and has_former_manager(entries)):
-                    return cache, child, fields
-        return None
+            if not may_skip or not model.is_no_op(self.manifest, compared, *fields):
+                return None, cache if may_skip and model.needs_schema else None
+            if digest is not None:
+                cache.store.no_ops[uid] = digest
+            return child, None
+        return None, None
+
+    def _trusted_child(self, cache: OwnedCache) -> tuple[Raw, PackedEntries] | None:
+        """Return the cached child and its managed fields, if any later change of it will reconcile its owner."""
+        meta = self.manifest["metadata"]
+        if not cache.progress.is_watching(namespace := meta.get("namespace")):
+            return None
+        if (found := cache.store.applied_child(meta["name"], namespace)) is None:
+            return None
+        child = found[0]
+        is_current = child.get("apiVersion") == self.resource.api_version and (
+            not self.seen or self.seen <= (version_number(child) or 0)
+        )
+        return found if is_current and not is_deleting(child) and self.owner in cache.owners(child) else None
+
+    def _digest(self, model: KindModel, compared: Raw, packed: PackedEntries) -> bytes | None:
+        """Return a digest of all inputs of a comparison, or `None` if one has a value that can't be encoded."""
+        inputs = (model.number, self.manager, self.handled, self.manifest, compared, packed.compressed, packed.owner)
+        try:
+            # Unlike `==`, MessagePack tells 1 from True. Unlike JSON, it tells NaN from null.
+            return hashlib.sha256(msgspec.msgpack.encode(inputs)).digest()[:_DIGEST_SIZE]
+        except (TypeError, ValueError, OverflowError, RecursionError):
+            return None
 
     def _fields(self, entries: list[Raw]) -> _Fields | None:
         """Split `managedFields` into those of this apply's manager and the others. Return `None` if it has none."""
@@ -139,8 +170,13 @@ class CachedApply:
                 return _Fields(entry["fieldsV1"], [other["fieldsV1"] for other in entries if other is not entry])
         return None
 
-    def _is_no_op(self, cache: OwnedCache, child: Raw, fields: _Fields) -> bool:
-        return cache.model(self.resource).is_no_op(self.manifest, child, *fields)
+
+def _fields_named_in(manifest: Raw, child: Raw) -> Raw:
+    """Return the parts of a child that a comparison reads. That usually excludes its status and resource version."""
+    meta = child["metadata"]
+    found = {key: child[key] for key in manifest if key in child}
+    found["metadata"] = {key: meta[key] for key in manifest["metadata"] if key in meta}
+    return found
 
 
 def _model(resource: Resource, schema: Raw | None = None) -> KindModel:
