@@ -11,7 +11,7 @@ import typing
 from collections.abc import Mapping
 from typing import Any, ClassVar, Protocol, TypeVar
 
-from opkit._core.api.body import Body, Meta, Raw, clone, without_nulls
+from opkit._core.api.body import LEAVES, Body, Meta, Raw, clone, without_nulls
 from opkit._core.api.resource import ResourceSelector
 from opkit._crd.library_objects import LibraryObject, is_library_object, library_json, type_meta
 from opkit._crd.model_types import is_model as is_model
@@ -149,15 +149,16 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
     `nulls` keeps model fields that are `None`, which a merge patch needs in order to remove them. Models of
     the `kubernetes` client never keep them, because there `None` means unset.
     """
-    if value is None or isinstance(value, (str, int, float)):  # fast path for the most common values
-        return value
-    if isinstance(value, (dict, Mapping)):  # `dict` first, because the ABC check is slower
+    # The checks for `Mapping` and for subclasses are slower than those of the exact type.
+    if type(value) is dict or (type(value) is not list and isinstance(value, Mapping)):
         copied = {}
         for key, one in value.items():
-            copied[key if type(key) is str else _key(key)] = one if type(one) is str else as_json(one, nulls=nulls)
+            copied[key if type(key) is str else _key(key)] = one if type(one) in LEAVES else as_json(one, nulls=nulls)
         return copied
     if isinstance(value, (list, tuple)):
-        return [as_json(one, nulls=nulls) for one in value]
+        return [one if type(one) in LEAVES else as_json(one, nulls=nulls) for one in value]
+    if value is None or isinstance(value, (str, int, float)):
+        return value
     if is_library_object(value):  # first, because newer `kubernetes` models are pydantic models too
         return as_json(library_json(value), nulls=nulls)
     is_secret = "pydantic" in sys.modules and hasattr(type(value), "get_secret_value")

@@ -21,16 +21,16 @@ def clone(value: Any) -> Any:
     if isinstance(value, dict):
         copied = dict(value)
         for key, item in value.items():
-            if type(item) not in _LEAVES:
+            if type(item) not in LEAVES:
                 copied[key] = clone(item)
         return copied
     if isinstance(value, list):
-        return [item if type(item) in _LEAVES else clone(item) for item in value]
+        return [item if type(item) in LEAVES else clone(item) for item in value]
     return value
 
 
-# Most values are scalars, and a set lookup is faster than `isinstance`.
-_LEAVES = frozenset({str, int, float, bool, type(None)})
+LEAVES = frozenset({str, int, float, bool, type(None)})
+"""The scalar types of JSON. Most values have one, and a set lookup is faster than `isinstance`."""
 
 
 _to_ascii = json.JSONEncoder(separators=(",", ":")).encode
@@ -69,7 +69,7 @@ def identity(raw: Raw) -> str:
     meta = raw.get("metadata") or {}  # inlined: this runs for every event and write
     uid = meta.get("uid")
     if uid:
-        return str(uid)
+        return uid if type(uid) is str else str(uid)
     parts = (raw.get("kind"), meta.get("namespace"), meta.get("name"), meta.get("creationTimestamp"))
     return "/".join(str(part or "") for part in parts)
 

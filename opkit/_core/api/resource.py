@@ -21,7 +21,7 @@ _VERSION_LABEL = bounded(DNS_1035_LABEL, 63)
 _GROUP = bounded(DOMAIN, 253)
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
+@dataclasses.dataclass(frozen=True)
 class Resource:
     """
     Describe one version of an API resource. Resources are compared by group, version and plural.
@@ -45,12 +45,12 @@ class Resource:
     """Whether this is the preferred version, which is used when none is specified."""
     verbs: frozenset[str] = dataclasses.field(default=frozenset(), compare=False)
 
-    @property
+    @functools.cached_property
     def kind_key(self) -> tuple[str, str]:
         """Return the group and plural, which identify the resource across versions."""
         return (self.group, self.plural)
 
-    @property
+    @functools.cached_property
     def kind_name(self) -> str:
         """Return `plural.group`, which is the same for all versions."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
@@ -60,7 +60,7 @@ class Resource:
         """Return all fields, including the discovery details that equality ignores."""
         return tuple(getattr(self, field.name) for field in dataclasses.fields(self))
 
-    @property
+    @functools.cached_property
     def api_version(self) -> str:
         return f"{self.group}/{self.version}" if self.group else self.version
 

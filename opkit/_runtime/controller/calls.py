@@ -80,20 +80,26 @@ class HandlerCalls:
         call = self._call_typed if handler.typed else self._call
         if not (self._secondaries.is_used or self._protections.hops):
             return await call(handler, self._make_run(raw, request), request.key)
-        async with self._secondaries.prepared(raw, handler, self._plan.on_invalid):
+        try:
+            await self._secondaries.prepare(raw, handler, self._plan.on_invalid)
             try:
                 await self._protections.protect(raw)
             except ApiError as error:
                 return failed_request("protecting the referenced objects", error)
             return await call(handler, self._make_run(raw, request), request.key)
+        finally:
+            self._secondaries.release(raw, handler)
 
     async def finalize(self, handler: Handler, raw: Raw, request: Request) -> Report:
         """Call the handler of a finalizer. If it calls `requeue()`, the report asks for another call."""
         if wait := self._throttle.wait(raw):
             return _waiting(wait)
-        async with self._secondaries.prepared(raw, handler):
+        try:
+            await self._secondaries.prepare(raw, handler)
             run = self._make_run(raw, request)
             report = await self._call(handler, run, request.key)
+        finally:
+            self._secondaries.release(raw, handler)
         if report.outcome is Outcome.SUCCESS and report.requeue_after is None and run.requeue_after is not None:
             report.result = success(run.requeue_after)
         return report
@@ -103,8 +109,12 @@ class HandlerCalls:
         assert self._plan.delete is not None and request.body is not None
         if wait := self._throttle.wait(request.body):
             return _waiting(wait)
-        async with self._secondaries.prepared(request.body, self._plan.delete):
-            return await self._call(self._plan.delete, self._make_run(request.body, request, reason), request.key)
+        raw, handler = request.body, self._plan.delete
+        try:
+            await self._secondaries.prepare(raw, handler)
+            return await self._call(handler, self._make_run(raw, request, reason), request.key)
+        finally:
+            self._secondaries.release(raw, handler)
 
     def _make_run(self, raw: Raw, request: Request, reason: DeleteReason | None = None) -> Run:
         """Create the `Run`, which holds one call's arguments. Raises `CancelledError` if leadership was lost."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
-from types import TracebackType
 
 from opkit._core.api.body import Raw, metadata, reference
 from opkit.errors import ApiError, is_not_leading
@@ -19,28 +18,19 @@ class Failures:
         """Create the collection. Without `is_enabled`, every error is raised at once."""
         self.errors: dict[Hashable, ApiError] = {}
         self._is_enabled = is_enabled
-        self._child: Raw = {}
 
     def blocks(self, child: Raw) -> bool:
         """Return whether an earlier child in the same namespace has failed."""
         return bool(self.errors) and _place_of(child) in self.errors
 
-    def catching(self, child: Raw) -> Failures:
-        """Return a context manager that records the error of a request for this child."""
-        self._child = child
-        return self
-
-    def __enter__(self) -> None:
-        pass
-
-    def __exit__(self, type_: object, error: BaseException | None, traceback: TracebackType | None) -> bool:
+    def add(self, child: Raw, error: ApiError) -> None:
+        """Record the error of a request for a child, or raise it if no other request should follow."""
         # Without a response or without leadership, the other requests would fail too.
-        if not (self._is_enabled and isinstance(error, ApiError)) or not error.status or is_not_leading(error):
-            return False
-        if (name := reference(self._child)) not in error.message:  # a quota or a policy may not name the namespace
-            error.message = f"{self._child.get('kind')} {name}: {error.message}"
-        self.errors.setdefault(_place_of(self._child), error)
-        return True
+        if not self._is_enabled or not error.status or is_not_leading(error):
+            raise error
+        if (name := reference(child)) not in error.message:  # a quota or a policy may not name the namespace
+            error.message = f"{child.get('kind')} {name}: {error.message}"
+        self.errors.setdefault(_place_of(child), error)
 
     def check(self) -> None:
         """Raise the first error, with the others in its message."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Protocol
 
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
@@ -43,11 +43,9 @@ Synced = dict[str, set[_Key]]
 class ManifestWriter(Protocol):
     """Define the steps of `cluster.apply` and `cluster.create` that `cluster.sync` reuses."""
 
-    async def _complete(self, prepared: Raw, owner: None, target: Resource | None = None) -> Resource: ...
+    def _place(self, target: Resource, meta: Raw) -> str | None: ...
 
-    async def _resolve_kind(self, manifest: Raw) -> Resource: ...
-
-    def _owner(self, prepared: Raw, body: Raw, adopt: bool | None) -> Owner | None: ...
+    def _resolve_kind(self, manifest: Raw) -> Awaitable[Resource]: ...
 
     async def _send_apply(
         self, target: Resource, prepared: Raw, owner: Owner | None, *, force: bool, is_complete: bool
@@ -72,7 +70,13 @@ class _Child:
 
     def has_other_group(self, stored: Raw) -> bool:
         """Return whether the stored child is labeled with another group."""
-        return group_of(stored) not in (None, group_of(self.manifest))
+        return group_of(stored) not in (None, self.manifest["metadata"]["labels"][GROUP_LABEL])
+
+    def may_be_foreign(self, stored: Raw) -> bool:
+        """Return whether the stored child seems to belong to another group or owner."""
+        if self.has_other_group(stored):
+            return True
+        return not self.owner.owns(stored) and (self.owner.adopt is False or controller_of(stored) is not None)
 
     def __str__(self) -> str:
         return f"{self.resource.kind} {reference(self.manifest)}"
@@ -117,7 +121,10 @@ class ChildSync:
         self._cluster = cluster
         self._writer = writer
         self._synced = synced
-        self._listed_crds, self._earlier_crds = Definitions(), Definitions()
+        self._manifests: list[tuple[Raw, bool]] = []
+        self._reserved: set[_Key] = set()
+        self._earlier_crds = Definitions()
+        self._parent_key = _key_of(parent.resource, parent.raw)
 
     async def sync(self, bodies: Sequence[Any], group: str | None, adopt: bool | None) -> list[Body | None]:
         """Validate all bodies, write them in order, and then prune the group's other children."""
@@ -132,27 +139,28 @@ class ChildSync:
                 "would delete each other's children; rename one with controller="
             )
         label = group_label_value(name)
-        manifests: list[tuple[Raw, bool]] = []
-        layout = [_unpack(body, manifests) for body in bodies]
-        for manifest, _ in manifests:
-            self._listed_crds.add(manifest)
-        children = [await self._prepare(*one, label, adopt) for one in manifests]
-        pruner = Pruner(self._parent, self._writer, label, lambda kind, raw: self._is_listed(_key_of(kind, raw)))
+        layout = [_unpack(body, self._manifests) for body in bodies]
+        children = [await self._prepare(*one, label, adopt) for one in self._manifests]
+        pruner = Pruner(self._parent, self._writer, label, self._has_listed)
         # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
         may_prune = self._parent.is_reconciling or group is not None or not bodies
         if not may_prune:
             await self._reject_pruning(pruner, children)
         failures, stored = Failures(is_enabled=self._parent.crosses_namespaces), list[Body]()
         for child in children:
-            with failures.catching(child.manifest):
+            try:
                 await self._reject_foreign(child)
+            except ApiError as error:
+                failures.add(child.manifest, error)
         self._reserve(name, children)
         if self._parent.remote is not None and any(child.owner.is_remote for child in children):
             await self._parent.remote.prepare()
         for child in children:
-            if not failures.blocks(child.manifest):
-                with failures.catching(child.manifest):
+            try:
+                if not failures.blocks(child.manifest):
                     stored.append(await self._write(child))
+            except ApiError as error:
+                failures.add(child.manifest, error)
         if may_prune:
             await pruner.prune(failures)
         failures.check()
@@ -163,11 +171,12 @@ class ChildSync:
         if not isinstance(labels := meta.get("labels") or {}, dict):
             raise TypeError(f"cluster.sync(): metadata.labels must be a dict, not a {type(labels).__name__}")
         meta["labels"] = {**labels, GROUP_LABEL: label}
-        resource = await self._cluster._complete(manifest, None, await self._resource_of(manifest))
+        resource = await self._resource_of(manifest)
+        self._cluster._place(resource, meta)
         child = _Child(
             resource, manifest, is_create_only, _key_of(resource, manifest), self._add_owner(manifest, adopt)
         )
-        if child.key == _key_of(self._parent.resource, self._parent.raw):
+        if child.key == self._parent_key:
             raise ValueError(f"cluster.sync(): {child} is the handled object, which can't own itself")
         self._check_watched(child)
         return child
@@ -176,17 +185,14 @@ class ChildSync:
         """Name the handled object in a manifest: in an owner reference, or in a label if that is impossible."""
         parent, meta = self._parent, manifest["metadata"]
         namespace = metadata(parent.raw).get("namespace")
+        is_terminating = functools.partial(self._cluster._is_terminating, parent.raw)
         if parent.remote is not None and meta.get("namespace") != namespace:
             meta["labels"][OWNER_LABEL] = identity(parent.raw)
             named = {"kind": parent.resource.kind, "name": reference(parent.raw), "uid": identity(parent.raw)}
-            is_terminating = functools.partial(self._cluster._is_terminating, parent.raw)
             return Owner(parent.raw, named, is_terminating, adopt=False, is_remote=True)
-        add_owner(manifest, parent.raw)
         # All children of a cluster-scoped object are outside its namespace.
         is_strict = adopt is None and parent.crosses_namespaces and namespace is None
-        owner = self._cluster._owner(manifest, parent.raw, False if is_strict else adopt)
-        assert owner is not None
-        return owner
+        return Owner(parent.raw, add_owner(manifest, parent.raw), is_terminating, False if is_strict else adopt)
 
     async def _resource_of(self, manifest: Raw) -> Resource:
         """Return the resource of a child. One that an earlier child defines need not be served yet."""
@@ -196,25 +202,31 @@ class ChildSync:
         try:
             return await self._cluster._resolve_kind(manifest)
         except ApiError as error:
-            if error.status not in (400, 404) or self._listed_crds.of(manifest) is None:
+            listed = Definitions()
+            for one, _ in self._manifests:
+                listed.add(one)
+            if error.status not in (400, 404) or listed.of(manifest) is None:
                 raise
         raise ValueError(f"cluster.sync(): {manifest['kind']} {reference(manifest)} precedes its CRD; list that first")
 
     def _check_watched(self, child: _Child) -> None:
         """Raise `ValueError` unless a watch in `owns=` covers a child. Without one, it could never be pruned."""
-        resource = child.resource
-        watches = [one.watch for one in self._parent.owned if one.resource.matches_kind(resource)]
-        if not watches:
+        resource, unmatched = child.resource, None
+        for one in self._parent.owned:
+            if one.resource.matches_kind(resource):
+                # An existing create-only child keeps its own labels, so those of the manifest prove nothing.
+                if child.is_create_only or one.watch.selects_labels(child.manifest):
+                    return
+                unmatched = unmatched or one.watch
+        if unmatched is None:
             raise ValueError(
                 f"cluster.sync(): can't write {child}, because its kind is not in owns=; add {resource.kind_name!r} to "
                 "owns= in @opkit.reconcile"
             )
-        # An existing create-only child keeps its own labels, so those of the manifest prove nothing.
-        if not child.is_create_only and not any(watch.selects_labels(child.manifest) for watch in watches):
-            raise ValueError(
-                f"cluster.sync(): the labels of {child} don't match the selector in owns= "
-                f"({watches[0].label_selector}), so it would not be watched; change its labels or the selector"
-            )
+        raise ValueError(
+            f"cluster.sync(): the labels of {child} don't match the selector in owns= "
+            f"({unmatched.label_selector}), so it would not be watched; change its labels or the selector"
+        )
 
     async def _reject_pruning(self, pruner: Pruner, children: Collection[_Child]) -> None:
         keys = {child.key for child in children}
@@ -230,12 +242,7 @@ class ChildSync:
         """Raise before any write if the cache suggests, and the server confirms, that a child is not ours to write."""
         if self._parent.remote is not None and child.owner.is_remote:
             self._parent.remote.check_watched(child.manifest)
-        is_suspect = any(
-            child.has_other_group(raw)
-            or (not child.owner.owns(raw) and (child.owner.adopt is False or controller_of(raw) is not None))
-            for raw in self._cached(child)
-        )
-        if is_suspect and (live := await self._read(child)) is not None:
+        if any(map(child.may_be_foreign, self._cached(child))) and (live := await self._read(child)) is not None:
             self._check_not_taken(child, live)
 
     def _cached(self, child: _Child) -> Sequence[Raw]:
@@ -260,13 +267,17 @@ class ChildSync:
             )
         keys: set[_Key] = set()
         for child in children:
-            if child.key in keys or self._is_listed(child.key):
+            if child.key in keys or (self._synced and self._is_listed(child.key)):
                 raise ValueError(f"cluster.sync(): {child} is listed twice in this run; remove or rename one")
             keys.add(child.key)
-        self._synced[group] = keys
+        self._synced[group] = self._reserved = keys
 
     def _is_listed(self, key: _Key) -> bool:
         return any(key in keys for keys in self._synced.values())
+
+    def _has_listed(self, resource: Resource, raw: Raw) -> bool:
+        key = _key_of(resource, raw)
+        return key in self._reserved or self._is_listed(key)
 
     async def _write(self, child: _Child) -> Body:
         if self._earlier_crds.of(child.manifest) is not None:

@@ -29,7 +29,7 @@ from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.handlers import subresources
 from opkit._runtime.handlers.children import ChildSync, Synced, as_list
-from opkit._runtime.handlers.definitions import Definitions
+from opkit._runtime.handlers.definitions import Definitions, once_served
 from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_eviction, manifest_of
 from opkit._runtime.handlers.pruning import Parent
 from opkit._runtime.handlers.run import Calls
@@ -61,12 +61,13 @@ LOG_LIMIT = 10 * 2**20
 Typed = TypeVar("Typed", bound=Object)
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+@dataclasses.dataclass(eq=False, slots=True)
 class HandledObject:
     """Describe the object that a handler is called for."""
 
     resource: Resource
     raw: Raw
+    uid: str
     is_wanted: Callable[[Raw], bool]
     """A function that returns whether any controller of the resource handles an object."""
     finalizer_manager: str
@@ -76,12 +77,10 @@ class HandledObject:
         """
         Return the body of the object being reconciled if the arguments name it, so that a write can require its UID.
         """
+        if resource.kind_key != self.resource.kind_key:
+            return None
         meta = metadata(self.raw)
-        is_meant = resource.kind_key == self.resource.kind_key and (name, namespace) == (
-            meta.get("name"),
-            meta.get("namespace"),
-        )
-        return self.raw if is_meant else None
+        return self.raw if (name, namespace) == (meta.get("name"), meta.get("namespace")) else None
 
 
 class Cluster:
@@ -493,28 +492,27 @@ class Cluster:
         manager: str | None = None,
         is_complete: bool = False,
     ) -> Body:
-        meta = metadata(prepared)
+        meta, handled = prepared["metadata"], self._handled
+        name, namespace = meta["name"], meta.get("namespace")
         self._definitions.add(prepared)
         # A create by the same code for the same spec is not obsolete: it sets initial values, such as replicas.
-        if is_complete and self._handled is not None and self._writer.takeover.was_created(prepared, self._handled.raw):
+        if is_complete and handled is not None and self._writer.takeover.was_created(prepared, handled.raw):
             is_complete = False
-        if (handled := self._handled_body_if_named(target, meta["name"], meta.get("namespace"))) is not None:
+        if handled is not None and handled.named(target, name, namespace) is not None:
             # With the UID, the server rejects the apply if the object was recreated.
-            meta.setdefault("uid", identity(handled))
+            meta.setdefault("uid", handled.uid)
         # Copy the response only if the cache keeps it too. This is the most common call, so the saving matters.
         own = Body.of if self._writer.watches(target) else Body.taking
         if target.kind_key == ("", "secrets"):
             encode_string_data(prepared)
-        claim = ApplyOwnership(
-            owner, identity(self._handled.raw) if self._handled and not manager else None, is_complete
-        )
+        claim = ApplyOwnership(owner, handled.uid if handled and not manager else None, is_complete)
         manager = manager or self._manager
-        with _convert_unknown_path_error(), _unmask_own_conflict(prepared):
+        try:
             return own(
                 await self._writer.apply(
                     target,
-                    meta["name"],
-                    meta.get("namespace"),
+                    name,
+                    namespace,
                     prepared,
                     manager=manager,
                     force=force,
@@ -523,27 +521,31 @@ class Cluster:
                     comparison=self._comparison(target, prepared, manager, claim),
                 )
             )
+        except ApiError:
+            # Entered only after an error, because most applies are skipped, and take little time.
+            with _convert_unknown_path_error(), _unmask_own_conflict(prepared):
+                raise
 
     def _comparison(self, target: Resource, prepared: Raw, manager: str, claim: ApplyOwnership) -> CachedApply | None:
         if self._handled is None or self._owned_caches is None or not (caches := self._owned_caches(target)):
             return None
-        meta = metadata(prepared)
+        meta = prepared["metadata"]
         return CachedApply(
             resource=target,
             manifest=prepared,
             manager=manager,
-            owner=identity(self._handled.raw),
+            owner=self._handled.uid,
             handled=claim.handled,
             caches=caches,
             may_skip=self._may_skip and not self._server.has_injected_fault("apply", target),
             seen=self._seen.get((target.kind_name, meta.get("namespace"), meta["name"]), 0),
         )
 
-    def _owner(self, prepared: Raw, body: Raw, adopt: bool | None = None) -> Owner | None:
+    def _owner(self, prepared: Raw, body: Raw) -> Owner | None:
         """Describe an object as the owner of a manifest, or return `None` if the manifest has no reference to it."""
         if (found := reference_to(prepared, identity(body))) is None:
             return None
-        return Owner(body, found, functools.partial(self._is_terminating, body), adopt)
+        return Owner(body, found, functools.partial(self._is_terminating, body))
 
     async def _is_terminating(self, owner: Raw) -> bool:
         """Read an owner. Raises `ApiError` if it is gone, or its deletion began after the handler received it."""
@@ -786,16 +788,18 @@ class Cluster:
             meta["namespace"] = namespace
         return namespace
 
-    async def _resolve_kind(self, manifest: Raw) -> Resource:
+    def _resolve_kind(self, manifest: Raw) -> Awaitable[Resource]:
         selector = _selector_of_kind(manifest["apiVersion"], manifest["kind"])
-        return await self._definitions.resolve(manifest, functools.partial(self._server.resolve, selector))
+        if self._definitions.of(manifest) is None:
+            return self._server.resolve(selector)
+        return once_served(functools.partial(self._server.resolve, selector))
 
-    async def _complete(self, prepared: Raw, owner: AnyBody | None, target: Resource | None = None) -> Resource:
+    async def _complete(self, prepared: Raw, owner: AnyBody | None) -> Resource:
         """Add the namespace and the owner to a manifest, and return its resource."""
-        target = target or await self._resolve_kind(prepared)
+        target = await self._resolve_kind(prepared)
         self._place(target, prepared["metadata"])
         if owner is not None:
-            add_owner(prepared, body_of(owner))
+            add_owner(prepared, dict(body_of(owner)))
         return target
 
 

@@ -22,7 +22,7 @@ class Definitions:
 
     def add(self, manifest: Raw) -> None:
         """Record the kind that a manifest defines, if it is a CRD. The API server reports a malformed one."""
-        if (manifest["apiVersion"], manifest["kind"]) != ("apiextensions.k8s.io/v1", "CustomResourceDefinition"):
+        if manifest["kind"] != "CustomResourceDefinition" or manifest["apiVersion"] != "apiextensions.k8s.io/v1":
             return
         with contextlib.suppress(AttributeError, KeyError, TypeError):
             spec, names = manifest["spec"], manifest["spec"]["names"]
@@ -40,15 +40,16 @@ class Definitions:
 
     def of(self, manifest: Raw) -> Resource | None:
         """Return the resource of a manifest, if one of the CRDs defines it."""
-        return self._kinds.get((manifest["apiVersion"], manifest["kind"]))
+        return self._kinds.get((manifest["apiVersion"], manifest["kind"])) if self._kinds else None
 
-    async def resolve(self, manifest: Raw, resolve: Callable[[], Awaitable[Resource]]) -> Resource:
-        """Resolve the kind of a manifest. If one of the CRDs defines it, wait for a while until it is served."""
-        for pause in _PAUSES if self.of(manifest) is not None else ():
-            try:
-                return await resolve()
-            except ApiError as error:
-                if error.status not in (400, 404):
-                    raise
-            await asyncio.sleep(pause)
-        return await resolve()
+
+async def once_served(resolve: Callable[[], Awaitable[Resource]]) -> Resource:
+    """Resolve the kind of a new CRD, and wait for a while until it is served."""
+    for pause in _PAUSES:
+        try:
+            return await resolve()
+        except ApiError as error:
+            if error.status not in (400, 404):
+                raise
+        await asyncio.sleep(pause)
+    return await resolve()

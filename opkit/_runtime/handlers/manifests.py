@@ -31,10 +31,11 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
             f"cluster.{verb}(): {body.get('kind')} {reference(body)} comes from a metadata-only watch, so writing it "
             "would erase its content; build a whole body, or use cluster.patch()"
         )
-    manifest = body_of(body) if is_library_object(body) else as_json(body)
+    manifest = as_json(body) if type(body) is dict or not is_library_object(body) else body_of(body)
     if not isinstance(manifest, dict):
         raise TypeError(f"cluster.{verb}() takes one manifest as a dict, not a {type(body).__name__}")
-    if missing := [key for key in ("apiVersion", "kind") if not (isinstance(manifest.get(key), str) and manifest[key])]:
+    if not (_is_text(manifest.get("apiVersion")) and _is_text(manifest.get("kind"))):
+        missing = [key for key in ("apiVersion", "kind") if not _is_text(manifest.get(key))]
         if "api_version" in manifest:
             raise TypeError(f"cluster.{verb}(): the body has api_version; pass the model itself, not its to_dict()")
         if is_library_object(body):
@@ -50,7 +51,7 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
         raise TypeError(f"cluster.{verb}(): metadata must be a dict, not a {type(meta).__name__}")
     if _is_list(manifest):
         raise ValueError(f"cluster.{verb}() takes one object, not a {manifest['kind']}; pass each of its items")
-    if is_eviction(manifest) and verb != "create":
+    if verb != "create" and is_eviction(manifest):
         raise ValueError(f"cluster.{verb}(): an Eviction can only be created; use cluster.create()")
     if verb != "create" or is_eviction(manifest):
         if not meta.get("name"):
@@ -64,11 +65,15 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
     return manifest
 
 
+def _is_text(value: Any) -> bool:
+    return isinstance(value, str) and value != ""
+
+
 def list_of(body: Any) -> Raw | None:
     """Return a `List` or a typed list as a dict whose items have an API version and a kind; otherwise `None`."""
-    if is_library_object(body) and hasattr(body, "items"):
+    if type(body) is not dict and is_library_object(body) and hasattr(body, "items"):
         body = {"kind": "List", **as_json(body), "items": body.items}
-    if not (isinstance(body, Mapping) and _is_list(body)):
+    if not (isinstance(body, (dict, Mapping)) and _is_list(body)):
         return None
     if not isinstance(items := body.get("items") or [], list | tuple):
         raise TypeError(f"cluster.sync(): the items of a {body['kind']} must be a list, not a {type(items).__name__}")
@@ -80,9 +85,12 @@ def list_of(body: Any) -> Raw | None:
 
 def _is_list(manifest: Mapping[str, Any]) -> bool:
     """Return whether a manifest is a list. A custom kind may end in `List` too, but its objects have names."""
-    kind, meta = manifest.get("kind"), manifest.get("metadata")
+    kind = manifest.get("kind")
+    if "items" not in manifest or kind == "List":
+        return bool(kind == "List")
+    meta = manifest.get("metadata")
     is_named = isinstance(meta, Mapping) and (meta.get("name") or meta.get("generateName"))
-    return kind == "List" or (isinstance(kind, str) and kind.endswith("List") and "items" in manifest and not is_named)
+    return isinstance(kind, str) and kind.endswith("List") and not is_named
 
 
 def is_eviction(manifest: Raw) -> bool:
@@ -106,12 +114,20 @@ def encode_string_data(secret: Raw) -> None:
         del secret["stringData"]
 
 
-def add_owner(child: Raw, owner: Mapping[str, Any]) -> None:
-    """Add a controller owner reference, so that the child is deleted with the owner."""
-    meta, owning = child["metadata"], metadata(dict(owner))
-    needed = {key: owner.get(key) for key in ("apiVersion", "kind")}
-    needed |= {f"metadata.{key}": owning.get(key) for key in ("name", "uid")}
-    if missing := [key for key, value in needed.items() if not value]:
+def add_owner(child: Raw, owner: Raw) -> Raw:
+    """Add a controller owner reference, so that the child is deleted with the owner. Return the reference."""
+    meta, owning = child["metadata"], metadata(owner)
+    added = {
+        "apiVersion": owner.get("apiVersion"),
+        "kind": owner.get("kind"),
+        "name": owning.get("name"),
+        "uid": owning.get("uid"),
+        "controller": True,
+        # Make a foreground deletion of the owner wait for this object.
+        "blockOwnerDeletion": True,
+    }
+    if not all(added.values()):
+        missing = [f"metadata.{key}" if key in ("name", "uid") else key for key, value in added.items() if not value]
         raise ValueError(f"the owner has no {', '.join(missing)}; pass the handler's body, or a result of `cluster`")
     if owning.get("namespace") is not None and owning["namespace"] != meta.get("namespace"):
         what = f"an object in {meta['namespace']!r}" if meta.get("namespace") else "a cluster-scoped object"
@@ -120,22 +136,14 @@ def add_owner(child: Raw, owner: Mapping[str, Any]) -> None:
             f"Write {child['kind']} {reference(child)} with cluster.sync(), and set cross_namespace=True in "
             "@opkit.reconcile"
         )
-    added = {
-        "apiVersion": owner["apiVersion"],
-        "kind": owner["kind"],
-        "name": owning["name"],
-        "uid": owning["uid"],
-        "controller": True,
-        # Make a foreground deletion of the owner wait for this object.
-        "blockOwnerDeletion": True,
-    }
+    meta["ownerReferences"] = [*_other_owners(child, added), added] if meta.get("ownerReferences") else [added]
+    return added
+
+
+def _other_owners(child: Raw, added: Raw) -> list[Raw]:
+    """Return the references that stay beside a new controller's. Raises `AlreadyOwned` for another controller."""
     controller = controller_of(child)
-    if controller is not None and controller.get("uid") != owning["uid"] and not has_same_name(controller, added):
+    if controller is not None and controller.get("uid") != added["uid"] and not has_same_name(controller, added):
         raise already_owned(child, controller)
-    # Keep the other references: an object may have several owners, but only one controller.
-    others = [
-        item
-        for item in meta.get("ownerReferences") or []
-        if item is not controller and item.get("uid") != owning["uid"]
-    ]
-    meta["ownerReferences"] = [*others, added]
+    listed = child["metadata"]["ownerReferences"]
+    return [item for item in listed if item is not controller and item.get("uid") != added["uid"]]

@@ -26,7 +26,7 @@ from opkit._runtime.writer.adoption import DATA_KINDS, controlling_uid
 from opkit._runtime.writer.field_managers import managers_of_label, managers_of_owner
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 from opkit._runtime.writer.writer import ObjectGone, Writer, version_of
-from opkit.errors import Conflict, NotFound
+from opkit.errors import ApiError, Conflict, NotFound
 
 logger = logging.getLogger("opkit.objects")
 
@@ -79,8 +79,9 @@ class PruningState:
 
     def note_synced(self, owner: Raw, child: Raw) -> None:
         """Record that a handler in this process has listed a child."""
-        if self.has_shared_name:
-            _remember(self.synced, hash(identity(child)), None)
+        if self.has_shared_name and (key := hash(identity(child))) not in self.synced:
+            _remember(self.synced, key, None)
+        if self.has_shared_name and self.marked:
             self.unmark(owner, child)
 
     def unmark(self, owner: Raw, child: Raw) -> _Mark | None:
@@ -108,7 +109,7 @@ def _remember(entries: dict[K, V], key: K, value: V) -> None:
     entries[key] = value
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+@dataclasses.dataclass(eq=False, slots=True)
 class Parent:
     """Describe the handled object and its controller, as far as `cluster.sync` needs them."""
 
@@ -153,8 +154,9 @@ class Pruner:
     async def candidates(self) -> list[tuple[Resource, Raw]]:
         """Return the known children of the group that the run has not listed."""
         found = await self._parent.find(f"{GROUP_LABEL} in ({self._label},{obsolete_label_value(self._label)})")
-        marked = [mark[:2] for mark in self._state.marked.get(identity(self._parent.raw), {}).values()]
-        obsolete = {identity(raw): (kind, raw) for kind, raw in (*marked, *found) if self._is_obsolete(kind, raw)}
+        if marks := self._state.marked.get(identity(self._parent.raw)):
+            found = [*(mark[:2] for mark in marks.values()), *found]
+        obsolete = {identity(raw): (kind, raw) for kind, raw in found if self._is_obsolete(kind, raw)}
         return sorted(obsolete.values(), key=lambda one: (one[0].kind_name, reference(one[1])))
 
     def _is_obsolete(self, resource: Resource, raw: Raw) -> bool:
@@ -177,9 +179,11 @@ class Pruner:
                 not is_complete and (resource.kind_key in DATA_KINDS or not resource.namespaced)
             ):
                 continue
-            with failures.catching(raw):
+            try:
                 if not await self._prune_changing(resource, raw):
                     return
+            except ApiError as error:
+                failures.add(raw, error)
         state.postponed.pop((identity(self._parent.raw), self._label), None)
 
     async def _prune_changing(self, resource: Resource, cached: Raw) -> bool:

@@ -108,12 +108,11 @@ class RemoteChildren:
         children = await self._list(owned, known, failures)
         is_orphaned = await self.is_orphaned(await self.writer.fresh(self.resource, self.owner))
         for resource, child in children:
-            with failures.catching(child):
-                try:
-                    await self.remove(resource, child, is_kept=is_orphaned)
-                except NotFound as error:
-                    if not error.is_about_an_object:
-                        raise
+            try:
+                await self.remove(resource, child, is_kept=is_orphaned)
+            except ApiError as error:
+                if not (isinstance(error, NotFound) and error.is_about_an_object):
+                    failures.add(child, error)
         failures.check()
         if is_orphaned:  # last, because a repeated call would delete any child that still has its label
             anchors, namespace = await self.server.resolve(ANCHORS.resource), metadata(self.owner)["namespace"]
@@ -144,14 +143,14 @@ class RemoteChildren:
             except NotFound:
                 continue  # its CRD is not installed
             for namespace in sorted(self.namespaces, key=str) if resource.namespaced else [None]:
-                with failures.catching({"kind": resource.kind, "metadata": {"namespace": namespace, "name": "*"}}):
-                    for raw in await self._list_in(resource, namespace, known):
-                        if (
-                            remote_owner_of(raw) == uid
-                            and self.writer.adoption.has_created(raw)
-                            and not is_deleting(raw)
-                        ):
-                            found[identity(raw)] = (resource, raw)
+                try:
+                    listed = await self._list_in(resource, namespace, known)
+                except ApiError as error:
+                    failures.add({"kind": resource.kind, "metadata": {"namespace": namespace, "name": "*"}}, error)
+                    continue
+                for raw in listed:
+                    if remote_owner_of(raw) == uid and self.writer.adoption.has_created(raw) and not is_deleting(raw):
+                        found[identity(raw)] = (resource, raw)
         return list(found.values())
 
     async def _list_in(self, resource: Resource, namespace: str | None, known: FindChildren) -> Sequence[Raw]:

@@ -6,9 +6,8 @@ It never returns an incomplete list, and raises `NotSynced` instead.
 
 from __future__ import annotations
 
-import contextlib
 import logging
-from collections.abc import AsyncIterator, Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Protocol, cast
 
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
@@ -99,8 +98,8 @@ class Secondaries:
         """The resources for which a write outside the watch's selectors has been logged."""
         self._callers: set[Handler] = set()
         self._readers: list[ObjectReader] = []
-        self.owned_caches: list[tuple[ObjectReader, OwnedCache]] = []
-        """The caches that can show that an apply would change nothing, each with the reader of its resource."""
+        self.owned_caches: dict[tuple[str, str], list[OwnedCache]] = {}
+        """By group and plural: the caches that can show that an apply would change nothing."""
         self._unserved: dict[ResourceSelector, str | None] = {}
         """
         The declared secondary resources that have no watch, each with the reason; `None` if the server has no such
@@ -139,35 +138,35 @@ class Secondaries:
         for reader in self._readers:
             reader.forget(uid)
 
-    @contextlib.asynccontextmanager
-    async def prepared(self, primary: Raw, *handlers: Handler | None) -> AsyncIterator[None]:
+    async def prepare(self, primary: Raw, *handlers: Handler | None) -> None:
         """
         List possibly stale secondary objects from the API server before a handler is called, because `secondary()` does
-        no I/O.
+        no I/O. Call `release` afterwards, even if this raises.
         """
-        uid = identity(primary)
-        readers = [reader for member in self._visible_to(handlers[0]) for reader in member._readers]
-        problems = self._unrefreshed[uid] = {
+        problems = self._unrefreshed[identity(primary)] = {
             reader: "may be stale in the cache; they are listed from the API server before the next reconcile"
-            for reader in readers
+            for member in self._visible_to(handlers[0])
+            for reader in member._readers
             if reader.needs_refresh(primary)
         }
-        try:
-            # Most handlers with **kwargs never call it, and should not pay for the lists.
-            is_needed = any(one and ("secondary" in one.arguments or one in self._callers) for one in handlers)
-            for reader in list(problems) if is_needed else ():
+        # Most handlers with **kwargs never call it, and should not pay for the lists.
+        if problems and any(one and ("secondary" in one.arguments or one in self._callers) for one in handlers):
+            for reader in list(problems):
                 try:
                     await reader.refresh(primary)
                     del problems[reader]
                 except ApiError as error:
                     problems[reader] = f"can't be listed: {error}"
-            yield
-        finally:
-            self._unrefreshed.pop(uid, None)
-            for reader in readers:
+
+    def release(self, primary: Raw, handler: Handler) -> None:
+        """Drop what `prepare` has listed for a handler call."""
+        uid = identity(primary)
+        self._unrefreshed.pop(uid, None)
+        for member in self._visible_to(handler):
+            for reader in member._readers:
                 reader.release(uid)
-            if uid not in self._store:
-                self.forget(uid)
+        if uid not in self._store:
+            self.forget(uid)
 
     def bind(self, handler: Handler, primary: Raw) -> Secondary:
         """Return the `secondary` argument of one handler call: a function that reads the object's related objects."""
@@ -192,10 +191,10 @@ class Secondaries:
         """Return whether a handler may write children in other namespaces with `cluster.sync`."""
         return any(member._plan.cross_namespace for member in self._visible_to(handler))
 
-    def caches_of(self, resource: Resource) -> list[OwnedCache]:
+    def caches_of(self, resource: Resource) -> Sequence[OwnedCache]:
         """Return the caches with which an apply to this resource may be compared."""
         self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
-        return [cache for reader, cache in self.owned_caches if reader.resource.kind_key == resource.kind_key]
+        return self.owned_caches.get(resource.kind_key, ())
 
     async def children(self, handler: Handler, primary: Raw, labels: str) -> list[tuple[Resource, Raw]]:
         """
@@ -214,8 +213,9 @@ class Secondaries:
             except (NotSynced, ApiError) as error:
                 logger.info("Not pruning the %s of %s yet: %s", reader.resource.kind_name, reference(primary), error)
                 self._retry(uid, is_timed=not reader.is_cached)
-        if any(member._unserved.get(one) for member in members for one in member._plan.owns):
-            self._retry(uid, is_timed=False)
+        for member in members:
+            if member._unserved and any(map(member._unserved.get, member._plan.owns)):
+                self._retry(uid, is_timed=False)
         return list(found.values())
 
     def _retry(self, uid: str, *, is_timed: bool) -> None:

@@ -8,7 +8,7 @@ import functools
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from opkit._core.api.body import Raw, identity
+from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Subject
@@ -85,16 +85,17 @@ class HandlerTools:
 
     def cluster(self, run: Run) -> Cluster | BlockingCluster:
         """Return a handler's `cluster` argument: its Kubernetes API client, async or blocking like the handler."""
-        writer = self._runtime.writer.for_run()
+        writer, uid = self._runtime.writer.for_run(), identity(run.raw)
         cluster = Cluster(
             self._runtime.cluster,
             writer,
             manager=self._selector.field_manager,
-            namespace=run.namespace,
-            origin=(self._full_name, identity(run.raw)),
+            namespace=metadata(run.raw).get("namespace"),
+            origin=(self._full_name, uid),
             handled=HandledObject(
                 self._resource.current,
                 run.raw,
+                uid,
                 self._selection.is_wanted,
                 self._selector.finalizer_manager,
                 self._finalizers.record,

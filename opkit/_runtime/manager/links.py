@@ -69,7 +69,7 @@ class Linker:
         primary, crosses = link.primary.served_as, link.controller.plan.cross_namespace
         if relation is None:
             dependents = Dependents(
-                relate=lambda raw: owners(primary.current, cross_namespace=crosses)(raw),
+                relate=owners(primary, cross_namespace=crosses),
                 owner=primary.current.kind_name,
                 crosses_namespaces=crosses,
                 **self._options(link, watch),
@@ -129,7 +129,7 @@ class Linker:
         secondaries.attach(reader)
         if self._can_skip_applies(link):
             cache = OwnedCache(watch.store, watch.progress, dependents.related, runtime.cluster)
-            secondaries.owned_caches.append((reader, cache))
+            secondaries.owned_caches.setdefault(reader.resource.kind_key, []).append(cache)
         if secondaries.is_used:
             watch.progress.listeners.append(reader)
         watch.add_dependents(dependents)

@@ -47,6 +47,8 @@ _FIELDS: dict[str, tuple[str, ...]] = {
     "warning": ("message",),
 }
 
+_NO_PROGRESS = frozenset({"event", "request", "writes", "skipped_applies"})
+
 Decision = tuple[Any, ...]
 
 T = TypeVar("T")
@@ -121,8 +123,7 @@ class DecisionLog(Observer):
             return
         writes: tuple[OtherWrite, ...] = ()
         more = more_deletions = 0
-        place = next((at for at in _since_progress(decisions) if decisions[at][1:3] == ("writes", controller)), None)
-        if place is not None:
+        if (place := _place_of("writes", controller, decisions)) is not None:
             *_, writes, more, more_deletions = decisions.pop(place)
         if len(writes) < _WRITES:
             writes += (write,)
@@ -141,10 +142,8 @@ class DecisionLog(Observer):
         if (decisions := self._decisions.get(uid)) is None:
             return
         children, more = (), 0
-        for place in _since_progress(decisions):
-            if decisions[place][1:3] == ("skipped_applies", controller):
-                *_, children, more = decisions.pop(place)
-                break
+        if (place := _place_of("skipped_applies", controller, decisions)) is not None:
+            _, _, _, children, more = decisions.pop(place)
         if len(children) < _WRITES:
             self._note(uid, "skipped_applies", controller, _shared((*children, child), decisions, "skipped_applies"), 0)
         else:
@@ -243,15 +242,27 @@ class DecisionLog(Observer):
 def _since_progress(decisions: list[Decision]) -> Iterator[int]:
     """Yield the positions of the trailing events, requests and writes or skips of other objects, newest first."""
     for place in reversed(range(len(decisions))):
-        if decisions[place][1] not in ("event", "request", "writes", "skipped_applies"):
+        if decisions[place][1] not in _NO_PROGRESS:
             return
         yield place
 
 
+def _place_of(kind: str, controller: str, decisions: list[Decision]) -> int | None:
+    """Return the position of a controller's entry of this kind among those that `_since_progress` yields."""
+    place = len(decisions) - 1
+    while place >= 0 and (found := decisions[place])[1] in _NO_PROGRESS:
+        if found[1] == kind and found[2] == controller:
+            return place
+        place -= 1
+    return None
+
+
 def _shared(writes: tuple[T, ...], decisions: list[Decision], kind: str) -> tuple[T, ...]:
     """Reuse the record of the newest write from the previous entry, because most reconciles repeat their writes."""
-    before = next((one[3] for one in reversed(decisions) if one[1] == kind), ())
-    return (*writes[:-1], before[before.index(writes[-1])]) if writes[-1] in before else writes
+    for one in reversed(decisions):
+        if one[1] == kind:
+            return (*writes[:-1], one[3][one[3].index(writes[-1])]) if writes[-1] in one[3] else writes
+    return writes
 
 
 def _cut(decisions: list[Decision]) -> None:

@@ -121,7 +121,7 @@ class CacheLookup:
 
     def __init__(self) -> None:
         self._watched: list[tuple[TrackedResource, Caches]] = []
-        self._found: dict[Resource, WatchedResource | None] = {}
+        self._found: dict[tuple[str, str, str], WatchedResource | None] = {}
 
     def add(self, resource: TrackedResource, caches: Caches) -> None:
         """Register the caches of a watched resource."""
@@ -133,10 +133,12 @@ class CacheLookup:
 
     def get(self, resource: Resource) -> WatchedResource | None:
         """Return the caches of the same API version of a resource, or else those of all its versions."""
+        # Each write looks it up several times, and a tuple is hashed and compared faster than a dataclass.
+        key = (resource.group, resource.version, resource.plural)
         try:
-            return self._found[resource]  # cached, because each write looks it up several times
+            return self._found[key]
         except KeyError:
-            found = self._found[resource] = self._look_up(resource)
+            found = self._found[key] = self._look_up(resource)
             return found
 
     def _look_up(self, resource: Resource) -> WatchedResource | None:

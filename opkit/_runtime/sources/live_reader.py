@@ -84,7 +84,7 @@ class LiveReader(SecondaryReader):
 
     def _read_known(self, primary: Raw, required: list[str | None] | None = None) -> list[Raw]:
         if (snapshot := self._snapshots.get(identity(primary))) is not None:
-            return snapshot.merge((), self._dependents.keys_of(primary))
+            return snapshot.merge([], self._dependents.keys_of(primary))
         return super()._read_known(primary, required)
 
     def _scopes(self, namespace: str | None) -> frozenset[Scope]:

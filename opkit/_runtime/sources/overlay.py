@@ -76,12 +76,14 @@ class Overlay:
         recorded = [(key, identity(raw)) for entries in self._entries.values() for key, (raw, _) in entries.items()]
         return {uid for key, uid in (*self._store.names().items(), *recorded) if namespace in (None, key[0])}
 
-    def merge(self, cached: Iterable[Raw], keys: Iterable[Key]) -> list[Raw]:
+    def merge(self, cached: list[Raw], keys: Iterable[Key]) -> list[Raw]:
         """
         Return one primary object's secondary objects: those in `cached`, updated with newer API responses.
 
         `keys` are those under which the primary object's secondary objects are stored.
         """
+        if not self._deleted and not any(self._entries.values()):
+            return cached
         found = {
             name_of(raw): raw
             for raw in cached

@@ -39,18 +39,22 @@ Relate = Callable[[Raw], Iterable[Key]]
 """A function that returns the primary objects of a secondary object."""
 
 
-def owners(resource: Resource, *, cross_namespace: bool = False) -> Relate:
+def owners(resource: TrackedResource, *, cross_namespace: bool = False) -> Relate:
     """
-    Return a function that yields the UIDs of an object's owners of the kind `resource`, whether controlling or not.
+    Return a function that returns the UIDs of an object's owners of the kind `resource`, whether controlling or not.
     """
 
-    def relate(raw: Raw) -> Iterator[Key]:
+    def relate(raw: Raw) -> list[Key]:
+        found: list[Key] = []
+        primary = resource.current
         for owner in metadata(raw).get("ownerReferences") or ():
-            group, _, _ = str(owner.get("apiVersion") or "").rpartition("/")
-            if owner.get("kind") == resource.kind and group == resource.group and owner.get("uid"):
-                yield str(owner["uid"])
+            if owner.get("kind") == primary.kind and (uid := owner.get("uid")):
+                version = owner.get("apiVersion")
+                if version == primary.api_version or str(version or "").rpartition("/")[0] == primary.group:
+                    found.append(str(uid))
         if cross_namespace and (uid := remote_owner_of(raw)) is not None:
-            yield uid
+            found.append(uid)
+        return found
 
     return relate
 

@@ -10,7 +10,7 @@ import contextlib
 import dataclasses
 import enum
 import logging
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, identity, metadata, reference
@@ -51,7 +51,7 @@ class AlreadyTaken(AlreadyOwned, AlreadyExists):
 AlreadyTaken.__name__ = AlreadyOwned.__name__
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+@dataclasses.dataclass(eq=False, slots=True)
 class Owner:
     """Describe the object that a manifest names as its owner."""
 
@@ -88,8 +88,14 @@ class Decision(enum.Enum):
 
 def controller_of(raw: Raw) -> Raw | None:
     """Return the owner reference of an object's controller."""
-    found: Raw | None = next((one for one in metadata(raw).get("ownerReferences") or () if one.get("controller")), None)
-    return found
+    for one in _references(raw):
+        if one.get("controller"):
+            return one
+    return None
+
+
+def _references(raw: Raw) -> Sequence[Raw]:
+    return (raw.get("metadata") or {}).get("ownerReferences") or ()
 
 
 def controlling_uid(raw: Raw) -> str | None:
@@ -99,7 +105,10 @@ def controlling_uid(raw: Raw) -> str | None:
 
 def reference_to(raw: Raw, uid: str) -> Raw | None:
     """Return an object's owner reference with this UID."""
-    return next((one for one in metadata(raw).get("ownerReferences") or () if one.get("uid") == uid), None)
+    for one in _references(raw):
+        if one.get("uid") == uid:
+            return one
+    return None
 
 
 def has_reference(raw: Raw, wanted: Raw) -> bool:

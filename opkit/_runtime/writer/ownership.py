@@ -44,7 +44,7 @@ _ATTEMPTS = 8
 _MAX_REMEMBERED = 50_000
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+@dataclasses.dataclass(eq=False, slots=True)
 class ApplyOwnership:
     """Describe the owner and the reconciled object on whose behalf a child is applied."""
 
@@ -64,7 +64,7 @@ class ApplyOwnership:
         return not self.owner.owns(cached[0])
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+@dataclasses.dataclass(eq=False, slots=True)
 class ApplyPlan:
     """Describe one attempt to apply a child, given what is known about the stored one."""
 

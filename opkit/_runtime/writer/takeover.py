@@ -36,7 +36,7 @@ _TRIES = 5
 _MAX_CREATED = 10_000
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+@dataclasses.dataclass(eq=False, slots=True)
 class Applier:
     """Describe who applies which manifest."""
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import collections
-import copy
 import dataclasses
 import functools
 import time
@@ -219,8 +218,8 @@ class Writer:
         Return a `Writer` for one handler call. Once leadership is lost it rejects all writes, even if leadership is
         regained.
         """
-        writer = copy.copy(self)
-        writer._skips = {}
+        writer = object.__new__(type(self))  # several times faster than `copy.copy`
+        writer.__dict__ = {**self.__dict__, "_skips": {}}
         if self._leader_state.is_elected:
             writer._epoch = self._leader_state.epoch
         return writer

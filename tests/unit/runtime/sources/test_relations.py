@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._core.api.resource import Resource
+from opkit._core.api.resource import Resource, TrackedResource
 from opkit._runtime.sources.secondary import named, owners
 
 WEBS = Resource("example.com", "v1", "webs", kind="Web")
@@ -22,7 +22,7 @@ OWNER = {"apiVersion": "example.com/v1", "kind": "Web", "name": "a", "uid": "u1"
     ],
 )
 def test_owner_must_match_kind_and_group_and_have_a_uid(difference):
-    relate = owners(WEBS)
+    relate = owners(TrackedResource(WEBS))
     older = {**OWNER, "apiVersion": "example.com/v1alpha1", "uid": "u2"}
     stranger = {**OWNER, **difference}
     assert list(relate({"metadata": {"ownerReferences": [stranger, OWNER, older]}})) == ["u1", "u2"]
@@ -30,11 +30,11 @@ def test_owner_must_match_kind_and_group_and_have_a_uid(difference):
 
 @pytest.mark.parametrize("metadata", [{}, {"ownerReferences": None}, {"ownerReferences": []}])
 def test_object_without_owners_maps_to_nothing(metadata):
-    assert list(owners(WEBS)({"metadata": metadata})) == []
+    assert list(owners(TrackedResource(WEBS))({"metadata": metadata})) == []
 
 
 def test_core_group_owner_has_no_group_in_its_api_version():
-    relate = owners(Resource("", "v1", "configmaps", kind="ConfigMap"))
+    relate = owners(TrackedResource(Resource("", "v1", "configmaps", kind="ConfigMap")))
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "a", "uid": "u1"}
     assert list(relate({"metadata": {"ownerReferences": [owner, {**owner, "apiVersion": "a.io/v1"}]}})) == ["u1"]
 
