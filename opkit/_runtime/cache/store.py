@@ -29,7 +29,7 @@ from opkit._runtime.cache.applied_fields import AppliedFields, PackedEntries
 from opkit._runtime.cache.freshness import Freshness
 from opkit._runtime.cache.progress import version_number
 
-MAX_DECODED = 1_000
+MAX_DECODED = 500
 """
 The maximum number of cached objects that stay decoded. The rest are serialized to save memory.
 
