@@ -19,7 +19,7 @@ Raw = dict[str, Any]
 def clone(value: Any) -> Any:
     """Deep-copy decoded JSON. This is several times faster than `copy.deepcopy`."""
     if isinstance(value, dict):
-        copied = dict(value)
+        copied = {**value}
         for key, item in value.items():
             if type(item) not in LEAVES:
                 copied[key] = clone(item)
@@ -67,8 +67,7 @@ def identity(raw: Raw) -> str:
     For an object without a UID, its kind, namespace, name and creationTimestamp are used instead.
     """
     meta = raw.get("metadata") or {}  # inlined: this runs for every event and write
-    uid = meta.get("uid")
-    if uid:
+    if uid := meta.get("uid"):
         return uid if type(uid) is str else str(uid)
     parts = (raw.get("kind"), meta.get("namespace"), meta.get("name"), meta.get("creationTimestamp"))
     return "/".join(str(part or "") for part in parts)

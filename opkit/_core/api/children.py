@@ -66,6 +66,7 @@ def create_only(body: object) -> CreateOnly | None:
     return body if body is None or isinstance(body, CreateOnly) else CreateOnly(body)
 
 
+@functools.lru_cache(maxsize=1024)
 def group_label_value(group: str) -> str:
     """Return the label value for a group: its name, or a prefix and a hash if the name is not a valid label value."""
     if is_label_value(group):

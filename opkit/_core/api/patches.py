@@ -148,7 +148,11 @@ _NOTHING: dict[str, Any] = {}
 
 def same(one: Any, other: Any) -> bool:
     """Compare decoded JSON. Unlike in Python, `true` does not equal 1."""
-    return bool(one == other) and (type(one) is str or _booleans_match([one], [other]))
+    if one != other:
+        return False
+    if isinstance(one, (dict, list)):
+        return _booleans_match(one, other)
+    return (type(one) is bool) == (type(other) is bool)
 
 
 def _booleans_match(one: Any, other: Any) -> bool:

@@ -36,8 +36,11 @@ class Caches:
 
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
         """Return the newest body with this name from each cache of whole objects. They differ while a watch lags."""
-        stores = self.stores.values()
-        return [raw for one in stores if not one.metadata_only and (raw := one.find(name, namespace)) is not None]
+        found = []
+        for store in self.stores.values():
+            if not store.metadata_only and (raw := store.find(name, namespace)) is not None:
+                found.append(raw)
+        return found
 
     def partial_bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
         """Return the newest body with this name from each metadata-only cache."""

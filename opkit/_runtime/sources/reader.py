@@ -81,7 +81,7 @@ class SecondaryReader:
     @property
     def resource(self) -> Resource:
         """Return the secondary resource."""
-        return self._dependents.resource
+        return self._dependents.served_as.current
 
     def read(self, primary: Raw, namespace: str | None = None) -> list[Raw]:
         """Return a primary object's secondary objects, at least those in `namespace` if given. Raises `NotSynced`."""
@@ -96,11 +96,14 @@ class SecondaryReader:
 
     def _read_known(self, primary: Raw, required: list[str | None] | None = None) -> list[Raw]:
         """Return the known secondary objects, if the `required` namespaces, by default all of them, are synced."""
-        kind = self.resource.kind_name
-        for namespace in self._namespaces(primary) if required is None else required:
+        if required is None:
+            # Finding the namespaces of references is never skipped, because it warns of unwatched ones.
+            is_synced = self.is_owned and self._progress.synced >= self._progress.scopes
+            required = [] if is_synced else self._namespaces(primary)
+        for namespace in required:
             scope = self._progress.scope_of(namespace)
             if scope in self._progress.scopes and scope not in self._progress.synced:
-                where = f" in namespace {scope}" if scope is not None else ""
+                kind, where = self.resource.kind_name, f" in namespace {scope}" if scope is not None else ""
                 raise NotSynced(
                     f"{kind}{where} have not been listed, or the last list failed; if this persists, check the log for "
                     "the watch error and that the operator has the RBAC permissions list and watch"

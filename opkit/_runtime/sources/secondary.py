@@ -108,7 +108,7 @@ class Dependents:
         Create the index. `relate` finds a secondary object's primaries; if it follows owner references, `owner` is
         their kind. With `kopf_state`, updates that change only hosted kopf's state are ignored.
         """
-        self._resource = resource
+        self.served_as = resource
         self._store = store
         self._scheduler = scheduler
         self._on_refusal = on_refusal
@@ -129,7 +129,7 @@ class Dependents:
     @property
     def resource(self) -> Resource:
         """Return the secondary resource."""
-        return self._resource.current
+        return self.served_as.current
 
     def adopt(self) -> None:
         """
@@ -233,6 +233,8 @@ class Dependents:
         return {*before, *after}
 
     def _move(self, uid: str, before: tuple[Key, ...], after: tuple[Key, ...]) -> None:
+        if before == after:
+            return
         for key in before:
             self._uids[key].discard(uid)
             if not self._uids[key]:
@@ -266,11 +268,14 @@ class Dependents:
 
     def keys_of(self, primary: Raw) -> tuple[Key, ...]:
         """Return the keys under which the secondary objects of a primary object are found."""
-        return str(metadata(primary).get("uid")), name_of(primary)
+        meta = metadata(primary)
+        return str(meta.get("uid")), (meta.get("namespace"), str(meta.get("name")))
 
     def cached(self, keys: Iterable[Key]) -> list[Raw]:
         """Return the cached secondary objects with any of these keys."""
-        uids = {uid for key in keys for uid in self._uids.get(key, ())}
+        uids: set[str] = set()
+        for key in keys:
+            uids.update(self._uids.get(key, ()))
         return [raw for uid in uids if (raw := self._store.get(uid)) is not None]
 
     def __len__(self) -> int:

@@ -26,7 +26,7 @@ from opkit._kubemodel.structure import SchemaNode
 
 _MISSING: Any = object()
 _LEAF: Raw = {}
-_SCALARS = (str, int, bool)
+_SCALARS = (int, bool)
 
 _numbers = itertools.count()
 
@@ -83,10 +83,12 @@ def _normalize_custom(schema: Raw, manifest: Raw, dropped: list[str]) -> Raw:
 
 def _ownable(resource: Resource, manifest: Raw, live: Raw, own: Raw) -> Raw:
     """Return a manifest without the fields that only identify the object, or that the server ignores."""
-    sent = {key: value for key, value in manifest.items() if key not in ("apiVersion", "kind", "metadata")}
+    sent = dict(manifest)
+    meta = dict(sent.pop("metadata"))
+    del sent["apiVersion"], sent["kind"], meta["name"]
+    meta.pop("namespace", None)
     if "status" in resource.subresources and "f:status" not in own:
         sent.pop("status", None)
-    meta = {key: value for key, value in manifest["metadata"].items() if key not in ("name", "namespace")}
     for key in ("uid", "creationTimestamp"):
         if key in meta and meta[key] in (None, live["metadata"].get(key)):
             del meta[key]
@@ -95,29 +97,26 @@ def _ownable(resource: Resource, manifest: Raw, live: Raw, own: Raw) -> Raw:
 
 def _matches(own: Raw, others: list[Raw], sent: Any, stored: Any, live: Any, rules: MergeRules) -> bool:
     """Return whether `own` lists exactly the fields of `sent`, and they have equal values in `stored` and `live`."""
-    unmatched = len(own) - ("." in own)
-    if not unmatched:
+    owned = len(own) - ("." in own)
+    if not owned:
         # The server looks for conflicts before it normalizes, so `0.5` takes a shared `500m` from its other owners.
         return _leaf_matches(sent, sent if others else stored, live, rules)
-    if type(sent) is list:
-        return _items_match(own, others, sent, stored, live, rules.item())
     if type(sent) is not dict or type(live) is not dict:
-        return False
+        return type(sent) is list and _items_match(own, others, sent, stored, live, rules.item())
+    ignored = 0
     for name, value in sent.items():
-        step = "f:" + name
-        below, found = own.get(step), live.get(name, _MISSING)
-        if type(value) is type(found) in _SCALARS and value == found and below == _LEAF:  # the most common case
-            unmatched -= 1
+        below = own.get("f:" + name)
+        if type(value) is str and value == live.get(name) and below == _LEAF:  # the most common case
             continue
-        shared, normal = others and _below(others, step), stored.get(name, _MISSING)
-        if below is None:
-            if not _is_ignored(value, value if shared else normal, found, rules.field(name)):
-                return False
-        elif _matches(below, shared, value, normal, found, rules.field(name)):
-            unmatched -= 1
-        else:
+        found = live.get(name, _MISSING)
+        if type(value) is type(found) in _SCALARS and value == found and below == _LEAF:
+            continue
+        shared, normal = others and _below(others, "f:" + name), stored.get(name, _MISSING)
+        if below is None and _is_ignored(value, value if shared else normal, found, rules.field(name)):
+            ignored += 1
+        elif below is None or not _matches(below, shared, value, normal, found, rules.field(name)):
             return False
-    return not unmatched
+    return len(sent) - ignored == owned
 
 
 def _below(trees: list[Raw], step: str) -> list[Raw]:

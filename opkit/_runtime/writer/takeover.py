@@ -21,7 +21,13 @@ from opkit._core.api.resource import Resource
 from opkit._runtime.writer.adoption import DATA_KINDS, controlling_uid
 from opkit._runtime.writer.collisions import Collisions, is_validation_error
 from opkit._runtime.writer.creators import without_creators
-from opkit._runtime.writer.field_managers import field_manager, former_managers, may_be_former, transferred
+from opkit._runtime.writer.field_managers import (
+    field_manager,
+    former_managers,
+    is_only_writer,
+    may_be_former,
+    transferred,
+)
 from opkit.errors import ApiError, Conflict, NotFound
 
 logger = logging.getLogger("opkit.objects")
@@ -92,6 +98,8 @@ class Takeover:
 
     async def from_predecessors(self, applier: Applier, live: Raw) -> bool:
         """Take a child's fields from former managers and creators. Return whether it has changed since it was read."""
+        if is_only_writer(live, applier.manager):
+            return False
         if await self._from_former_managers(applier, live):
             return True
         if (entries := self._without_creators(applier, live)) is None:
