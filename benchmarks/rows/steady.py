@@ -50,6 +50,10 @@ def _goals(objects: int) -> tuple[Goal, ...]:
         Goal("late, runs ahead", 2 * PARALLEL),
         Goal("restart, wall", 0.3, "controller-runtime"),
         Goal("restart, total cpu", 0.3, "controller-runtime"),
+        Goal("restart, operator cpu", 1.5, CREATE_OR_UPDATE),
+        Goal("status, operator cpu", 1.5, CREATE_OR_UPDATE),
+        Goal("spec, operator cpu", 1.15, CREATE_OR_UPDATE),
+        Goal("restart, memory", 109),
     )
 
 
@@ -60,7 +64,7 @@ async def measure(options: Options) -> Row:
         row.notes.append(NEEDS_SERVER)
         return row
     if objects < _FULL:
-        row.notes.append(f"the goals for wall time and CPU apply to {_FULL:,} objects (--full)")
+        row.notes.append(f"the goals for wall time, CPU and memory apply to {_FULL:,} objects (--full)")
     with tempfile.TemporaryDirectory(prefix="opkit-benchmarks-") as folder:
         commands = await commands_of(options.chosen("controller-runtime", CREATE_OR_UPDATE, "JOSDK"), Path(folder), row)
         async with serving() as root:

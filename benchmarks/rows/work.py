@@ -24,7 +24,7 @@ from benchmarks.process import PeerFailed, running
 from benchmarks.server import Server
 
 _GOALS = (
-    Goal("changes, cpu", 1.3, "controller-runtime"),
+    Goal("changes, cpu", 1.15, "controller-runtime"),
     Goal("changes, cpu", 0.35, "kopf"),
     Goal("start, wall", 1.15, "controller-runtime"),
     Goal("changes, wall", 1.15, "controller-runtime"),
