@@ -11,6 +11,7 @@ import opkit
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.writes.options import Options
 from opkit._client.injected.writes import parse_write
+from opkit._runtime.writer.apply_comparison import KindModel
 from opkit.testing._connection import ProcessConnection
 
 APPS = ("example.com", "v1", "apps")
@@ -230,6 +231,96 @@ def test_ownership_is_regained_even_if_the_value_is_right(scene):
         op.modify(CONFIG, {"data": {"key": "1"}})
     op.drain()
     assert [one.verb for one in op.writes()] == ["apply", "apply"]
+
+
+def part(**fields):
+    metadata = {"name": "c", "labels": {"a": "1"}}
+    return {"apiVersion": "example.com/v1", "kind": "Part", "metadata": metadata, **fields}
+
+
+def skip_twice(scene, manifest):
+    """Start with a child whose last comparison is remembered."""
+    op = scene.start(manifest, owns=[("example.com", "v1", "parts")])
+    assert (scene.applies(), scene.applies()) == (0, 0)
+    return op
+
+
+@pytest.mark.rule("7.25")
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [(1, 2), (1, True), (0, False), (1, "1"), (None, "1"), ([1, 2], [2, 1]), (2**70, 2.0**71), ("é", "e")],
+)
+def test_a_manifest_that_is_edited_in_place_after_a_skip_is_applied(scene, old, new):
+    op = skip_twice(scene, part(spec={"values": [old]}))
+    scene.desired["spec"]["values"][0] = new
+    assert scene.applies() == 1
+    assert json.dumps(op.get("parts", "c").spec) == json.dumps({"values": [new]})
+
+
+@pytest.mark.rule("7.25")
+@pytest.mark.parametrize(
+    "edit",
+    [{"spec": {"n": 2}}, {"spec": {"n": True}}, {"metadata": {"labels": {"a": "2"}}}],
+    ids=["value", "type", "label"],
+)
+@pytest.mark.parametrize("manager", ["other", "opkit/reconcile"])
+def test_a_child_that_is_edited_after_a_skip_is_repaired(scene, edit, manager):
+    """An apply under the operator's own name leaves `managedFields` as they are."""
+    op = skip_twice(scene, part(spec={"n": 1}))
+    stored = op.get("parts", "c")
+    edited = part(spec=edit.get("spec", {"n": 1}))
+    edited["metadata"] |= {"ownerReferences": stored.meta["ownerReferences"], **edit.get("metadata", {})}
+    assert scene.applies(lambda: scene.apply_as(manager, edited)) == 1
+    repaired = op.get("parts", "c")
+    assert (json.dumps(repaired.spec), repaired.labels) == ('{"n": 1}', {"a": "1"})
+
+
+@pytest.mark.rule("7.25")
+def test_ownership_that_is_lost_after_a_skip_is_regained(scene):
+    op = skip_twice(scene, part(spec={"n": 1}))
+
+    def change_and_undo():
+        with op.burst():
+            op.modify(("parts", "c"), {"spec": {"n": 2}})
+            op.modify(("parts", "c"), {"spec": {"n": 1}})
+
+    assert scene.applies(change_and_undo) == 1
+
+
+@pytest.mark.rule("7.25")
+def test_a_skip_does_not_count_for_another_field_manager(scene):
+    skip_twice(scene, part(spec={"n": 1}))
+    scene.options["manager"] = "extra"
+    assert scene.applies() == 1
+
+
+@pytest.mark.rule("7.25")
+def test_only_the_comparisons_whose_inputs_have_changed_are_repeated(scene, mocker):
+    op = scene.start(deployment())
+    compare = mocker.spy(KindModel, "is_no_op")
+    for replicas in range(1, 4):
+        assert scene.applies(lambda n=replicas: op.modify_status(("deployments", "c"), {"replicas": n})) == 0
+        assert scene.returned.status == {"replicas": replicas}
+    assert compare.call_count == 1
+
+
+@pytest.mark.rule("7.25")
+def test_the_children_of_several_owners_are_each_compared_with_their_own_fields(registry, event_injector):
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(name, uid, spec, cluster):
+        data = dict.fromkeys([*spec["keys"], uid], "1")
+        await cluster.sync([{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data}])
+
+    op = event_injector(registry)
+    for number in range(40):
+        op.add("apps", f"a{number}", spec={"keys": [f"k{number}"] if number % 8 else []})
+    op.drain()
+    op.restart()
+    op.drain()
+    assert (len(op.writes()), len(op.skipped_writes())) == (40, 40)
+    op.modify(("apps", "a1"), {"spec": {"keys": []}})
+    op.drain()
+    assert list(op.get("configmaps", "a1")["data"]) == [op.get("apps", "a1").uid]
 
 
 @pytest.mark.rule("7.25")
@@ -578,7 +669,8 @@ def test_an_apply_that_a_webhook_rewrites_is_sent_until_it_no_longer_does(scene,
 def test_a_deleted_child_leaves_no_data_behind(scene):
     op = scene.start(deployment())
     store = op._process.operator._internals.resource("deployments").stores
-    assert [one.statistics().applied_fields for one in store.values()] == [1]
+    assert scene.applies() == 0
+    assert [one.statistics().applied_fields for one in store.values()] == [2]  # its fields and its last comparison
     op.delete(APP)
     op.drain()
     assert [one.statistics().applied_fields for one in store.values()] == [0]
