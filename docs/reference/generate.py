@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import dataclasses
 import enum
+import functools
 import importlib
 import inspect
 import re
@@ -146,7 +147,7 @@ def _members(cls: type) -> Iterator[str]:
             continue
         if name in fields or name in declared:
             yield f"- `{name}`" + (f": {fields[name]}" if name in fields else "")
-        elif isinstance(member, property):
+        elif isinstance(member, property | functools.cached_property):
             yield f"- `{name}` (property): {_line(member.__doc__)}".rstrip(": ")
         elif inspect.isroutine(member):
             method = getattr(cls, name)
