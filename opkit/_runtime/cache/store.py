@@ -221,6 +221,7 @@ class Store:
         """Whether to keep which fields of each owned object were applied, so that no-op applies can be skipped."""
         self._applied = AppliedFields()
         self.no_ops = self._applied.no_ops
+        """By UID: the digest of the last comparison that let an apply be skipped."""
         self.freshness = Freshness(self._seen)
 
     def get(self, uid: str) -> Raw | None:

@@ -122,7 +122,6 @@ class ChildSync:
         self._writer = writer
         self._synced = synced
         self._manifests: list[tuple[Raw, bool]] = []
-        self._reserved: set[_Key] = set()
         self._earlier_crds = Definitions()
         self._parent_key = _key_of(parent.resource, parent.raw)
 
@@ -141,7 +140,7 @@ class ChildSync:
         label = group_label_value(name)
         layout = [_unpack(body, self._manifests) for body in bodies]
         children = [await self._prepare(*one, label, adopt) for one in self._manifests]
-        pruner = Pruner(self._parent, self._writer, label, self._has_listed)
+        pruner = Pruner(self._parent, self._writer, label, lambda kind, raw: self._is_listed(_key_of(kind, raw)))
         # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
         may_prune = self._parent.is_reconciling or group is not None or not bodies
         if not may_prune:
@@ -267,17 +266,13 @@ class ChildSync:
             )
         keys: set[_Key] = set()
         for child in children:
-            if child.key in keys or (self._synced and self._is_listed(child.key)):
+            if child.key in keys or self._is_listed(child.key):
                 raise ValueError(f"cluster.sync(): {child} is listed twice in this run; remove or rename one")
             keys.add(child.key)
-        self._synced[group] = self._reserved = keys
+        self._synced[group] = keys
 
     def _is_listed(self, key: _Key) -> bool:
         return any(key in keys for keys in self._synced.values())
-
-    def _has_listed(self, resource: Resource, raw: Raw) -> bool:
-        key = _key_of(resource, raw)
-        return key in self._reserved or self._is_listed(key)
 
     async def _write(self, child: _Child) -> Body:
         if self._earlier_crds.of(child.manifest) is not None:

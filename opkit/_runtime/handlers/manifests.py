@@ -85,12 +85,11 @@ def list_of(body: Any) -> Raw | None:
 
 def _is_list(manifest: Mapping[str, Any]) -> bool:
     """Return whether a manifest is a list. A custom kind may end in `List` too, but its objects have names."""
-    kind = manifest.get("kind")
-    if "items" not in manifest or kind == "List":
-        return bool(kind == "List")
-    meta = manifest.get("metadata")
+    kind, meta = manifest.get("kind"), manifest.get("metadata")
+    if not (isinstance(kind, str) and kind.endswith("List")):
+        return False
     is_named = isinstance(meta, Mapping) and (meta.get("name") or meta.get("generateName"))
-    return isinstance(kind, str) and kind.endswith("List") and not is_named
+    return kind == "List" or ("items" in manifest and not is_named)
 
 
 def is_eviction(manifest: Raw) -> bool:

@@ -79,10 +79,10 @@ class PruningState:
 
     def note_synced(self, owner: Raw, child: Raw) -> None:
         """Record that a handler in this process has listed a child."""
-        if self.has_shared_name and (key := hash(identity(child))) not in self.synced:
-            _remember(self.synced, key, None)
-        if self.has_shared_name and self.marked:
-            self.unmark(owner, child)
+        if self.has_shared_name:
+            _remember(self.synced, hash(identity(child)), None)
+            if self.marked:
+                self.unmark(owner, child)
 
     def unmark(self, owner: Raw, child: Raw) -> _Mark | None:
         """Forget and return the record that a child is marked as obsolete."""
