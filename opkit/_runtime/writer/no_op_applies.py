@@ -38,6 +38,9 @@ _SCHEMA_LIFETIME = 300.0
 # Bytes. One digest is kept for each child.
 _DIGEST_SIZE = 15
 
+# By default, a Decimal is encoded like its string.
+_ENCODER = msgspec.msgpack.Encoder(decimal_format="number")
+
 
 class _Fields(NamedTuple):
     """Pair the FieldsV1 tree of an apply's field manager with those of the object's other managers."""
@@ -158,7 +161,7 @@ class CachedApply:
         inputs = (model.number, self.manager, self.handled, self.manifest, compared, packed.compressed, packed.owner)
         try:
             # Unlike `==`, MessagePack tells 1 from True. Unlike JSON, it tells NaN from null.
-            return hashlib.sha256(msgspec.msgpack.encode(inputs)).digest()[:_DIGEST_SIZE]
+            return hashlib.sha256(_ENCODER.encode(inputs)).digest()[:_DIGEST_SIZE]
         except (TypeError, ValueError, OverflowError, RecursionError):
             return None
 

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import copy
 import json
+from decimal import Decimal
 
 import pytest
 
@@ -255,6 +256,15 @@ def test_a_manifest_that_is_edited_in_place_after_a_skip_is_applied(scene, old, 
     scene.desired["spec"]["values"][0] = new
     assert scene.applies() == 1
     assert json.dumps(op.get("parts", "c").spec) == json.dumps({"values": [new]})
+
+
+@pytest.mark.rule("7.25")
+def test_a_string_that_follows_an_equal_decimal_is_applied(scene):
+    op = skip_twice(scene, part(spec={"n": 1}))
+    scene.desired["spec"]["n"] = Decimal(1)
+    assert scene.applies() == 0
+    scene.desired["spec"]["n"] = "1"
+    assert (scene.applies(), op.get("parts", "c").spec) == (1, {"n": "1"})
 
 
 @pytest.mark.rule("7.25")
