@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 import click
 
 from opkit._cli.failure import Failure
+from opkit._cli.generate_helm import chart_directory, write_chart
 from opkit._cli.install_options import installation_options, known_kinds, opkit_source_option
 from opkit._cli.loading import load_offline
-from opkit._cli.manifests import escalation, folder, kopf_needs, never_called, webhook_changes, webhook_notes
+from opkit._cli.manifests import escalation, folder, kopf_needs, never_called, retention, webhook_changes, webhook_notes
 from opkit._cli.manifests import observed as from_record
+from opkit._cli.manifests.helm.chart import Chart
 from opkit._cli.manifests.image import (
     BuildContext,
     Image,
@@ -24,16 +26,25 @@ from opkit._cli.manifests.image import (
 )
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds
-from opkit._cli.manifests.manifests import Manifests, Part
+from opkit._cli.manifests.manifests import DEFINITIONS, Manifests, Part, file_of
 from opkit._cli.manifests.opkit_source import OpkitSource
-from opkit._cli.manifests.rules import missing_rule_messages, plural_warnings, rules_for, scope_warnings
+from opkit._cli.manifests.rules import (
+    RoleScope,
+    Rule,
+    missing_rule_messages,
+    plural_warnings,
+    rules_for,
+    scope_warnings,
+)
 from opkit._cli.manifests.serialization import as_json, as_yaml
 from opkit._cli.manifests.usage import Usage
-from opkit._cli.output import write
+from opkit._cli.output import write, write_lines
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._registry.plan.plan import Plan
 
 _FOLDER = "config"
+
+_HANDLER_FILES = ("handlers.py", "__init__.py")
 
 
 def _with_part_argument(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -42,7 +53,9 @@ def _with_part_argument(function: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(function)
     def wrapper(paths: tuple[str, ...], **options: Any) -> Any:
         part = Part.ALL
-        if paths and paths[0] in tuple(Part):
+        # Earlier releases took `helm` for a path.
+        has_handlers = paths == (Part.HELM,) and any(Path("helm", one).is_file() for one in _HANDLER_FILES)
+        if paths and paths[0] in tuple(Part) and not has_handlers:
             part, *rest = Part(paths[0]), *paths[1:]
             paths = tuple(rest)
         return function(paths=paths, part=part, **options)
@@ -99,8 +112,8 @@ def generate(
     """
     Generate the CRDs, RBAC, Deployment, webhook configurations, monitoring and Dockerfile for the handlers in PATHS.
 
-    With --out, each part is written to its own file, along with a kustomization.yaml. With --check, the exit status is
-    1 if these files are out of date.
+    With --out, each part is written to its own file, along with a kustomization.yaml. `helm` writes a Helm chart
+    there instead. With --check, the exit status is 1 if these files are out of date.
 
     Example: opkit generate handlers.py | kubectl apply -f -
     """
@@ -110,12 +123,14 @@ def generate(
         )
     if part in (Part.DOCKERFILE, Part.ALL):
         is_replaced = force and not check and out != "-" and (part is Part.DOCKERFILE or out is not None)
-        _print_lines(kopf_pin_notes(source, None if is_replaced else source.folder / "Dockerfile"))
-        _print_lines(outside_dependency_notes(source))
+        write_lines(kopf_pin_notes(source, None if is_replaced else source.folder / "Dockerfile"))
+        write_lines(outside_dependency_notes(source))
     if part is Part.DOCKERFILE:
         _make_image(source, Image(source, plan, installation, opkit_source), out, force=force)
-        _print_lines(missing_extra_notes(source, installation))
+        write_lines(missing_extra_notes(source, installation))
         return 0
+    chart_target = chart_directory(out) if part is Part.HELM else None
+    part = Part.ALL if part is Part.HELM else part  # a chart has all manifests, and needs the same notes
     if plan.kopf_handlers and installation.election is LeaderElectionMode.SCOPED and part in (Part.OPERATOR, Part.ALL):
         raise Failure(
             "kopf handlers can't be sharded, so this Deployment would not start; use --leader-election single, or "
@@ -123,62 +138,81 @@ def generate(
         )
     usage = Usage.read(observed) if observed is not None else None
     kinds = known_kinds(plan, source, crds)
-    _print_lines(never_called.notes(plan, kinds))
-    rules = rules_for(plan, installation, usage, kinds)
-    recorded = {}
-    if usage is not None and plan.kopf_handlers:
-        recorded = from_record.recorded_rules(plan, installation, kinds, usage, rules)
-        rules = from_record.merged(installation, rules, recorded)
+    write_lines(never_called.notes(plan, kinds))
+    rules, recorded = _rules(plan, installation, usage, kinds)
     if part in (Part.RBAC, Part.ALL):
-        _print_lines(from_record.notes(recorded))
-        _print_lines(scope_warnings(kinds, installation))
-        _print_lines(kopf_needs.notes(plan, kinds, installation, is_observed=usage is not None))
-        _print_lines(escalation.notes(plan, kinds, rules, recorded))
+        write_lines(from_record.notes(recorded))
+        write_lines(scope_warnings(kinds, installation))
+        write_lines(kopf_needs.notes(plan, kinds, installation, is_observed=usage is not None))
+        write_lines(escalation.notes(plan, kinds, rules, recorded))
     is_missing = False
     if usage is not None and not plan.kopf_handlers:
         # The rule for the certificate's Secret must not hide that a handler reads other Secrets.
         of_handlers = rules_for(plan, dataclasses.replace(installation, webhook_certs=None), usage, kinds)
-        is_missing = _print_lines(missing_rule_messages(usage, of_handlers))
+        is_missing = write_lines(missing_rule_messages(usage, of_handlers))
     manifests = Manifests(plan, installation, rules, kinds)
-    _print_lines(plural_warnings(kinds))
+    write_lines(plural_warnings(kinds))
     is_printed = not check and out in (None, "-")
-    _print_webhook_notes(plan, kinds, installation, manifests, part, None if is_printed else Path(out or _FOLDER))
+    previous = None if is_printed or chart_target else Path(out or _FOLDER)
+    _print_webhook_notes(plan, kinds, installation, manifests, part, previous)
     if is_printed:
         if part is Part.ALL:
-            _print_lines(missing_extra_notes(source, installation))
+            write_lines(missing_extra_notes(source, installation))
         _print(manifests, part, form, monitored=monitored)
         return 0
     if form == "json":
         raise click.UsageError("--format json only works on standard output; files are always YAML")
     if Path(out or _FOLDER).is_file() or Path(out or _FOLDER).suffix in (".yaml", ".yml"):
         raise click.UsageError(f"--out must be a directory; for a single file, use `opkit generate ... > {out}`")
-    target, files = Path(out or _FOLDER), manifests.files(part, monitored=monitored)
+    if chart_target is not None:
+        write_lines(missing_extra_notes(source, installation))
+        chart = Chart(
+            chart_target, plan, installation, kinds, lambda one: _rules(plan, one, usage, kinds)[0], monitored=monitored
+        )
+        has_failed = write_chart(chart, plan, manifests, check=check, force=force, allow_breaking=allow_breaking)
+        return int(has_failed or (check and is_missing))
+    target, used = Path(out or _FOLDER), [str(one) for one in manifests.undefined]
+    included = retention.included_in(target, used)
+    files = manifests.files(part, included, monitored=monitored)
     if not (check or force):
         _refuse_to_replace(folder.foreign_files(target, files))
     if part in (Part.CRD, Part.ALL):
         # Without its class, a generated CRD is the only definition of a kind that the handlers still use.
-        files |= folder.released_crds(target, map(str, manifests.undefined))
-    is_broken = (
-        part in (Part.CRD, Part.ALL)
-        and not allow_breaking
-        and _print_lines(folder.breaking_crd_changes(target, manifests.definitions))
-    )
+        files |= folder.released_crds(target, used)
+    stale = folder.stale_files(target, files, part)
+    removed = folder.stale_files(target, set(map(file_of, manifests.definitions)), Part.CRD)
+    changes = folder.breaking_crd_changes(target / DEFINITIONS, removed, manifests.definitions)
+    is_broken = part in (Part.CRD, Part.ALL) and not allow_breaking and write_lines(changes)
     if check:
-        is_different = _print_lines(folder.differences(target, files, part=part), err=False)
+        is_different = write_lines(folder.differences(target, files, stale), err=False)
         return int(is_different or is_broken or is_missing)
     if is_broken:
-        raise Failure("the CRDs have breaking changes, so no files were written; pass --allow-breaking to override")
+        raise Failure(folder.BREAKING)
     image = Image(source, plan, installation, opkit_source) if part is Part.ALL else None
     if image is not None:
         _check_wheel(source, image, source.folder, force=force)
-    _print_lines(folder.removed_configurations(target, files, part))
-    _print_lines(folder.write(target, files, part=part), err=False)
+    write_lines(folder.removed_configurations(target, files, part))
+    changed = [name for name, text in files.items() if folder.read(target / name) != text]
+    write_lines(folder.write(target, files, stale), err=False)
+    if part is Part.ALL:
+        write_lines(retention.notes(target, included, changed))
     if image is not None:
         if opkit_source is not None and not force and (source.folder / "Dockerfile").exists():
             write("--opkit-source has no effect on the existing Dockerfile; --force replaces it", err=True)
         _write_image(source, image, source.folder, force=force)
-        _print_lines(missing_extra_notes(source, installation))
+        write_lines(missing_extra_notes(source, installation))
     return 0
+
+
+def _rules(
+    plan: Plan, installation: Installation, usage: Usage | None, kinds: Kinds
+) -> tuple[dict[RoleScope, list[Rule]], dict[RoleScope, list[Rule]]]:
+    """Return the operator's RBAC rules, and those of them that only the record `usage` asks for."""
+    rules = rules_for(plan, installation, usage, kinds)
+    if usage is None or not plan.kopf_handlers:
+        return rules, {}
+    recorded = from_record.recorded_rules(plan, installation, kinds, usage, rules)
+    return from_record.merged(installation, rules, recorded), recorded
 
 
 def _print_webhook_notes(
@@ -186,14 +220,14 @@ def _print_webhook_notes(
 ) -> None:
     """Print the notes about the webhooks, and about their changes since the manifests in the directory `previous`."""
     if part in (Part.CRD, Part.OPERATOR, Part.ALL):
-        _print_lines(webhook_notes.crd_notes(plan, kinds, installation))
+        write_lines(webhook_notes.crd_notes(plan, kinds, installation))
         removed = list(webhook_notes.leftover_conversion_notes(plan, kinds, installation))
-        removed += webhook_changes.removed_conversions(previous, plan) if previous is not None else ()
-        _print_lines(dict.fromkeys(removed))
+        removed += webhook_changes.removed_conversions(folder.generated_crds(previous) if previous else (), plan)
+        write_lines(dict.fromkeys(removed))
     if part in (Part.OPERATOR, Part.ALL):
-        _print_lines(webhook_notes.notes(plan, kinds, installation))
+        write_lines(webhook_notes.notes(plan, kinds, installation))
         if previous is not None:
-            _print_lines(webhook_changes.narrowed_webhooks(previous, manifests.configurations))
+            write_lines(webhook_changes.narrowed_webhooks(previous, manifests.configurations))
 
 
 def _refuse_to_replace(paths: Sequence[Path]) -> None:
@@ -208,15 +242,6 @@ def _check_wheel(source: BuildContext, image: Image, target: Path | None, *, for
     """Refuse to replace a user's file with opkit's wheel, which is written only with a new or printed Dockerfile."""
     if image.opkit is not None and not force and not (target and (target / "Dockerfile").exists()):
         _refuse_to_replace(image.opkit.foreign_files(source.folder))
-
-
-def _print_lines(lines: Iterable[str], *, err: bool = True) -> bool:
-    """Print the lines, and return whether there were any."""
-    found = False
-    for line in lines:
-        write(line, err=err)
-        found = True
-    return found
 
 
 def _print(manifests: Manifests, part: Part, form: str, *, monitored: bool) -> None:
@@ -244,7 +269,7 @@ def _write_image(source: BuildContext, image: Image, target: Path, *, force: boo
     """Write the Dockerfile and .dockerignore into `target`, and opkit's wheel into the Docker build context."""
     # An existing Dockerfile may get opkit in another way.
     needs_wheel = force or not (target / "Dockerfile").exists()
-    _print_lines(folder.write(target, image.files(), replace=force), err=False)
+    write_lines(folder.write(target, image.files(), replace=force), err=False)
     if needs_wheel:
         _vendor(source, image, force=force, err=False)
 

@@ -49,3 +49,12 @@ def echo(text: str, *, err: bool = False) -> None:
 def echo_lines(lines: Iterable[str], *, err: bool = False) -> None:
     """Print each string on one line, escaping line feeds, which names of some kinds (ClusterRoles) can contain."""
     write("\n".join(map(escape_line, lines)), err=err)
+
+
+def write_lines(lines: Iterable[str], *, err: bool = True) -> bool:
+    """Print the lines, and return whether there were any."""
+    found = False
+    for line in lines:
+        write(line, err=err)
+        found = True
+    return found

@@ -21,6 +21,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 CACHE = Path(os.environ.get("OPKIT_TEST_CACHE") or "~/.cache/opkit-tests").expanduser().resolve()
 CONDA_KUBERNETES = "1.34.3"
+CONDA_HELM = {"helm": "4.2.0", "helm3": "3.19.0"}
 GO_CLIENTS = HERE / "clients/programs/go"
 GO_TYPES = HERE / "kube/builtin_types"
 POM = HERE / "clients/programs/java/pom.xml"
@@ -154,6 +155,15 @@ def go(name: str, source: Path, program: str) -> Recipe:
     return Recipe(name, functools.partial(from_go, source, program), "This needs Go 1.26 or newer.", sources=sources)
 
 
+def helm(name: str) -> Recipe:
+    """Return the recipe of one major version of Helm."""
+    version = CONDA_HELM[name]
+    make = functools.partial(from_conda, [f"kubernetes-helm={version}"])
+    return Recipe(
+        name, make, f"Install micromamba, or put {name} on PATH.", lambda: shutil.which(name), version=version
+    )
+
+
 RECIPES = {
     recipe.name: recipe
     for recipe in (
@@ -177,6 +187,7 @@ RECIPES = {
             functools.partial(from_debian, "kubernetes-client", with_dependencies=False),
             "This needs Debian; Debian 12 has kubectl 1.20.",
         ),
+        *map(helm, CONDA_HELM),
         debian("postgresql", installed_postgres),
         debian("pgbouncer", installed_pgbouncer),
         debian("redis-server", lambda: shutil.which("redis-server")),

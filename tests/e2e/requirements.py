@@ -44,6 +44,11 @@ def controller_manager():
     return configured_controller_manager() or cached("kubernetes") / "env/bin/kube-controller-manager"
 
 
+def helm(name="helm"):
+    """Return the path of Helm, or of `helm3`."""
+    return RECIPES[name].installed() or cached(name) / "env/bin/helm"
+
+
 @functools.cache
 def kube_version():
     """Return the major and minor version of kube-apiserver, such as "1.37"."""

@@ -9,60 +9,65 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import Any
 
 from opkit._cli.manifests.breaking import breaking_changes
-from opkit._cli.manifests.manifests import DEFINITIONS, MARK, WEBHOOKS, Part, file_of
+from opkit._cli.manifests.manifests import DEFINITIONS, MARK, NAMESPACE, WEBHOOKS, Part
 from opkit._core.api.body import Raw
 from opkit._files import reader
 from opkit.errors import OpkitError
+
+BREAKING = "the CRDs have breaking changes, so no files were written; pass --allow-breaking to override"
+
+ReadDocuments = Callable[[Path], list[Any]]
 
 # The kind and the name of an object in a generated file.
 _OBJECT = re.compile(r"^kind: (\w+)\nmetadata:\n  name: (.+)", re.MULTILINE)
 
 
-def write(folder: Path, files: Mapping[str, str], *, part: Part | None = None, replace: bool = True) -> Iterator[str]:
+def write(folder: Path, files: Mapping[str, str], stale: Iterable[Path] = (), *, replace: bool = True) -> Iterator[str]:
     """
     Write the generated files that differ from those in `folder`, and yield a "wrote" or "deleted" line for each.
 
-    Delete the generated files of `part` that are not in `files`. Without `replace`, keep existing files.
+    Delete the `stale` files. Without `replace`, keep existing files.
     """
     for name, text in files.items():
-        there = _read(folder / name)
+        there = read(folder / name)
         if there is None or (replace and there != text):
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             (folder / name).write_text(text, encoding="utf-8", newline="\n")
             yield f"wrote {folder / name}"
-    for path in _stale_files(folder, files, part):
+    for path in stale:
         path.unlink()
         yield f"deleted {path}"
 
 
 def foreign_files(folder: Path, files: Iterable[str]) -> list[Path]:
     """Return the paths among `files` that exist in `folder`, and have content that opkit did not generate."""
-    return [folder / name for name in files if not (_read(folder / name) or MARK).startswith(MARK)]
+    return [folder / name for name in files if not (read(folder / name) or MARK).startswith(MARK)]
 
 
 def generated_crds(folder: Path) -> list[Path]:
     """Return the CRD files that opkit has generated in `folder`."""
-    return _stale_files(folder, {}, Part.CRD)
+    return stale_files(folder, {}, Part.CRD)
 
 
 def released_crds(folder: Path, names: Iterable[str]) -> dict[str, str]:
     """Return the generated files of these CRDs without opkit's comment, which makes them the user's, by file name."""
     paths = (folder / DEFINITIONS / f"{name}.yaml" for name in names)
     return {
-        f"{DEFINITIONS}/{path.name}": (_read(path) or "").removeprefix(MARK) for path in paths if _is_generated(path)
+        f"{DEFINITIONS}/{path.name}": (read(path) or "").removeprefix(MARK) for path in paths if _is_generated(path)
     }
 
 
-def differences(folder: Path, files: Mapping[str, str], *, part: Part) -> Iterator[str]:
+def differences(folder: Path, files: Mapping[str, str], stale: Iterable[Path]) -> Iterator[str]:
     """Yield a unified diff for each file that is out of date."""
     wanted = {folder / name: text for name, text in files.items()}
-    wanted |= dict.fromkeys(_stale_files(folder, files, part), "")
+    wanted |= dict.fromkeys(stale, "")
     for path, text in wanted.items():
-        there = _read(path)
+        there = read(path)
         if there != text:
             lines = difflib.unified_diff(
                 (there or "").splitlines(keepends=True),
@@ -73,16 +78,17 @@ def differences(folder: Path, files: Mapping[str, str], *, part: Part) -> Iterat
             yield "".join(lines).removesuffix("\n")
 
 
-def breaking_crd_changes(folder: Path, definitions: Iterable[Raw]) -> Iterator[str]:
-    """Yield the breaking changes that `definitions` would make to the CRDs previously generated in `folder`."""
-    definitions = list(definitions)
-    for path in _stale_files(folder, {file_of(one): "" for one in definitions}, Part.CRD):
+def breaking_crd_changes(
+    crds: Path, removed: Iterable[Path], definitions: Iterable[Raw], parse: ReadDocuments = reader.read_documents
+) -> Iterator[str]:
+    """Yield the breaking changes that `definitions` make to the files in the directory `crds`, and the `removed`."""
+    for path in removed:
         yield f"{path.stem}: no longer defined by any class with @opkit.resource"
     for definition in definitions:
         name = definition["metadata"]["name"]
-        path = folder / file_of(definition)
+        path = crds / f"{name}.yaml"
         try:
-            there = next(filter(None, reader.read_documents(path)), None) if path.exists() else None
+            there = next(filter(None, parse(path)), None) if path.exists() else None
             changes = list(breaking_changes(there, definition)) if there else []
         except reader.FileError as error:
             changes = [f"the new CRD cannot be compared with the previous one: {error}"]
@@ -95,7 +101,7 @@ def breaking_crd_changes(folder: Path, definitions: Iterable[Raw]) -> Iterator[s
 
 def removed_configurations(folder: Path, files: Mapping[str, str], part: Part) -> Iterator[str]:
     """Yield a line for each webhook configuration that was generated in `folder`, but is no longer in `files`."""
-    there = _read(folder / WEBHOOKS) if part in (Part.OPERATOR, Part.ALL) else None
+    there = read(folder / WEBHOOKS) if part in (Part.OPERATOR, Part.ALL) else None
     if there is not None and there.startswith(MARK):
         kept = _OBJECT.findall(files.get(WEBHOOKS, ""))
         for kind, name in _OBJECT.findall(there):
@@ -106,7 +112,7 @@ def removed_configurations(folder: Path, files: Mapping[str, str], part: Part) -
                 )
 
 
-def _read(path: Path) -> str | None:
+def read(path: Path) -> str | None:
     """Return a file's text with normalized line endings and no byte order mark, or `None` if the file is missing."""
     try:
         return reader.read_text(path)
@@ -118,18 +124,19 @@ def _read(path: Path) -> str | None:
         raise OpkitError(f"cannot read {path}: {error.strerror}") from error
 
 
-def _stale_files(folder: Path, files: Mapping[str, str], part: Part | None) -> list[Path]:
+def stale_files(folder: Path, files: Container[str], part: Part) -> list[Path]:
     """Return the previously generated files of `part` in `folder` that are no longer among `files`."""
     there = sorted((folder / DEFINITIONS).glob("*.yaml")) if part in (Part.CRD, Part.ALL) else []
     if part in (Part.OPERATOR, Part.ALL):
-        there.append(folder / WEBHOOKS)
+        there += [folder / NAMESPACE, folder / WEBHOOKS]
     gone = (path for path in there if path.relative_to(folder).as_posix() not in files)
     return [path for path in gone if _is_generated(path)]
 
 
 def _is_generated(path: Path) -> bool:
     """Return whether opkit created a file at this path. A link, or a renamed copy of a CRD, is the user's."""
-    text = _read(path) or ""
+    text = read(path) or ""
     if path.is_symlink() or not text.startswith(MARK):
         return False
-    return path.name == WEBHOOKS or [name.strip('"') for _, name in _OBJECT.findall(text)] == [path.stem]
+    names = [name.strip('"') for _, name in _OBJECT.findall(text)]
+    return path.name in (NAMESPACE, WEBHOOKS) or names == [path.stem]

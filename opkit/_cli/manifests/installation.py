@@ -5,12 +5,16 @@ from __future__ import annotations
 import dataclasses
 import enum
 import hashlib
+import re
 
 from opkit._core.api.body import Raw
 from opkit._core.config.settings import LeaderElectionMode
 
 # The maximum length of a Service's name.
 _MAX_NAME = 63
+
+# A colon before a slash introduces the registry's port, not a tag.
+_IMAGE = re.compile(r"(?P<name>.*?)(:(?P<tag>[^:/@]+))?(@(?P<digest>.*))?", re.DOTALL)
 
 
 class Certificates(enum.StrEnum):
@@ -52,6 +56,13 @@ class Installation:
         return {"name": self.name, **place, "labels": {**self.selector, "app.kubernetes.io/managed-by": "opkit"}}
 
     @property
+    def image_parts(self) -> tuple[str, str, str]:
+        """Return the image's repository, tag and digest. The last two may be empty."""
+        found = _IMAGE.fullmatch(self.image)
+        assert found is not None  # the pattern matches any string
+        return found["name"], found["tag"] or "", found["digest"] or ""
+
+    @property
     def has_default_namespace(self) -> bool:
         """Return whether the operator runs in its default namespace, `NAME-system`."""
         return self.namespace == f"{self.name}-system"
@@ -66,6 +77,11 @@ class Installation:
         default namespace `NAME-system`, it is just `NAME`.
         """
         return self.name if self.has_default_namespace else f"{self.name}.{self.namespace}"
+
+    @property
+    def account_name(self) -> str:
+        """Return the name of the operator's ServiceAccount."""
+        return self.name
 
     @property
     def selector(self) -> Raw:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
 import enum
-import re
 from collections.abc import Iterable, Sequence
 
 from opkit._cli.manifests import webhooks
@@ -22,7 +22,13 @@ MARK = "# Made by opkit generate: change the handlers or its options, and run it
 """The first line of each generated file, which distinguishes it from the user's files."""
 
 DEFINITIONS, RBAC, OPERATOR, MONITORING = "crds", "rbac.yaml", "operator.yaml", "monitoring.yaml"
-WEBHOOKS, KUSTOMIZATION = "webhooks.yaml", "kustomization.yaml"
+NAMESPACE, WEBHOOKS, KUSTOMIZATION = "namespace.yaml", "webhooks.yaml", "kustomization.yaml"
+
+# Flux and Argo CD delete no object with these annotations, even when its manifest or its application is removed.
+_NOT_PRUNED = {
+    "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
+    "kustomize.toolkit.fluxcd.io/prune": "disabled",
+}
 
 # Apply order: a Namespace precedes its contents, and a ServiceAccount precedes its pods.
 _ORDER = (
@@ -35,9 +41,6 @@ _ORDER = (
     "RoleBinding",
 )
 
-# A colon before a slash introduces the registry's port, not a tag.
-_IMAGE = re.compile(r"(?P<name>.*?)(:(?P<tag>[^:/@]+))?(@(?P<digest>.*))?", re.DOTALL)
-
 
 class Part(enum.StrEnum):
     """Name the outputs that the first argument of `opkit generate` can select."""
@@ -47,7 +50,19 @@ class Part(enum.StrEnum):
     OPERATOR = "operator"
     MONITORING = "monitoring"
     DOCKERFILE = "dockerfile"
+    HELM = "helm"
     ALL = "all"
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Included:
+    """Describe which of the objects that are normally applied separately a kustomization includes."""
+
+    crds: bool = False
+    other_crds: tuple[str, ...] = ()
+    """The CRD files that stay in the kustomization, even if they are no longer generated."""
+    namespace: bool = False
+    """Whether the Namespace is in operator.yaml, instead of in its own file."""
 
 
 class Manifests:
@@ -58,10 +73,11 @@ class Manifests:
     ) -> None:
         """Prepare the manifests. Raises `RegistrationError` for a webhook whose resource can't be determined."""
         self.configurations = webhooks.configurations(plan, installation, kinds)
-        self.definitions: Sequence[Raw] = webhooks.definitions(plan, installation)
+        self.definitions: Sequence[Raw] = [_not_pruned(one) for one in webhooks.definitions(plan, installation)]
         self.undefined = _resources_without_crd(plan, kinds)
         """The custom resources whose CRDs the user must provide."""
         self._installation = installation
+        self._namespace = _not_pruned(home) if (home := namespace(installation)) else None
         self._rules = rules
 
     def objects(self, part: Part, *, monitored: bool) -> dict[str, list[Raw]]:
@@ -71,8 +87,9 @@ class Manifests:
         if part in (Part.CRD, Part.ALL):
             found |= {file_of(one): [one] for one in self.definitions}
         if part in (Part.OPERATOR, Part.ALL):
-            serving = webhooks.service_and_certificates(installation)
-            objects = (namespace(installation), lease(installation), *serving, deployment(installation))
+            if self._namespace is not None:
+                found[NAMESPACE] = [self._namespace]
+            objects = (lease(installation), *webhooks.service_and_certificates(installation), deployment(installation))
             found[OPERATOR] = [one for one in objects if one is not None]
         if part in (Part.RBAC, Part.ALL):
             found[RBAC] = [account(installation), *roles(installation, self._rules)]
@@ -86,20 +103,23 @@ class Manifests:
     def in_order(self, part: Part, *, monitored: bool) -> list[Raw]:
         """Return the manifests of `part` (CRDs, RBAC, etc.) and their Namespace, in the order to apply them."""
         objects = [one for found in self.objects(part, monitored=monitored).values() for one in found]
-        home = namespace(self._installation)
-        if home is not None and part in (Part.RBAC, Part.MONITORING):
-            objects.append(home)
+        if self._namespace is not None and part in (Part.RBAC, Part.MONITORING):
+            objects.append(self._namespace)
         return sorted(objects, key=lambda one: _ORDER.index(one["kind"]) if one["kind"] in _ORDER else len(_ORDER))
 
-    def files(self, part: Part, *, monitored: bool) -> dict[str, str]:
+    def files(self, part: Part, included: Included, *, monitored: bool) -> dict[str, str]:
         """
         Return the YAML text of each generated file of `part` (CRDs, RBAC, etc.), by file name.
 
         For `all`, monitoring.yaml is always generated, but kustomization.yaml lists it only if `monitored` is true.
         """
-        written = {name: MARK + as_yaml(found) for name, found in self.objects(part, monitored=True).items()}
+        objects = self.objects(part, monitored=True)
+        if included.namespace and NAMESPACE in objects:
+            objects[OPERATOR][:0] = objects.pop(NAMESPACE)
+        written = {name: MARK + as_yaml(found) for name, found in objects.items()}
         if part is Part.ALL:
-            used = [name for name in sorted(written) if monitored or name != MONITORING]
+            separate = {NAMESPACE, *(() if included.crds else map(file_of, self.definitions))}
+            used = sorted({*written, *included.other_crds} - separate - (set() if monitored else {MONITORING}))
             written[KUSTOMIZATION] = MARK + self.comment() + as_yaml([self._kustomization(used)])
         return written
 
@@ -116,17 +136,19 @@ class Manifests:
             "apiVersion": "kustomize.config.k8s.io/v1beta1",
             "kind": "Kustomization",
             "resources": list(files),
-            "images": [_image(self._installation.image)],
+            "images": [_image(self._installation)],
         }
 
 
-def _image(image: str) -> Raw:
-    """Return the kustomize `images` entry for an image reference."""
-    found = _IMAGE.fullmatch(image)
-    assert found is not None  # the pattern matches any string
-    if found["digest"]:
-        return {"name": found["name"], "digest": found["digest"]}
-    return {"name": found["name"], "newTag": found["tag"] or "latest"}
+def _not_pruned(manifest: Raw) -> Raw:
+    annotations = {**_NOT_PRUNED, **manifest["metadata"].get("annotations", {})}
+    return {**manifest, "metadata": {**manifest["metadata"], "annotations": annotations}}
+
+
+def _image(installation: Installation) -> Raw:
+    """Return the kustomize `images` entry for the operator's image."""
+    name, tag, digest = installation.image_parts
+    return {"name": name, "digest": digest} if digest else {"name": name, "newTag": tag or "latest"}
 
 
 def file_of(definition: Raw) -> str:

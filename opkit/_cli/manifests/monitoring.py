@@ -6,6 +6,7 @@ The alert rules come from `alerts.yaml`, and are restricted to the operator's ow
 
 from __future__ import annotations
 
+import functools
 import importlib.resources
 import re
 from collections.abc import Iterator
@@ -53,8 +54,6 @@ def _scheme(installation: Installation) -> Raw:
 
 def alerts(installation: Installation) -> list[Raw]:
     """Return the Prometheus alert rule groups, restricted to the operator's own namespace and job."""
-    text = importlib.resources.files("opkit._cli.manifests").joinpath("alerts.yaml").read_text(encoding="utf-8")
-    groups: list[Raw] = yaml.safe_load(text)["groups"]
     ours = f'namespace="{installation.namespace}",job="{installation.name}"'
 
     def limited(match: re.Match[str]) -> str:
@@ -63,4 +62,10 @@ def alerts(installation: Installation) -> list[Raw]:
     def rule(one: dict[str, Any]) -> Raw:
         return {**one, "expr": _METRIC.sub(limited, one["expr"])}
 
-    return [{"name": installation.name, "rules": [rule(one) for one in group["rules"]]} for group in groups]
+    return [{"name": installation.name, "rules": [rule(one) for one in group["rules"]]} for group in _groups()]
+
+
+@functools.cache
+def _groups() -> list[Raw]:
+    text = importlib.resources.files("opkit._cli.manifests").joinpath("alerts.yaml").read_text(encoding="utf-8")
+    return list(yaml.safe_load(text)["groups"])

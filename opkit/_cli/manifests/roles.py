@@ -13,16 +13,17 @@ _GROUP = "rbac.authorization.k8s.io"
 
 def account(installation: Installation) -> Raw:
     """Return the operator's ServiceAccount."""
-    return {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": installation.metadata(installation.namespace)}
+    metadata = {**installation.metadata(installation.namespace), "name": installation.account_name}
+    return {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
 
 
 def roles(installation: Installation, rules: Mapping[RoleScope, Sequence[Rule]]) -> Iterator[Raw]:
     """Yield a Role and RoleBinding for each namespace, and a ClusterRole and its binding for cluster-wide rules."""
-    subject = {"kind": "ServiceAccount", "name": installation.name, "namespace": installation.namespace}
+    subject = {"kind": "ServiceAccount", "name": installation.account_name, "namespace": installation.namespace}
     for scope, found in rules.items():
         kind = "ClusterRole" if scope is None else "Role"
         metadata = {**installation.metadata(scope), "name": installation.role_name}
-        yield {"apiVersion": f"{_GROUP}/v1", "kind": kind, "metadata": metadata, "rules": _policy_rules(found)}
+        yield {"apiVersion": f"{_GROUP}/v1", "kind": kind, "metadata": metadata, "rules": policy_rules(found)}
         yield {
             "apiVersion": f"{_GROUP}/v1",
             "kind": f"{kind}Binding",
@@ -32,7 +33,7 @@ def roles(installation: Installation, rules: Mapping[RoleScope, Sequence[Rule]])
         }
 
 
-def _policy_rules(rules: Iterable[Rule]) -> list[Raw]:
+def policy_rules(rules: Iterable[Rule]) -> list[Raw]:
     """Return a role's rules, merging resources with the same group and verbs as controller-gen does."""
     shared: dict[tuple[str, tuple[str, ...], tuple[str, ...]], list[str]] = {}
     for rule in rules:

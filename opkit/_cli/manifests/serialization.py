@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import yaml
@@ -29,19 +29,20 @@ class _Dumper(yaml.SafeDumper):
         return True
 
 
-def _text(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
-    # PyYAML falls back to quotes where block style is impossible.
-    style = '"' if _AMBIGUOUS.fullmatch(text) else "|" if "\n" in text else None
-    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style)
+def as_yaml(objects: Iterable[Any], *, quoted: Callable[[str], bool] = lambda _: False) -> str:
+    """Return the objects as a multi-document YAML string. `quoted` selects further strings for double quotes."""
 
+    def represent(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
+        # PyYAML falls back to quotes where block style is impossible.
+        style = '"' if _AMBIGUOUS.fullmatch(text) or quoted(text) else "|" if "\n" in text else None
+        return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style)
 
-_Dumper.add_representer(str, _text)
+    class Dumper(_Dumper):
+        """Keep this call's representer from other calls."""
 
-
-def as_yaml(objects: Iterable[Raw]) -> str:
-    """Return the objects as a multi-document YAML string."""
+    Dumper.add_representer(str, represent)
     return "---\n".join(
-        yaml.dump(one, Dumper=_Dumper, sort_keys=False, width=_LONG, allow_unicode=False) for one in objects
+        yaml.dump(one, Dumper=Dumper, sort_keys=False, width=_LONG, allow_unicode=False) for one in objects
     )
 
 

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from opkit._cli.manifests.folder import generated_crds
+from opkit._cli.manifests.folder import ReadDocuments
 from opkit._cli.manifests.manifests import WEBHOOKS
 from opkit._cli.manifests.webhook_notes import conversion_removal_note, conversion_service
 from opkit._core.api.body import Raw
@@ -32,12 +32,14 @@ def narrowed_webhooks(folder: Path, configurations: Sequence[Raw]) -> Iterator[s
                     yield note
 
 
-def removed_conversions(folder: Path, plan: Plan) -> Iterator[str]:
-    """Yield a line for each CRD in `folder` that calls conversion functions that the handlers no longer have."""
+def removed_conversions(
+    crds: Iterable[Path], plan: Plan, parse: ReadDocuments = reader.read_documents
+) -> Iterator[str]:
+    """Yield a line for each CRD file that calls conversion functions that the handlers no longer have."""
     converted = {one.name for one in plan.conversions}
-    for path in generated_crds(folder):
+    for path in crds:
         with contextlib.suppress(*_MALFORMED):
-            for crd in filter(None, reader.read_documents(path)):
+            for crd in filter(None, parse(path)):
                 if conversion_service(crd) is not None and (name := crd["metadata"]["name"]) not in converted:
                     yield conversion_removal_note(name)
 

@@ -27,7 +27,7 @@ _EXIT_TIME = 15
 
 def namespace(installation: Installation) -> Raw | None:
     """
-    Return the Namespace manifest, or `None` if the namespace must not be created and deleted with the operator.
+    Return the Namespace manifest, or `None` if the namespace is expected to exist.
 
     A Pod Security level is enforced only in a namespace dedicated to the operator, because other pods may not meet it.
     """
@@ -87,7 +87,7 @@ def _pod(installation: Installation) -> Raw:
     if installation.webhook_certs is Certificates.CERT_MANAGER:
         volumes.append({"name": "webhook-tls", "secret": {"secretName": installation.webhook_tls_secret}})
     return {
-        "serviceAccountName": installation.name,
+        "serviceAccountName": installation.account_name,
         "terminationGracePeriodSeconds": int(ShutdownSettings.grace) + _EXIT_TIME,
         # No user or group ID: OpenShift admits only those of the namespace's range, and the image has its own.
         "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},

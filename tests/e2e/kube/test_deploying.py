@@ -1,4 +1,4 @@
-"""Run the commands in docs/operations/deploying.md against a real server."""
+"""Run the commands in the deployment guides against a real server."""
 
 import os
 import re
@@ -11,14 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.requirements import helm
 from tests.support import ROOT
 from tests.support.client import Api
 
 pytestmark = pytest.mark.full
-
-BLOCKS = re.findall(
-    r"^```sh\n(.*?)^```$", (ROOT / "docs/operations/deploying.md").read_text(), re.DOTALL | re.MULTILINE
-)
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/webapp-operator-system/deployments"
 
@@ -55,7 +52,7 @@ def libraries(folder):
 
 
 @pytest.fixture
-def environment(kube, tmp_path):
+def environment(own_server, tmp_path):
     """Return an environment with opkit, pytest and a fake docker that runs the Dockerfile locally."""
     programs, others = folders = [tmp_path / name for name in ("programs", "libraries")]
     for folder in folders:
@@ -64,6 +61,7 @@ def environment(kube, tmp_path):
     python = sys.executable
     for name, command in {
         "opkit": f"{python} -m opkit",
+        "helm": helm(),
         "pytest": f"{python} -m pytest -p no:cacheprovider",
         "docker": f"env PYTHONPATH={others} {python} {ROOT / 'tests/support/dockerfile.py'}",
     }.items():
@@ -73,19 +71,21 @@ def environment(kube, tmp_path):
         **os.environ,
         "PATH": f"{programs}:{os.environ['PATH']}",
         "PYTHONPATH": str(ROOT),
-        "KUBECONFIG": str(kube.kubeconfig),
+        "KUBECONFIG": str(own_server.kubeconfig),
         "IMAGES": str(tmp_path / "images"),
         "PIP_NO_INDEX": "1",
     }
 
 
-def test_deployment_guide_runs_from_top_to_bottom(kube, environment, tmp_path):
+@pytest.mark.parametrize("guide", ["deploying.md", "helm.md"])
+def test_deployment_guide_runs_from_top_to_bottom(own_server, environment, tmp_path, guide):
     """Each command is echoed before it runs, so the last one in the output is the one that failed."""
     shutil.copytree(ROOT / "samples", tmp_path / "clone/samples", ignore=shutil.ignore_patterns("__pycache__"))
-    api = Api(kube.url, kube.token, kube.certificate)
+    blocks = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/operations" / guide).read_text(), re.DOTALL | re.MULTILINE)
+    api = Api(own_server.url, own_server.token, own_server.certificate)
     with Controllers(api):
         done = subprocess.run(
-            ["bash", "-euxo", "pipefail", "-c", "".join(BLOCKS)],
+            ["bash", "-euxo", "pipefail", "-c", "".join(blocks)],
             cwd=tmp_path / "clone",
             env=environment,
             capture_output=True,

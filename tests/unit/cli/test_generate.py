@@ -81,7 +81,7 @@ def test_objects_are_printed_in_apply_order(generate, part, expected):
     ],
 )
 def test_shared_namespace_is_not_generated(generate, options):
-    """It would be deleted with the operator, and its Pod Security labels would reject other pods."""
+    """It belongs to others, and the Pod Security labels would reject other pods."""
     assert kinds(generate("operator", *options).stdout) == ["Deployment"]
 
 
@@ -91,7 +91,7 @@ def test_shared_namespace_is_not_generated(generate, options):
 )
 def test_a_namespace_that_others_may_use_gets_no_labels(generate, part, options):
     created = next(yaml.safe_load_all(generate(part, *options).stdout))
-    assert (created["kind"], list(created["metadata"])) == ("Namespace", ["name"])
+    assert (created["kind"], created["metadata"].get("labels")) == ("Namespace", None)
 
 
 def test_two_installations_share_no_object(generate, write):
@@ -191,7 +191,7 @@ class TestFiles:
     def test_each_part_is_written_once_and_the_dockerfile_is_kept(self, generate, folder):
         (folder / "Dockerfile").write_text("FROM scratch\n")
         assert generate("--out", "config").exit_code == 0
-        made = [f"config/{name}.yaml" for name in ("kustomization", "monitoring", "operator", "rbac")]
+        made = [f"config/{name}.yaml" for name in ("kustomization", "monitoring", "namespace", "operator", "rbac")]
         assert files(folder) == [".dockerignore", "Dockerfile", *made, "handlers.py"]
         assert (folder / "Dockerfile").read_text() == "FROM scratch\n"
         again = generate("--out", "config")

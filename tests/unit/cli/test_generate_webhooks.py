@@ -105,8 +105,8 @@ def test_every_client_configuration_leads_to_the_container(generate, options):
     assert service["spec"]["selector"] == deployment["spec"]["template"]["metadata"]["labels"]
     assert {"name": port["targetPort"], "containerPort": 9443} in container["ports"]
     assert "--webhook=*:9443" in container["args"]
-    expected = {INJECT: "shop-operator-system/shop-operator-webhook"} if options else None
-    assert [one["metadata"].get("annotations") for one in (crd, mutating, validating)] == [expected] * 3
+    expected = "shop-operator-system/shop-operator-webhook" if options else None
+    assert [one["metadata"].get("annotations", {}).get(INJECT) for one in (crd, mutating, validating)] == [expected] * 3
 
 
 def test_auto_gets_permissions_only_for_its_own_objects(generate):
@@ -256,7 +256,9 @@ def test_conversion_settings_for_a_crd_file_are_printed_until_it_has_them(genera
     patch = yaml.safe_load("\n".join(fields))
     assert patch == json.loads(shlex.split(command)[-1])
     assert patch["spec"] == {"conversion": generated["spec"]["conversion"]}
-    assert patch.get("metadata", {}).get("annotations") == generated["metadata"].get("annotations")
+    assert patch.get("metadata", {}).get("annotations", {}).get(INJECT) == generated["metadata"]["annotations"].get(
+        INJECT
+    )
     crd_file(folder, patch=patch)
     assert generate(CONVERT, *options).stderr == ""
     assert "add these fields" in generate(CONVERT, *options, "--namespace", "other").stderr

@@ -1,13 +1,4 @@
 # Made by opkit generate: change the handlers or its options, and run it again.
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: webapp-operator-system
-  labels:
-    app.kubernetes.io/name: webapp-operator
-    app.kubernetes.io/managed-by: opkit
-    pod-security.kubernetes.io/enforce: restricted
----
 apiVersion: apps/v1
 kind: Deployment
 metadata:

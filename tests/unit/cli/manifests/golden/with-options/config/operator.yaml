@@ -1,9 +1,4 @@
 # Made by opkit generate: change the handlers or its options, and run it again.
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: operators
----
 apiVersion: coordination.k8s.io/v1
 kind: Lease
 metadata:

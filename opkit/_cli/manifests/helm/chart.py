@@ -1,0 +1,163 @@
+"""
+Assemble a chart's files, and decide which of those in its directory opkit may replace.
+
+Each generated file has a checksum of its path and text. A file that does not match its checksum is the user's.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+from opkit._cli.manifests import folder
+from opkit._cli.manifests.helm import merging, values
+from opkit._cli.manifests.helm.templates import KEEP, RulesOf, election_modes, templates
+from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.kinds import Kinds
+from opkit._cli.manifests.manifests import DEFINITIONS
+from opkit._cli.manifests.serialization import as_yaml
+from opkit._core.api.body import Raw
+from opkit._files import reader
+from opkit._registry.plan.plan import Plan
+from opkit.errors import OpkitError
+
+_METADATA, _VALUES, _SCHEMA, _TEMPLATES = "Chart.yaml", "values.yaml", "values.schema.json", "templates"
+
+# Not the top-level crds/, which Helm never upgrades.
+CRDS = f"{_TEMPLATES}/{DEFINITIONS}"
+
+_MARK = "Made by opkit generate helm (checksum )"
+_CHECKSUM = re.compile(r"(?<=Made by opkit generate helm \(checksum )\w*")
+_FIXED = f"{_MARK}: change the handlers or its options, and run it again."
+_EDITABLE = f"# {_MARK}, which keeps this file once you edit it.\n"
+
+_HOLDS_OBJECTS = re.compile(r"""^kind:\s*["']?(CustomResourceDefinition|Namespace)\b""", re.MULTILINE)
+
+
+class Chart:
+    """Compare an operator's chart with the contents of its directory."""
+
+    def __init__(
+        self,
+        target: Path,
+        plan: Plan,
+        installation: Installation,
+        kinds: Kinds,
+        rules_of: RulesOf,
+        *,
+        monitored: bool,
+    ) -> None:
+        """Build the chart. Raises `OpkitError` if the user's values.yaml or Chart.yaml can't be read."""
+        self.target = target
+        self._installation, self._monitored = installation, monitored
+        own = {name: _read_map(target / name) for name in (_METADATA, _VALUES) if self._is_users(name)}
+        self._values = own.get(_VALUES)
+        schema = values.schema(
+            election_modes(plan, installation),
+            {**dict.fromkeys(_dependencies(own.get(_METADATA, {}))), **own.get(_VALUES, {})},
+            needs_election=not installation.has_only_webhooks,
+        )
+        texts = {
+            _METADATA: _EDITABLE + as_yaml([_metadata(installation)]),
+            _VALUES: f"{_EDITABLE}\n{values.values_file(installation, monitored=monitored)}",
+            _SCHEMA: json.dumps({"$comment": _FIXED, **schema}, indent=2) + "\n",
+        }
+        for name, text in templates(plan, installation, kinds, rules_of).items():
+            texts[f"{_TEMPLATES}/{name}"] = f"{{{{- /* {_FIXED} */}}}}\n{text}"
+        self.files = {name: _with_checksum(name, text) for name, text in texts.items() if name not in own}
+        """The text of each file to write, by its path in the chart."""
+
+    def release_crd(self, name: str) -> None:
+        """Make the generated template of a CRD the user's, instead of deleting it."""
+        if (path := f"{CRDS}/{name}.yaml") in self._stale():
+            self.files[path] = self._text(path).partition("\n")[2]
+
+    def stale_files(self) -> list[Path]:
+        """Return the templates that opkit has generated, but no longer does."""
+        return [self.target / name for name in self._stale()]
+
+    def users_files(self, *, edited: bool) -> list[Path]:
+        """Return the files in the way that opkit did not generate, or else those that were `edited` since."""
+        found = (name for name in self.files if self._is_users(name))
+        return [self.target / name for name in found if bool(_CHECKSUM.search(self._text(name))) == edited]
+
+    def generated_crds(self) -> list[Path]:
+        """Return the CRD templates that opkit has written."""
+        names = (name for name in self._templates() if name.startswith(f"{CRDS}/"))
+        return [self.target / name for name in names if not self._is_users(name)]
+
+    def notes(self, undefined: Iterable[str]) -> Iterator[str]:
+        """Yield a line about overridden options, each unsafe template, and the `undefined` CRDs that it lacks."""
+        installation = self._installation
+        if installation.is_namespace_named:
+            yield f"a chart follows the namespace of its release, so pass --namespace {installation.namespace} to helm"
+        if self._values is not None and (
+            ignored := list(values.ignored_options(installation, self._values, monitored=self._monitored))
+        ):
+            yield f"{self.target / _VALUES} is kept, because you have edited it; set there: {', '.join(ignored)}"
+        ((key, value),) = KEEP.items()
+        texts = {name: self._text(name) for name in self._templates() if self._is_users(name) or name in self.files}
+        crds = "".join(text for text in texts.values() if _HOLDS_OBJECTS.search(text))
+        if missing := [name for name in undefined if name not in crds]:
+            yield (
+                f"no @opkit.resource class defines {', '.join(missing)}; apply such CRDs separately, or put them into "
+                f"{self.target / CRDS} with the annotation {key}: {value}"
+            )
+        for name, text in texts.items():
+            if (kind := _HOLDS_OBJECTS.search(text)) and key not in text:
+                yield (
+                    f"`helm uninstall` would delete the {kind[1]} in {self.target / name}, and users' objects with "
+                    f"it; add the annotation {key}: {value}"
+                )
+
+    def _templates(self) -> list[str]:
+        found = (path for path in (self.target / _TEMPLATES).rglob("*") if path.is_file())
+        return sorted(path.relative_to(self.target).as_posix() for path in found)
+
+    def _stale(self) -> list[str]:
+        return [name for name in self._templates() if name not in self.files and not self._is_users(name)]
+
+    def _text(self, name: str) -> str:
+        return folder.read(self.target / name) or ""
+
+    def _is_users(self, name: str) -> bool:
+        """Return whether a file exists, and is not as opkit has written it."""
+        text = folder.read(self.target / name)
+        return text is not None and not (_CHECKSUM.search(text) and text == _with_checksum(name, text))
+
+
+def read_crd(path: Path) -> list[Any]:
+    """Return the documents in a generated CRD template. Raises `FileError` if it has become invalid."""
+    return reader.parse_documents(merging.as_text(reader.read_text(path)), path)
+
+
+def _with_checksum(name: str, text: str) -> str:
+    blank = _CHECKSUM.sub("", text, count=1)
+    return _CHECKSUM.sub(hashlib.sha256(f"{name}\n{blank}".encode()).hexdigest()[:12], blank, count=1)
+
+
+def _metadata(installation: Installation) -> Raw:
+    name = installation.name
+    return {"apiVersion": "v2", "name": name, "description": f"Installs {name}.", "version": "0.1.0"}
+
+
+def _dependencies(metadata: Raw) -> Iterator[str]:
+    """Yield the keys under which Helm puts the values of a chart's dependencies."""
+    with contextlib.suppress(AttributeError, TypeError):  # Helm reports a malformed Chart.yaml
+        for one in metadata.get("dependencies") or ():
+            yield str(one.get("alias") or one.get("name"))
+
+
+def _read_map(path: Path) -> Raw:
+    try:
+        found: Any = next(filter(None, reader.read_documents(path, allow_duplicate_keys=True)), {})
+    except reader.FileError as error:
+        raise OpkitError(f"{error}; correct the file, or delete it to get a new one") from error
+    if not isinstance(found, dict):
+        raise OpkitError(f"{path} must contain a YAML map; correct the file, or delete it to get a new one")
+    return found

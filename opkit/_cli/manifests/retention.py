@@ -1,0 +1,63 @@
+"""
+Keep an operator's CRDs and Namespace out of its kustomization, because deleting them deletes users' objects.
+
+A kustomization that already has them keeps them: a GitOps tool would prune whatever disappears from it.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from collections.abc import Collection, Iterator
+from pathlib import Path
+
+from opkit._cli.manifests import folder
+from opkit._cli.manifests.manifests import DEFINITIONS, KUSTOMIZATION, NAMESPACE, OPERATOR, Included
+
+_CRD_ENTRY = re.compile(rf"""^\s*-\s+["']?(?:\./)?({DEFINITIONS}\b[\w./-]*)""", re.MULTILINE)
+_NAMESPACE_KIND = re.compile(r"""^kind:\s*["']?Namespace\b""", re.MULTILINE)
+
+
+def included_in(target: Path, used: Collection[str]) -> Included:
+    """Return what the manifests in `target` have included so far. The handlers need the CRDs named in `used`."""
+    listed = _CRD_ENTRY.findall(_previous(target / KUSTOMIZATION))
+    removed = [path for path in folder.generated_crds(target) if path.stem not in used]
+    return Included(
+        crds=bool(listed),
+        other_crds=tuple(name for name in listed if (target / name).is_file() and target / name not in removed),
+        namespace=bool(_NAMESPACE_KIND.search(_previous(target / OPERATOR))),
+    )
+
+
+def notes(target: Path, included: Included, written: Collection[str]) -> Iterator[str]:
+    """Yield a line about the `written` files that must be applied separately, and one if deleting is unsafe."""
+    separate = [NAMESPACE] if NAMESPACE in written else []
+    if not included.crds and any(name.startswith(f"{DEFINITIONS}/") for name in written):
+        separate.append(DEFINITIONS)
+    if separate:
+        command = " ".join(f"-f {target / name}" for name in separate)
+        yield f"before `kubectl apply -k {target}`, apply what must outlast the operator: kubectl apply {command}"
+    removals = {
+        "the CRDs": f"the {DEFINITIONS}/ entries from {KUSTOMIZATION}" if included.crds else None,
+        "the Namespace": f"the Namespace from {OPERATOR}" if included.namespace else None,
+    }
+    if unsafe := {what: how for what, how in removals.items() if how}:
+        yield (
+            f"`kubectl delete -k {target}` would delete {' and '.join(unsafe)}, and users' objects with them; to "
+            "prevent that, first deploy these files, whose annotations stop Flux and Argo CD from pruning them; then "
+            f"remove {' and '.join(unsafe.values())}, and generate again"
+        )
+
+
+def _previous(path: Path) -> str:
+    """Return a file's text, or else its last committed one, since a script may empty the directory first."""
+    if (text := folder.read(path)) is not None:
+        return text
+    path = path.resolve()
+    parent = next(one for one in path.parents if one.is_dir())
+    command = ["git", "-C", os.fspath(parent), "show", f"HEAD:./{path.relative_to(parent).as_posix()}"]
+    try:
+        return subprocess.run(command, capture_output=True, encoding="utf-8", errors="replace", check=False).stdout
+    except OSError:
+        return ""  # git is not installed

@@ -1,0 +1,44 @@
+"""Let a real API server reach a webhook's Service on a cluster without a pod network."""
+
+import contextlib
+import json
+import select
+import socket
+import socketserver
+import tempfile
+import threading
+
+
+class _Tunnel(socketserver.BaseRequestHandler):
+    def handle(self):
+        head = b""
+        while not head.endswith(b"\r\n\r\n") and (byte := self.request.recv(1)):
+            head += byte
+        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.server.port)) as webhook:
+            self.request.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
+            peers = {self.request: webhook, webhook: self.request}
+            while data := (source := select.select(list(peers), [], [])[0][0]).recv(65536):
+                peers[source].sendall(data)
+
+
+@contextlib.contextmanager
+def service_proxy(port):
+    """Yield the kube-apiserver flag that sends all connections for Services to this port on loopback."""
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        socketserver.ThreadingUnixStreamServer(f"{folder}/socket", _Tunnel) as server,
+    ):
+        server.port, server.daemon_threads = port, True
+        connection = {"proxyProtocol": "HTTPConnect", "transport": {"uds": {"udsName": server.server_address}}}
+        configuration = {
+            "apiVersion": "apiserver.k8s.io/v1beta1",
+            "kind": "EgressSelectorConfiguration",
+            "egressSelections": [{"name": "cluster", "connection": connection}],
+        }
+        with open(f"{folder}/egress.json", "w") as file:
+            json.dump(configuration, file)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield f"--egress-selector-config-file={file.name}"
+        finally:
+            server.shutdown()
