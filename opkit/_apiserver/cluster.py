@@ -16,6 +16,7 @@ import itertools
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from typing import Any, NamedTuple, TypeVar
 
+from opkit import _tracing
 from opkit._apiserver import errors, scale, topology
 from opkit._apiserver.faults import Fault, FaultPlan, WatchFaults
 from opkit._apiserver.kinds.kind import Endpoint
@@ -50,6 +51,8 @@ _T = TypeVar("_T")
 
 _MANAGER = "opkit"
 """The default field manager."""
+
+_METHODS = {"list": "GET", "create": "POST", "update": "PUT", "apply": "PATCH"}
 
 
 class Sent(NamedTuple):
@@ -104,13 +107,13 @@ class SimulatedCluster:
             record = self.store.get(endpoint, name, namespace)
             return scale.read(endpoint, record) if subresource == "scale" else endpoint.decode(record)
 
-        return await self._request("get", resource, subresource, request, sent=Sent(name, namespace))
+        return await self._send("get", resource, subresource, request, Sent(name, namespace))
 
     async def logs(self, pods: Resource, name: str, namespace: str | None, options: LogOptions) -> bytes:
         def request(endpoint: Endpoint) -> bytes:
             return self.store.logs.read(self.store.get(endpoint, name, namespace).body(), options)
 
-        return await self._request("get", pods, "log", request, sent=Sent(name, namespace))
+        return await self._send("get", pods, "log", request, Sent(name, namespace))
 
     async def list(
         self,
@@ -124,7 +127,7 @@ class SimulatedCluster:
         def request(endpoint: Endpoint) -> builtins.list[Raw]:
             return [endpoint.decode(record) for record in self.store.list(endpoint, selection).records]
 
-        return await self._request("list", resource, None, request)
+        return await self._send("list", resource, None, request, Sent(None, namespace))
 
     async def create(
         self,
@@ -143,7 +146,7 @@ class SimulatedCluster:
                 return self.store.create_subresource(endpoint, name or "", namespace, sent, options)
             return endpoint.decode(self.store.create(endpoint, _with_type_meta(endpoint, sent), namespace, options))
 
-        return await self._write("create", resource, subresource, request, Sent(name, namespace, body))
+        return await self._write("create", resource, subresource, request, Sent(name, namespace, body), lambda: 201)
 
     async def apply(
         self,
@@ -155,12 +158,17 @@ class SimulatedCluster:
         manager: str,
         force: bool = False,
     ) -> Raw:
+        is_new = False
+
         def request(endpoint: Endpoint, sent: Raw) -> Raw:
+            nonlocal is_new
             options = Options(manager=manager, force=force, drops_nulls=self._drops_nulls)
-            record, _ = self.store.apply(endpoint, name, namespace, _with_type_meta(endpoint, sent), options)
+            record, is_new = self.store.apply(endpoint, name, namespace, _with_type_meta(endpoint, sent), options)
             return endpoint.decode(record)
 
-        return await self._write("apply", resource, None, request, Sent(name, namespace, body))
+        return await self._write(
+            "apply", resource, None, request, Sent(name, namespace, body), lambda: 201 if is_new else 200
+        )
 
     async def schema(self, resource: Resource) -> Raw | None:
         schema = self._endpoint(resource).version.schema
@@ -225,7 +233,7 @@ class SimulatedCluster:
             return endpoint.decode(self.store.delete(endpoint, name, namespace, options).record)
 
         body = {"preconditions": {"resourceVersion": version}} if version else None
-        return await self._request("delete", resource, None, request, sent=Sent(name, namespace, body))
+        return await self._send("delete", resource, None, request, Sent(name, namespace, body))
 
     async def watch(
         self, scope: WatchScope, *, since: str | None = None, cached: bool = False, patience: float | None = None
@@ -338,6 +346,7 @@ class SimulatedCluster:
         subresource: str | None,
         request: Callable[[Endpoint, Any], _T],
         sent: Sent,
+        status: Callable[[], int] = lambda: 200,
     ) -> _T:
         """
         Execute a write request. As in the HTTP client, the body is serialized and Secret data is redacted from errors.
@@ -348,11 +357,36 @@ class SimulatedCluster:
             return request(endpoint, payloads.decode(data, is_apply=verb == "apply"))
 
         try:
-            return await self._request(verb, resource, subresource, receive, sent=sent)
+            return await self._send(verb, resource, subresource, receive, sent, status)
         except ApiError as error:
             if (resource.group, resource.plural) == ("", "secrets"):
                 redact_error(error, sent.body)
             raise
+
+    async def _send(
+        self,
+        verb: str,
+        resource: Resource,
+        subresource: str | None,
+        request: Callable[[Endpoint], _T],
+        sent: Sent,
+        status: Callable[[], int] = lambda: 200,
+    ) -> _T:
+        """Execute a request in the span that it would have over HTTP. `status` returns the code of its success."""
+        path = None
+        if _tracing.is_enabled():
+            with contextlib.suppress(ValueError):  # the HTTP client does not send a request with such a name
+                path = resource.path(sent.namespace, sent.name, subresource)
+        if path is None:
+            return await self._request(verb, resource, subresource, request, sent=sent)
+        with _tracing.client_span(_METHODS.get(verb, verb.upper()), None, path) as traced:
+            try:
+                response = await self._request(verb, resource, subresource, request, sent=sent)
+            except ApiError as error:
+                _tracing.note_status(traced, error.status)
+                raise
+            _tracing.note_status(traced, status())
+            return response
 
     async def _request(
         self,

@@ -19,6 +19,7 @@ import traceback
 from pathlib import Path
 from typing import Any
 
+from opkit import _tracing
 from opkit._core.safe_text import escape_controls
 from opkit._runtime.handlers.run import current_run
 
@@ -226,6 +227,8 @@ def _json_formatter(prefix: bool, reference_key: str, process: int | None) -> Us
             log_data["severity"] = _severity(record.levelno)
             if process is not None:
                 log_data["process"] = process
+            if "trace_id" not in log_data and "span_id" not in log_data:  # the user's own IDs stay
+                log_data |= _tracing.log_fields()
             reference = getattr(record, "k8s_ref", None)
             if reference:
                 log_data[reference_key] = reference

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import itertools
 import logging
 import os
 import threading
 import urllib.parse
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -219,12 +220,13 @@ class Connection:
                 total, read_timeout = (total, read_timeout or _RESPONSE) if is_list else (_RESPONSE, read_timeout)
         pauses, logins = iter(self._retries if backoffs is None else backoffs), 0
         unconfirmed: ApiError | None = None
+        attempts = itertools.count()
         while True:
             if self._is_stale():
                 await self._refresh_credentials()
             used = self._used
             try:
-                response = await self._send(method, target, body, headers, total, read_timeout)
+                response = await self._send(method, target, body, headers, total, read_timeout, attempts)
             except ApiError as error:
                 # A new login does not count as a retry, because the server is reachable.
                 if error.status == 401 and logins < _MAX_LOGINS_PER_REQUEST and await self._reload_after_401(used):
@@ -259,6 +261,7 @@ class Connection:
         headers: Mapping[str, str],
         total: float | None,
         read_timeout: float | None,
+        attempts: Iterator[int],
     ) -> Response:
         """Send one attempt of an HTTP request, trying each set of credentials until the server does not return 401."""
         error: ApiError | None = None
@@ -266,7 +269,13 @@ class Connection:
             started, code = self._loop.time(), "<error>"
             try:
                 response = await session.transport.send(
-                    method, target, body, headers=headers, total=total, read_timeout=read_timeout
+                    method,
+                    target,
+                    body,
+                    headers=headers,
+                    total=total,
+                    read_timeout=read_timeout,
+                    resends=next(attempts),
                 )
                 code, self._may_need_proxy = str(response.status), False
                 if "Warning" in response.headers:

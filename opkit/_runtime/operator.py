@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit import _kopf_version as kopf_version
+from opkit import _tracing
 from opkit._core.api import namespace_patterns
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
@@ -333,6 +334,10 @@ class Operator:
         rejects them at startup. Raises `StartupError` if a startup handler fails permanently, and `LeadershipLost` if a
         handler is still running when another replica may take over.
         """
+        with _tracing.outside_spans():
+            await self._run()
+
+    async def _run(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._internals.manager = manager = Manager(
             self.plan,

@@ -9,6 +9,7 @@ reconcile ends, the coordinator queues the object's next request, such as a retr
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import dataclasses
 import inspect
 import logging
@@ -100,6 +101,8 @@ class Coordinator:
         self._leader_state = leader_state or LeaderState()
         self._on_bug = on_bug
         self._loop = asyncio.get_running_loop()
+        # A run often wakes the coordinator, and the next runs must not inherit its span or its log fields.
+        self._context = contextvars.copy_context()
         self._queues: list[ControllerQueue] = []
         self._urgent: list[ControllerQueue] = []
         self._ordinary: list[ControllerQueue] = []
@@ -164,7 +167,7 @@ class Coordinator:
         """
         if not self._awake:
             self._awake = True
-            self._loop.call_soon(self._pump)
+            self._loop.call_soon(self._pump, context=self._context)
 
     def _pump(self) -> None:
         """

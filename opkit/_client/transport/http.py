@@ -20,6 +20,7 @@ import aiohttp
 from aiohttp.abc import AbstractStreamWriter
 from aiohttp.http import HttpProcessingError, StreamWriter
 
+from opkit import _tracing
 from opkit._client.auth.connection_info import ConnectionInfo, identity_headers, tls_server_name
 from opkit._client.auth.urls import basic_auth, without_userinfo
 from opkit._client.transport.fence import Fence, is_write
@@ -94,12 +95,13 @@ class Transport:
         read_timeout: float | None,
         connect_timeout: float | None = None,
         buffer_size: int | None = None,
+        resends: int = 0,
     ) -> Response:
         """
         Send a request and return the response once its headers have arrived.
 
         `total` limits the whole exchange and `read_timeout` each wait for data, in seconds. Raises `OSError` if there
-        is no response, and `ApiError` if the leadership check rejects a write.
+        is no response, and `ApiError` if the leadership check rejects a write. `resends` counts the earlier attempts.
         """
         if self.session.closed:
             raise ConnectionError("the session is closed")
@@ -107,34 +109,36 @@ class Transport:
         if fence is not None:
             fence()  # a rejection at this point costs no connection
         payload = None if body is None else _Body(body, fence)
-        self._sending += 1
-        try:
-            raw = await self.session.request(
-                method,
-                self._server + path,
-                data=payload,
-                # A list, because impersonation repeats header names.
-                headers=[*(one for one in self._headers if one[0] not in headers), *headers.items()],
-                server_hostname=self._server_name,
-                proxy_headers=self._tunnel_headers,
-                timeout=_timeout(total, connect_timeout or self._connect_timeout, read_timeout),
-                read_bufsize=buffer_size,
-                allow_redirects=self._allow_redirects,
-                raise_for_status=False,
-                # This argument replaces the session's middlewares, which have no public accessor.
-                middlewares=(_no_resend, *getattr(self.session, "_middlewares", ())) if method in _RESENT else None,
-            )
-        except BaseException as error:
-            if payload is not None:
-                _abort(payload.fenced_transport)
-                if payload.rejection is not None and isinstance(error, Exception):
-                    raise payload.rejection from None
-            if isinstance(error, _FAILURES):
-                # Not chained: aiohttp's errors quote URLs, which can contain a token or a proxy password.
-                raise _os_error(error, self._server) from None
-            raise
-        finally:
-            self._sending -= 1
+        with _tracing.client_span(method, self._server, path, resends) as traced:
+            self._sending += 1
+            try:
+                raw = await self.session.request(
+                    method,
+                    self._server + path,
+                    data=payload,
+                    # A list, because impersonation repeats header names.
+                    headers=[*(one for one in self._headers if one[0] not in headers), *headers.items()],
+                    server_hostname=self._server_name,
+                    proxy_headers=self._tunnel_headers,
+                    timeout=_timeout(total, connect_timeout or self._connect_timeout, read_timeout),
+                    read_bufsize=buffer_size,
+                    allow_redirects=self._allow_redirects,
+                    raise_for_status=False,
+                    # This argument replaces the session's middlewares, which have no public accessor.
+                    middlewares=(_no_resend, *getattr(self.session, "_middlewares", ())) if method in _RESENT else None,
+                )
+            except BaseException as error:
+                if payload is not None:
+                    _abort(payload.fenced_transport)
+                    if payload.rejection is not None and isinstance(error, Exception):
+                        raise payload.rejection from None
+                if isinstance(error, _FAILURES):
+                    # Not chained: aiohttp's errors quote URLs, which can contain a token or a proxy password.
+                    raise _os_error(error, self._server) from None
+                raise
+            finally:
+                self._sending -= 1
+            _tracing.note_status(traced, raw.status)
         response = Response(raw, self._server, read_timeout, self._responses.discard)
         self._responses.add(response)
         return response

@@ -14,15 +14,18 @@ import logging
 import random
 from collections.abc import Callable
 
+from opkit import _tracing
 from opkit._core.api.body import Raw, reference
 from opkit._core.api.resource import TrackedResource
 from opkit._core.counters import ControllerCounters
+from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.store import Change
 from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.reporter import Reporter
 from opkit._runtime.controller.results import Results
+from opkit._runtime.controller.run_spans import traced
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import Added, InMemoryQueue
@@ -85,8 +88,9 @@ class DeleteQueue:
         self._now = now
         self._random = random
         self.pending: dict[str, _PendingCall] = {}
+        serve = traced(self._serve, name, resource)
         # A separate, urgent queue, so that the call precedes the reconciles of a recreated object with the same name.
-        self._queue = ControllerQueue(f"{name} (delete)", InMemoryQueue(), self._serve, urgent=True, stats=stats)
+        self._queue = ControllerQueue(f"{name} (delete)", InMemoryQueue(), serve, urgent=True, stats=stats)
         coordinator.join(self._queue)
 
     def add(self, change: Change) -> None:
@@ -188,6 +192,7 @@ class DeleteQueue:
         """
         call.failed_checks += 1
         if call.failed_checks < _MAX_CHECKS:
+            _tracing.note_outcome(Outcome.FAILURE, error)
             return False
         call.reason = DeleteReason.UNKNOWN
         logger.warning(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
+from opkit import _tracing
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import TrackedResource
 from opkit._core.counters import ControllerCounters
@@ -81,6 +82,7 @@ class Reporter:
         started = request.started
         gave_up = report.outcome is Outcome.FAILURE and (again is None or not again.in_backoff)
         self._stats.count_run(report, started - request.due, now - started, gave_up=gave_up)
+        _tracing.note_report(report)
         self._observer.on_run(request.key, self._name, request.attempt, request.triggers, report)
 
     def on_paused(self, request: Request, by: str, body: Raw) -> None:

@@ -12,13 +12,16 @@ import logging
 import random
 from collections.abc import Callable
 
+from opkit import _tracing
 from opkit._core.api.body import Raw, identity, is_deleting, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import OnLeave, Settings
+from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.cache.store import Change, ChangeType
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
+from opkit._runtime.controller.run_spans import traced
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.selection import Selection
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
@@ -45,6 +48,7 @@ class SelectorExit:
         *,
         selection: Selection,
         finalizers: Finalizers,
+        controller: str,
         finalizer_calls: FinalizerCalls,
         finalizes_here: bool,
         coordinator: Coordinator,
@@ -54,7 +58,11 @@ class SelectorExit:
         now: Callable[[], float],
         random: random.Random,
     ) -> None:
-        """Create the component. `finalizes_here` is false if shared-queue workers finalize terminating objects."""
+        """
+        Create the component. `controller` names the one that `finalizer_calls` belongs to.
+
+        `finalizes_here` is false if shared-queue workers finalize terminating objects.
+        """
         self._resource = resource
         self._selection = selection
         self._finalizers = finalizers
@@ -69,6 +77,7 @@ class SelectorExit:
         self._now = now
         self._random = random
         self._swept: set[str | None] = set()
+        self._run = traced(self._try, controller, resource)
         # Urgent, like the delete handlers, which concern the same objects.
         self._queue = ControllerQueue(f"{resource.current.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
         coordinator.join(self._queue)
@@ -137,6 +146,10 @@ class SelectorExit:
         self._coordinator.add(self._queue, request)
 
     async def _serve(self, request: Request) -> Request | None:
+        # A sweep concerns no single object, so it is not traced as a run.
+        return await (self._try(request) if request.key.startswith(_SWEEP) else self._run(request))
+
+    async def _try(self, request: Request) -> Request | None:
         try:
             if request.key.startswith(_SWEEP):
                 await self._sweep(request.key.removeprefix(_SWEEP) or None)
@@ -145,6 +158,7 @@ class SelectorExit:
                 self._terminating.discard(request.key)
             return again
         except ApiError as error:
+            _tracing.note_outcome(Outcome.FAILURE, error)
             logger.warning(
                 "Failed to remove the finalizers of unselected %s; will retry: %s", self._resource.current, error
             )
@@ -177,10 +191,12 @@ class SelectorExit:
             return None
         if is_pending or self._policy is OnLeave.FINALIZE:
             report = await self._finalizer_calls.finalize(raw, request, only)
+            _tracing.note_report(report)
             return self._retries.after_selector_exit(request, report, self._now(), self._random)
         level = logging.WARNING if is_deleting(raw) else logging.INFO
         logger.log(level, "%s is no longer selected: its finalizers are removed without calling them.", reference(raw))
         await self._finalizers.strip(raw, self._field_manager, only)
+        _tracing.note_outcome(Outcome.SUCCESS)
         return None
 
     async def _sweep(self, namespace: str | None) -> None:

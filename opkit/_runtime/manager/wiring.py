@@ -31,6 +31,7 @@ from opkit._runtime.controller.finalizer_calls import FinalizerCalls
 from opkit._runtime.controller.reconciler import Reconciler
 from opkit._runtime.controller.reporter import Reporter
 from opkit._runtime.controller.results import Results
+from opkit._runtime.controller.run_spans import traced
 from opkit._runtime.controller.runner import Runner
 from opkit._runtime.controller.selector_exit import SelectorExit
 from opkit._runtime.handlers import remote_children
@@ -349,6 +350,7 @@ class Wiring:
                 writer=runtime.writer,
                 now=now,
             ).serve
+        controller_queue.serve = traced(controller_queue.serve, plan.name, resource, selector.store.get)
         kind.coordinator.join(controller_queue)
         deletions = None
         if plan.delete is not None:
@@ -403,6 +405,7 @@ class Wiring:
             served.served_as,
             selection=served.selection,
             finalizers=served.finalizers,
+            controller=served.controllers[0].plan.name,
             finalizer_calls=served.controllers[0].finalizer_calls,
             finalizes_here=self._mode.scheduler.runs_here,
             coordinator=served.coordinator,

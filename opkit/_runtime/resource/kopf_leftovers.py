@@ -7,6 +7,7 @@ opkit never removes that finalizer, because it may belong to a kopf operator tha
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import dataclasses
 import logging
 import math
@@ -92,6 +93,7 @@ class KopfLeftovers:
         self._announced: set[str] = set()
         self._deletions: dict[str, _Deletion] = {}
         self._lookups: dict[str, asyncio.Task[None]] = {}
+        self._context = contextvars.copy_context()  # a run's write can start a lookup, which is no part of that run
         self._timer: asyncio.TimerHandle | None = None
         self._reported_at = -math.inf
         self._hosted: bool | None = None
@@ -155,7 +157,7 @@ class KopfLeftovers:
         if was_handled and not self._is_hosted(served.resource.current) and served.handles(raw):
             for name in names:
                 if name not in self._lookups:
-                    self._lookups[name] = asyncio.create_task(self._identify(name, raw, served))
+                    self._lookups[name] = asyncio.create_task(self._identify(name, raw, served), context=self._context)
 
     async def _identify(self, name: str, raw: Raw, served: WatchedVersion) -> None:
         try:

@@ -12,6 +12,7 @@ replica does not poll. See rule 12.2 in docs/reference/guarantees.md.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import copy
 import dataclasses
 import heapq
@@ -20,8 +21,10 @@ import logging
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from opkit import _tracing
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.resource import TrackedResource
+from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.backoff import TokenBucket, exponential
 from opkit._registry.plan.parts import Poll
@@ -296,17 +299,27 @@ class Poller:
                 timer.cancel()
 
     async def _poll_once(self, key: str, schedule: _Schedule, raw: Raw | None) -> None:
-        try:
-            await (self._fetch_all(schedule) if raw is None else self._fetch(key, raw))
-        except BaseException as error:
-            # No exception may stop the operator. Anything but our own cancellation is a failure of the poll.
-            if isinstance(error, asyncio.CancelledError) and self._stopping.is_set():
-                raise
-            self._fail(key, schedule, raw, error)
-        else:
-            schedule.failures, schedule.error = 0, None
+        with self._span(schedule, raw):
+            try:
+                await (self._fetch_all(schedule) if raw is None else self._fetch(key, raw))
+            except BaseException as error:
+                # No exception may stop the operator. Anything but our own cancellation is a failure of the poll.
+                if isinstance(error, asyncio.CancelledError) and self._stopping.is_set():
+                    raise
+                _tracing.note_outcome(Outcome.FAILURE, error)
+                self._fail(key, schedule, raw, error)
+            else:
+                _tracing.note_outcome(Outcome.SUCCESS)
+                schedule.failures, schedule.error = 0, None
         schedule.is_running = False
         self._schedule_next(key, schedule)  # a deleted object is noticed when its next poll is due
+
+    def _span(self, schedule: _Schedule, raw: Raw | None) -> contextlib.AbstractContextManager[None]:
+        if not _tracing.is_enabled():
+            return contextlib.nullcontext()
+        resource = self._resource.current
+        attributes = _tracing.object_attributes(resource.api_version, resource.kind, metadata(raw or {}))
+        return _tracing.root_span(f"poll {self.name}", {**attributes, "opkit.attempt": schedule.failures + 1})
 
     def _schedule_next(self, key: str, schedule: _Schedule) -> None:
         now = self._runtime.clock.now()

@@ -9,16 +9,18 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import contextlib
 import dataclasses
 import functools
 import logging
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
-from opkit._core.api.body import Raw, reference
+from opkit import _tracing
+from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.config.settings import Settings
-from opkit._core.reconcile.report import run_id
+from opkit._core.reconcile.report import Outcome, run_id
 from opkit._core.safe_text import escape_controls, escape_line
 from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._registry.plan.plan import Plan
@@ -111,13 +113,16 @@ class WebhookHost:
         webhook = self.webhooks[path]
         if isinstance(webhook, AdmissionWebhook):
             type_meta, request = reviews.ADMISSION, reviews.admission_request(review)
-            response = await self._admit(webhook, request, _SHARE * (timeout or webhook.timeout))
+            with _span(webhook, request):
+                response = await self._admit(webhook, request, _SHARE * (timeout or webhook.timeout))
         else:
             type_meta, request = reviews.CONVERSION, reviews.conversion_request(review)
-            response = await self._convert(webhook, request, _SHARE * (timeout or _CONVERSION_TIMEOUT))
+            with _span(webhook, request):
+                response = await self._convert(webhook, request, _SHARE * (timeout or _CONVERSION_TIMEOUT))
         return {**type_meta, "response": {"uid": request["uid"], **response}}
 
     async def _admit(self, webhook: AdmissionWebhook, request: Raw, limit: float) -> Raw:
+        _tracing.note_outcome(Outcome.SUCCESS)
         # An object that was stored before a rule existed must remain deletable.
         kopf, cluster = (self._components.kopf, self._components.cluster) if self._components else (None, None)
         if await deletion.only_advances_deletion(request, kopf, cluster):
@@ -133,6 +138,7 @@ class WebhookHost:
                 try:
                     operations = await admission.admit(webhook, source, parts.invoker)
                 except Denied as error:
+                    _tracing.note_outcome("denied")
                     response = admission.denied(error, source)
                 else:
                     if webhook.kind == "mutate" and (mistake := await find_mistake(source, operations)):
@@ -163,6 +169,7 @@ class WebhookHost:
         )
 
     async def _convert(self, webhook: ConversionWebhook, request: Raw, limit: float) -> Raw:
+        _tracing.note_outcome(Outcome.SUCCESS)
         converted: list[Raw] = []
         objects, api_version = request["objects"], request["desiredAPIVersion"]
         try:
@@ -186,6 +193,7 @@ class WebhookHost:
         timed_out_after: float | None,
     ) -> tuple[int, str]:
         """Log why a review failed, and return the status code and the message for the client."""
+        _tracing.note_outcome(Outcome.FAILURE, error)
         subject = escape_line(next(reference(raw) for raw in objects if raw is not None))
         if self._components is None:
             logger.warning("The webhook %s was called for %s while the operator is not running.", webhook.name, subject)
@@ -205,6 +213,24 @@ class WebhookHost:
         if mistake not in self._warned:
             self._warned.add(mistake)
             logger.warning("The webhook %s.", mistake)
+
+
+def _span(webhook: AdmissionWebhook | ConversionWebhook, request: Raw) -> contextlib.AbstractContextManager[None]:
+    """Return the root span of a review."""
+    if not _tracing.is_enabled():
+        return contextlib.nullcontext()
+    if isinstance(webhook, ConversionWebhook):
+        attributes = {
+            "opkit.webhook.objects": len(request["objects"]),
+            "opkit.object.api_version": request["desiredAPIVersion"],
+        }
+        return _tracing.root_span(f"convert {webhook.name}", attributes, is_server=True)
+    raw = request.get("object") or request.get("oldObject") or {}
+    attributes = {
+        **_tracing.object_attributes(raw.get("apiVersion"), raw.get("kind"), metadata(raw)),
+        "opkit.webhook.operation": request["operation"].lower(),
+    }
+    return _tracing.root_span(f"{webhook.kind} {webhook.name}", attributes, is_server=True)
 
 
 def _raise_if_cancelled(error: BaseException) -> None:
