@@ -10,8 +10,10 @@ import pytest
 
 from opkit.testing._embedded import EmbeddedCluster
 from tests.integration.cli.test_processes import manifests, running
+from tests.integration.cli.test_webhook_server import FILES, PATH, WEBHOOKS
 from tests.support import ROOT
 from tests.support.client import eventually
+from tests.support.webhook_process import WebhookProcess
 
 GUIDE = (ROOT / "docs/operations/monitoring.md").read_text()
 (RECIPE,) = [one for one in re.findall(r"^```python\n(.*?)^```$", GUIDE, re.S | re.M) if "set_tracer_provider" in one]
@@ -106,3 +108,15 @@ def test_worker_processes_export_their_spans_after_sigterm(tmp_path, monkeypatch
         group.process.terminate()
         assert group.process.wait(60) == 0
     assert group.said('"name": "reconcile first"')
+
+
+def test_the_https_server_traces_its_requests(tmp_path, write_pair, monkeypatch):
+    monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "50")
+    write_pair(tmp_path / "certs")
+    (tmp_path / "handlers.py").write_text(RECIPE + WEBHOOKS)
+    with EmbeddedCluster() as cluster, WebhookProcess(tmp_path, cluster.kubeconfig, *FILES) as replica:
+        replica.wait_for()
+        replica.review(PATH, tmp_path / "certs" / "tls.crt")
+        (span,) = eventually(lambda: exported(replica.log), 30)
+    assert (span["name"], span["parent_id"]) == ("validate check.example.com", None)
+    assert span["attributes"]["opkit.outcome"] == "success"

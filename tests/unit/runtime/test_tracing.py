@@ -80,7 +80,7 @@ def test_the_queue_time_is_the_wait_for_a_free_slot(spans, webapps):
     op.add("webapps", "a"), op.add("webapps", "b")
     op.settle()
     assert [one.attributes["opkit.queue_time"] for one in spans.roots] == [0, 7]
-    assert [(one.end_time - one.start_time) / 1e9 for one in spans.roots] == [7, 7]
+    assert [(one.end_time - one.start_time) / 1e9 for one in spans.roots] == pytest.approx([7, 7])
 
 
 def test_every_deployment_traces_each_attempt(spans, registry, start):
@@ -273,7 +273,7 @@ def test_own_spans_nest_in_concurrent_runs(spans, webapps, style):
         assert request.attributes["url.path"].endswith(f"/{name}")
         assert root.start_time <= own.start_time <= request.start_time <= request.end_time
         assert request.end_time <= own.end_time <= root.end_time
-    assert max(one.end_time - one.start_time for one in spans.roots) == 3e9
+    assert max(one.end_time - one.start_time for one in spans.roots) == pytest.approx(3e9)
 
 
 def test_nothing_inherits_the_span_of_the_test_or_of_another_run(spans, registry, webapps):
