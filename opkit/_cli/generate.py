@@ -16,7 +16,7 @@ from opkit._cli.install_options import installation_options, known_kinds, opkit_
 from opkit._cli.loading import load_offline
 from opkit._cli.manifests import escalation, folder, kopf_needs, never_called, retention, webhook_changes, webhook_notes
 from opkit._cli.manifests import observed as from_record
-from opkit._cli.manifests.helm.chart import Chart
+from opkit._cli.manifests.helm.chart import Chart, is_generated
 from opkit._cli.manifests.image import (
     BuildContext,
     Image,
@@ -172,6 +172,8 @@ def generate(
         has_failed = write_chart(chart, plan, manifests, check=check, force=force, allow_breaking=allow_breaking)
         return int(has_failed or (check and is_missing))
     target, used = Path(out or _FOLDER), [str(one) for one in manifests.undefined]
+    if is_generated(target):
+        raise click.UsageError(f"{target} has a Helm chart; run `opkit generate helm`, or choose another --out")
     included = retention.included_in(target, used)
     files = manifests.files(part, included, monitored=monitored)
     if not (check or force):

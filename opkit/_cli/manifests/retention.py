@@ -44,7 +44,7 @@ def notes(target: Path, included: Included, written: Collection[str]) -> Iterato
     }
     if unsafe := {what: how for what, how in removals.items() if how}:
         yield (
-            f"`kubectl delete -k {target}` would delete {' and '.join(unsafe)}, and users' objects with them; to "
+            f"`kubectl delete -k {target}` would delete {' and '.join(unsafe)}, and so users' objects; to "
             "prevent that, first deploy these files, whose annotations stop Flux and Argo CD from pruning them; then "
             f"remove {' and '.join(unsafe.values())}, and generate again"
         )

@@ -165,6 +165,19 @@ def test_the_chart_needs_its_own_directory(opkit_command, write, options, expect
     assert result.exit_code == 2 and expected in result.stderr
 
 
+def test_other_manifests_are_not_written_into_a_generated_chart(generate, opkit_command, folder):
+    generate()
+    before = contents(folder)
+    result = opkit_command("generate", "--out", "chart")
+    assert (result.exit_code, contents(folder)) == (2, before) and "run `opkit generate helm`" in result.stderr
+
+
+def test_named_templates_follow_the_name_in_the_users_chart_file(generate, write, folder):
+    write({"chart/Chart.yaml": "name: mine"})
+    generate("--name", "other")
+    assert 'define "mine.fullname"' in (folder / "chart/templates/_helpers.tpl").read_text()
+
+
 def test_handlers_in_a_directory_called_helm_are_still_found(opkit_command, write):
     write(helm__handlers=HANDLERS)
     assert "kind: Deployment" in opkit_command("generate", "helm").stdout

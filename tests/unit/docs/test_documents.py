@@ -34,7 +34,7 @@ def test_documented_tests_pass(source, event_injector, replicas, mocker, monkeyp
     monkeypatch.chdir(ROOT)
     namespace = {"FakeEventInjector": FakeEventInjector}
     exec(compile(source, "<document>", "exec"), namespace)
-    fixtures = {"event_injector": event_injector, "replicas": replicas, "mocker": mocker}
+    fixtures = {"event_injector": event_injector, "replicas": replicas, "mocker": mocker, "monkeypatch": monkeypatch}
     (test,) = [value for name, value in namespace.items() if name.startswith("test_")]
     test(**{name: fixtures[name] for name in inspect.signature(test).parameters})
 

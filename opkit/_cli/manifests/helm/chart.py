@@ -67,7 +67,9 @@ class Chart:
             _VALUES: f"{_EDITABLE}\n{values.values_file(installation, monitored=monitored)}",
             _SCHEMA: json.dumps({"$comment": _FIXED, **schema}, indent=2) + "\n",
         }
-        for name, text in templates(plan, installation, kinds, rules_of).items():
+        # The user's templates call the named ones by the chart's name, which may be the user's too.
+        prefix = re.sub(r"[^\w.-]", "-", str(own.get(_METADATA, {}).get("name") or installation.name))
+        for name, text in templates(prefix, plan, installation, kinds, rules_of).items():
             texts[f"{_TEMPLATES}/{name}"] = f"{{{{- /* {_FIXED} */}}}}\n{text}"
         self.files = {name: _with_checksum(name, text) for name, text in texts.items() if name not in own}
         """The text of each file to write, by its path in the chart."""
@@ -129,6 +131,11 @@ class Chart:
         """Return whether a file exists, and is not as opkit has written it."""
         text = folder.read(self.target / name)
         return text is not None and not (_CHECKSUM.search(text) and text == _with_checksum(name, text))
+
+
+def is_generated(target: Path) -> bool:
+    """Return whether a directory has a chart from `opkit generate helm`."""
+    return (target / _SCHEMA).is_file() and bool(_CHECKSUM.search(folder.read(target / _SCHEMA) or ""))
 
 
 def read_crd(path: Path) -> list[Any]:

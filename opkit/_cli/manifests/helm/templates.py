@@ -71,8 +71,8 @@ def election_modes(plan: Plan, installation: Installation) -> list[LeaderElectio
     return modes[:1] if installation.has_only_webhooks else modes[:2] if plan.kopf_handlers else modes
 
 
-def templates(plan: Plan, installation: Installation, kinds: Kinds, rules_of: RulesOf) -> dict[str, str]:
-    """Return the text of each template, by its path below `templates`."""
+def templates(chart: str, plan: Plan, installation: Installation, kinds: Kinds, rules_of: RulesOf) -> dict[str, str]:
+    """Return the text of each template of the chart with this name, by its path below `templates`."""
     releases = dict(_releases(plan, installation))
     files: dict[str, dict[Case, list[Raw]]] = {}
     for case, release in releases.items():
@@ -84,7 +84,7 @@ def templates(plan: Plan, installation: Installation, kinds: Kinds, rules_of: Ru
     found[RBAC] = _permissions(releases, rules_of) + found[RBAC]
     helpers = importlib.resources.files(__package__).joinpath("_helpers.tpl").read_text(encoding="utf-8")
     found["_helpers.tpl"] = helpers.replace("CHART", _CHART)
-    return {name: text.replace(_CHART, installation.name) for name, text in found.items()}
+    return {name: text.replace(_CHART, chart) for name, text in found.items()}
 
 
 def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _Release]]:

@@ -78,7 +78,7 @@ def schema(modes: Iterable[str], own: Mapping[str, Any], *, needs_election: bool
         replicaCount=_count(),
         image=_object(
             ["repository"],
-            repository=_text(r"[^\s@]*[^\s@/]") | {"not": {"pattern": ":[^/]*$"}},
+            repository=_text(r"([^\s@]*/)?[^\s@/:]+"),  # without a tag or a digest
             tag=_text(r"(\w[-.\w]{0,127})?"),
             digest=_text(r"([a-z0-9]+:[a-fA-F0-9]+)?"),
             pullPolicy={"enum": ["", "Always", "IfNotPresent", "Never"]},

@@ -2,6 +2,7 @@
 replicaCount: $replicaCount
 
 image:
+  # Without the tag.
   repository: $image_repository
   # Empty for the chart's appVersion.
   tag: $image_tag
@@ -14,7 +15,7 @@ imagePullSecrets: []
 nameOverride: ""
 fullnameOverride: ""
 
-# Names, or patterns such as "team-*" and "team-*,!*-test". Empty for all namespaces.
+# One name in each item, or a pattern such as "team-*" or "team-*,!*-test". Empty for all namespaces.
 # The operator gets a Role in each named namespace, which must exist, and otherwise a ClusterRole.
 watchNamespaces: $watchNamespaces
 
@@ -62,6 +63,7 @@ terminationGracePeriodSeconds: $terminationGracePeriodSeconds
 
 # Such as [{name: OPKIT_RUN_PARALLEL, value: "20"}]. Each option of `opkit run` has a variable.
 extraEnv: []
+# In addition to those of the chart, which are called tmp, metrics-tls and webhook-tls.
 volumes: []
 volumeMounts: []
 
