@@ -86,7 +86,12 @@ def test_the_users_values_and_templates_are_kept(generate, write, folder, option
     append(chart / "values.yaml", "greeting: hello\n")
     append(chart / "Chart.yaml", "dependencies: [{name: redis, alias: queue}]\n")
     copy = (chart / "templates/monitoring.yaml").read_text()
-    write({"chart/templates/mine.yaml": "kind: ConfigMap\n", "chart/templates/copy.yaml": copy})
+    write(
+        {
+            "chart/templates/mine.yaml": "kind: ConfigMap\ndata: {a: {{ .Values.greeting }} }\n",
+            "chart/templates/copy.yaml": copy,
+        }
+    )
     before = contents(chart)
     result = generate("--image", "shop:2", *options)
     assert (result.exit_code, result.stdout) == (0, "wrote chart/values.schema.json\n")
@@ -95,6 +100,13 @@ def test_the_users_values_and_templates_are_kept(generate, write, folder, option
     assert {"greeting", "queue"} <= json.loads(after.pop("values.schema.json"))["properties"].keys()
     assert after.items() < before.items() and len(after) == len(before) - 1
     assert (generate("--check").exit_code, generate("--check").output) == (0, "")
+
+
+def test_a_value_that_no_template_uses_is_reported(generate, write):
+    values = "{replicas: 3, image: {tag: a, tags: b}, podLabels: {a: b}, greeting: c, queue: {size: 1}}"
+    write({"chart/values.yaml": values, "chart/templates/mine.yaml": "{{ .Values.greeting }}"})
+    write({"chart/Chart.yaml": "dependencies: [{name: queue}]"})
+    assert generate().stderr == "no template uses replicas, image.tags in chart/values.yaml; check the spelling\n"
 
 
 def test_values_follow_the_options_until_they_are_edited(generate, folder):
@@ -131,7 +143,7 @@ def test_unreadable_values_are_reported(generate, write, folder, text, expected)
     assert (result.exit_code, files(folder / "chart")) == (1, ["values.yaml"]) and expected in result.stderr
 
 
-def test_a_crd_file_needs_the_annotation_that_keeps_it(generate, write):
+def test_a_crd_file_needs_the_annotation_that_keeps_it(generate, write, folder):
     write(plain=HANDLERS)
     assert "no @opkit.resource class defines webapps.example.com" in generate("plain.py").stderr
     crd = "kind: CustomResourceDefinition\nmetadata:\n  name: webapps.example.com\n"
@@ -139,6 +151,8 @@ def test_a_crd_file_needs_the_annotation_that_keeps_it(generate, write):
     assert generate("plain.py").stderr.startswith("`helm uninstall` would delete the CustomResourceDefinition in")
     write({"chart/templates/crds/mine.yaml": crd + "  annotations: {helm.sh/resource-policy: keep}\n"})
     assert generate("plain.py").stderr == ""
+    append(folder / "chart/templates/crds/mine.yaml", "---\nkind: Namespace\n")
+    assert generate("plain.py").stderr.startswith("`helm uninstall` would delete the Namespace in")
 
 
 def test_the_charts_crds_can_be_named_for_tests(generate, write, event_injector, folder):

@@ -57,11 +57,9 @@ class Chart:
         self._installation, self._monitored = installation, monitored
         own = {name: _read_map(target / name) for name in (_METADATA, _VALUES) if self._is_users(name)}
         self._values = own.get(_VALUES)
-        schema = values.schema(
-            election_modes(plan, installation),
-            {**dict.fromkeys(_dependencies(own.get(_METADATA, {}))), **own.get(_VALUES, {})},
-            needs_election=not installation.has_only_webhooks,
-        )
+        schema = values.schema(election_modes(plan, installation), needs_election=not installation.has_only_webhooks)
+        values.allow(schema, dict.fromkeys(_dependencies(own.get(_METADATA, {}))))
+        self._added_values = values.allow(schema, self._values)
         texts = {
             _METADATA: _EDITABLE + as_yaml([_metadata(installation)]),
             _VALUES: f"{_EDITABLE}\n{values.values_file(installation, monitored=monitored)}",
@@ -94,7 +92,7 @@ class Chart:
         return [self.target / name for name in names if not self._is_users(name)]
 
     def notes(self, undefined: Iterable[str]) -> Iterator[str]:
-        """Yield a line about overridden options, each unsafe template, and the `undefined` CRDs that it lacks."""
+        """Yield a line about overridden options, unused values, unsafe templates, and missing `undefined` CRDs."""
         installation = self._installation
         if installation.is_namespace_named:
             yield f"a chart follows the namespace of its release, so pass --namespace {installation.namespace} to helm"
@@ -104,6 +102,10 @@ class Chart:
             yield f"{self.target / _VALUES} is kept, because you have edited it; set there: {', '.join(ignored)}"
         ((key, value),) = KEEP.items()
         texts = {name: self._text(name) for name in self._templates() if self._is_users(name) or name in self.files}
+        users = "\n".join(text for name, text in texts.items() if name not in self.files)
+        # The schema accepts these keys from now on, so it no longer finds a misspelled one.
+        if unused := [path for path in self._added_values if path.rpartition(".")[2] not in users]:
+            yield f"no template uses {', '.join(unused)} in {self.target / _VALUES}; check the spelling"
         crds = "".join(text for text in texts.values() if _HOLDS_OBJECTS.search(text))
         if missing := [name for name in undefined if name not in crds]:
             yield (
@@ -111,7 +113,8 @@ class Chart:
                 f"{self.target / CRDS} with the annotation {key}: {value}"
             )
         for name, text in texts.items():
-            if (kind := _HOLDS_OBJECTS.search(text)) and key not in text:
+            unsafe = "\n".join(one for one in re.split(r"^---", text, flags=re.MULTILINE) if key not in one)
+            if kind := _HOLDS_OBJECTS.search(unsafe):
                 yield (
                     f"`helm uninstall` would delete the {kind[1]} in {self.target / name}, and users' objects with "
                     f"it; add the annotation {key}: {value}"

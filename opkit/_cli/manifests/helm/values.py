@@ -71,8 +71,8 @@ def ignored_options(installation: Installation, values: Raw, *, monitored: bool)
             yield f"{path}: {json.dumps(wanted)}"
 
 
-def schema(modes: Iterable[str], own: Mapping[str, Any], *, needs_election: bool) -> Raw:
-    """Return the JSON schema of the values. It accepts no unknown key, apart from the user's in `own`."""
+def schema(modes: Iterable[str], *, needs_election: bool) -> Raw:
+    """Return the JSON schema of the values, which accepts no unknown key."""
     found = _object(
         ["replicaCount", "image", "leaderElection", "crds", "webhooks", "monitoring", "serviceAccount"],
         replicaCount=_count(),
@@ -122,18 +122,22 @@ def schema(modes: Iterable[str], own: Mapping[str, Any], *, needs_election: bool
         **{"global": {}, "enabled": {}},
     )
     found["required"].append("terminationGracePeriodSeconds")
-    _allow(found, own)
     if needs_election:
         elected = {"properties": {"mode": {"enum": modes[1:]}}}
         found["anyOf"] = [{"properties": {"replicaCount": {"maximum": 1}}}, {"properties": {"leaderElection": elected}}]
     return {"$schema": "http://json-schema.org/draft-07/schema#", **found}
 
 
-def _allow(found: Raw, own: Any) -> None:
-    """Add the keys of the user's values to a schema."""
-    if "properties" in found and isinstance(own, Mapping):
-        for key, value in own.items():
-            _allow(found["properties"].setdefault(str(key), {}), value)
+def allow(found: Raw, own: Any) -> list[str]:
+    """Add the keys of the user's values to a schema, and return the dotted paths of those that it lacked."""
+    added = []
+    for key, value in own.items() if "properties" in found and isinstance(own, Mapping) else ():
+        if (known := found["properties"].get(str(key))) is None:
+            found["properties"][str(key)] = {}
+            added.append(str(key))
+        else:
+            added += [f"{key}.{path}" for path in allow(known, value)]
+    return added
 
 
 def _object(required: Iterable[str] = (), **properties: Raw) -> Raw:
