@@ -184,7 +184,7 @@ This is kopf's own settings object, which [hosted kopf handlers](../guides/hosti
 Only `networking.request_timeout`, `networking.connect_timeout` and `networking.trust_env` also apply to opkit's own
 requests; see [timeouts](../operations/connecting.md#timeouts) and
 [proxies](../operations/connecting.md#proxies). A login handler must set `trust_env` on the credentials that it returns.
-`persistence.finalizer` names the finalizer that [stands in for opkit's](guarantees.md#8-finalizers).
+`persistence.finalizer` names the finalizer that [stands in for opkit's](../specification.md#8-finalizers).
 Changing a field that has no effect logs a warning at startup."""
 
 

@@ -3,7 +3,7 @@ Cache the last known body of every object of one resource, by UID.
 
 The store turns watch events into `Change`s. It also takes the responses to the operator's own writes, so that it can
 recognize their *echoes*: the watch events that those writes cause (see rules 1.4 and 7.6 in
-docs/reference/guarantees.md). It does no I/O.
+docs/specification.md). It does no I/O.
 
 All but the most recently used bodies are serialized. A serialized body is about as large as its JSON and costs no
 garbage collection time; a decoded one is several times larger. Never modify a cached body: the change would be lost or

@@ -3,7 +3,7 @@ Create and apply child objects without taking them from another owner.
 
 All objects of a controller share one field manager, so the server would let an apply replace a child's owner reference.
 Each apply with an owner therefore carries a precondition, and the child is read only if that fails. See rule 7.15 in
-docs/reference/guarantees.md.
+docs/specification.md.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@ Edit a child's `managedFields`, so that the next apply removes fields that it ot
 
 These are the fields of a renamed controller, of the child's creator, and of a manual edit that collides with the
 manifest. The apply then removes them and writes the manifest in one step, so the child is never invalid or incomplete.
-See rules 7.16, 7.32 and 7.33 in docs/reference/guarantees.md.
+See rules 7.16, 7.32 and 7.33 in docs/specification.md.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ import re
 
 from tests.support import ROOT
 
-DOCUMENT = (ROOT / "docs/reference/guarantees.md").read_text()
+DOCUMENT = (ROOT / "docs/specification.md").read_text()
 RULES = set(re.findall(r"^- \*\*([\d.]+)\*\* ", DOCUMENT, re.MULTILINE))
 
 
