@@ -9,7 +9,7 @@ from tests.support import ROOT
 
 def test_the_tutorials_edits_pass_its_test(tmp_path):
     blocks = re.findall(r"^```(\w*)\n(.*?)^```$", (ROOT / "docs/tutorial.md").read_text(), re.DOTALL | re.MULTILINE)
-    decorator, addition, test = (code for language, code in blocks if not language)
+    decorator, addition, test = (code for language, code in blocks if language == "py")
     subprocess.run([sys.executable, "-m", "opkit", "init", "shop"], cwd=tmp_path, check=True, capture_output=True)
     handlers, tests = tmp_path / "shop/handlers.py", tmp_path / "shop/test_handlers.py"
     source = re.sub(r"@opkit\.reconcile.*\n", decorator, handlers.read_text())
