@@ -1,4 +1,4 @@
-"""Check for broken references between the documented guarantees, the tests and the source."""
+"""Check for broken references between the rules of the specification, the tests and the source."""
 
 import re
 
@@ -6,6 +6,8 @@ from tests.support import ROOT
 
 DOCUMENT = (ROOT / "docs/specification.md").read_text()
 RULES = set(re.findall(r"^- \*\*([\d.]+)\*\* ", DOCUMENT, re.MULTILINE))
+MARKER = r"mark\.rule\([^)]*\)"
+CITATION = r"\b(?:[Rr]ule|guarantee)s?[\s#]+\d+\.\d+(?:(?:,|[\s#]+(?:and|to))[\s#]+\d+\.\d+)*"
 
 
 def numbers(folder, pattern):
@@ -17,9 +19,11 @@ def numbers(folder, pattern):
 
 
 def test_cited_rules_exist():
-    assert numbers("tests", r"mark\.rule\([^)]*\)") | numbers("opkit", r"\(guarantees?[\s#][^)]*\)") <= RULES
+    cited = numbers("opkit", CITATION)
+    assert cited
+    assert numbers("tests", MARKER) | cited <= RULES
 
 
 def test_every_rule_has_a_test():
     assert RULES
-    assert numbers("tests", r"mark\.rule\([^)]*\)") >= RULES
+    assert numbers("tests", MARKER) >= RULES
