@@ -9,6 +9,7 @@ import importlib.util
 import inspect
 import pkgutil
 import re
+import runpy
 import subprocess
 import sys
 import typing
@@ -64,7 +65,13 @@ def read_documents(checkout):
         *checkout.glob("docs/**/*.md"),
         *checkout.glob("samples/**/*.py"),
     ]
-    texts = {file: file.read_text() for file in files}
+    # The site fills the reference pages from the code, so their text is not in the files.
+    reference = runpy.run_path(str(checkout / "docs/site/reference.py"))
+    texts = {file: reference["on_page_markdown"](file.read_text()) for file in files}
+    for path, thing in reference["exports"]().items():
+        members = reference["members"](thing) if inspect.isclass(thing) else ()
+        parts = [f"`{name}`" for name in (path, *members)] + reference["docstrings"](path)
+        texts[checkout / "docs/reference/api.md"] += "\n" + "\n".join(parts)
     code = "\n".join(
         text if file.suffix == ".py" else "\n".join(re.findall(r"```.*?```|`[^`\n]+`", text, re.DOTALL))
         for file, text in texts.items()

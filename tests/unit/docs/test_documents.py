@@ -1,7 +1,10 @@
 """Run the code blocks in the documentation, and check its links."""
 
+import functools
 import inspect
+import json
 import re
+import runpy
 
 import kopf
 import pytest
@@ -13,6 +16,7 @@ from tests.support import ROOT
 
 DOCUMENTS = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
 READMES = [ROOT / "benchmarks/README.md", *sorted(ROOT.glob("samples/*/README.md"))]
+REFERENCE = runpy.run_path(str(ROOT / "docs/site/reference.py"))
 
 
 def blocks(path):
@@ -23,8 +27,7 @@ def blocks(path):
         yield pytest.param(match.group(1), id=f"{path.name}:{line}")
 
 
-# test_examples.py covers the generated pages.
-BLOCKS = [block for path in DOCUMENTS if path.name not in ("api.md", "settings.md") for block in blocks(path)]
+BLOCKS = [block for path in DOCUMENTS for block in blocks(path)]
 TESTS = [block for block in BLOCKS if re.search(r"^def test_", block.values[0], re.MULTILINE)]
 DECLARATIONS = [block for block in BLOCKS if "@opkit." in block.values[0]]
 
@@ -66,15 +69,20 @@ def test_readme_example_creates_and_repairs_its_configmap(event_injector):
     assert op.exists("configmaps", "home")
 
 
+@functools.cache
 def anchors(path):
-    """Return the anchors that GitHub gives to a document's headings."""
-    headings = re.findall(r"^#+ (.*)", path.read_text(), re.MULTILINE)
-    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+    """Return the anchors that GitHub gives to a document's headings, and those that the site adds to the reference."""
+    text = REFERENCE["on_page_markdown"](path.read_text())
+    headings = re.findall(r"^#+ \[?(.*?)(?:\]\(.*\))?$", text, re.MULTILINE)
+    found = {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+    for name, options in re.findall(r"^::: (.*)\n +options: (.*)", text, re.MULTILINE):
+        found |= {name, *(f"{name}.{member}" for member in json.loads(options).get("members") or ())}
+    return found
 
 
 @pytest.mark.parametrize("path", DOCUMENTS + READMES, ids=lambda path: str(path.relative_to(ROOT)))
 def test_relative_links_resolve(path):
-    for file, anchor in re.findall(r"\]\(([\w./-]*)(?:#([\w-]+))?\)", path.read_text()):
+    for file, anchor in re.findall(r"\]\(([\w./-]*)(?:#([\w.-]+))?\)", path.read_text()):
         target = path.parent / file if file else path
         assert target.exists(), file
-        assert not anchor or anchor in anchors(target), f"{file}#{anchor}"
+        assert not anchor or anchor in anchors(target.resolve()), f"{file}#{anchor}"

@@ -3,6 +3,7 @@
 import inspect
 import re
 import runpy
+import sys
 import textwrap
 
 import pytest
@@ -10,12 +11,14 @@ import pytest
 import opkit
 from tests.support import ROOT
 
-PAGES = runpy.run_path(str(ROOT / "docs/reference/generate.py"))["pages"]()
+REFERENCE = runpy.run_path(str(ROOT / "docs/site/reference.py"))
+PATHS = dict.fromkeys(map(REFERENCE["first_path"], REFERENCE["exports"]()))
+DOCSTRINGS = {path: REFERENCE["docstrings"](path) for path in PATHS}
+DOCSTRINGS |= {name: [sys.modules[name].__doc__] for name in sorted({path.rpartition(".")[0] for path in PATHS})}
 EXAMPLES = [
-    pytest.param(textwrap.dedent(code), id=section.partition("\n")[0].strip("`"))
-    for page in ("api.md", "settings.md")
-    for section in re.split(r"^#{2,3} ", PAGES[page], flags=re.MULTILINE)
-    for code in re.findall(r"```python\n(.*?) *```", section, re.DOTALL)
+    pytest.param(textwrap.dedent(code), id=path)
+    for path, texts in DOCSTRINGS.items()
+    for code in re.findall(r"```python\n(.*?) *```", "\n".join(texts), re.DOTALL)
 ]
 HANDLERS = """
 import opkit

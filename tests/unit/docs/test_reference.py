@@ -1,31 +1,51 @@
-"""Check that the generated reference is current and complete."""
+"""Check that the reference is complete, and agrees with the code."""
 
-import importlib
 import inspect
+import re
 import runpy
 
-import pytest
+import click
 
-import opkit
+from opkit._cli import main
 from opkit._registry.declarations.arguments import ARGUMENTS
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._runtime.handlers.run import Run
+from tests.compat.surface.python_api import read_documents
 from tests.support import ROOT
 
 FOLDER = ROOT / "docs" / "reference"
-GENERATOR = runpy.run_path(str(FOLDER / "generate.py"))
+REFERENCE = runpy.run_path(str(ROOT / "docs/site/reference.py"))
+EXPORTS = REFERENCE["exports"]()
 
 
-def test_the_pages_are_current():
-    for name, text in GENERATOR["pages"]().items():
-        assert (FOLDER / name).read_text() == text, "run `python docs/reference/generate.py`"
+def filled(path):
+    return REFERENCE["on_page_markdown"](path.read_text())
 
 
-@pytest.mark.parametrize("module", ["opkit", *(f"opkit.{name}" for name in GENERATOR["MODULES"])])
-def test_every_exported_name_is_documented(module):
-    page = (FOLDER / "api.md").read_text()
-    names = [name for name in importlib.import_module(module).__all__ if not inspect.ismodule(getattr(opkit, name, 0))]
-    assert [name for name in names if f"{module}.{name}`\n" not in page] == []
+def test_every_exported_name_is_documented():
+    shown = {name for path in FOLDER.rglob("*.md") for name in re.findall(r"^::: (.*)", filled(path), re.MULTILINE)}
+    assert {"opkit.reconcile", "opkit.Operator", "opkit.testing.FakeEventInjector"} <= set(EXPORTS)
+    assert [path for path in EXPORTS if REFERENCE["first_path"](path) not in shown] == []
+    assert [path for path in EXPORTS if not REFERENCE["docstring"](path)] == []
+
+
+def test_a_recording_of_this_release_would_cover_the_reference():
+    documents = read_documents(ROOT)
+    assert set(EXPORTS) <= set(documents["paths"])
+    assert {*ARGUMENTS, "sync", "drain", "visibility_timeout"} <= set(documents["words"].split())
+
+
+def test_opkit_run_reads_the_documented_variables(monkeypatch):
+    root = click.Context(main, info_name="opkit", **main.context_settings)
+    run = main.get_command(root, "run")
+    context = click.Context(run, info_name="run", parent=root, **run.context_settings)
+    page = filled(FOLDER / "cli.md").partition("## opkit run")[2].partition("\n## ")[0]
+    documented = re.findall(r"^\| `[^`]*?(--[\w-]+).*?<br>`(\w+)`", page, re.MULTILINE)
+    assert ("--ui-tls", "OPKIT_RUN_UI_TLS") in documented
+    for flag, variable in documented:
+        (option,) = [option for option in run.params if flag in option.opts]
+        monkeypatch.setenv(variable, flag)
+        assert option.resolve_envvar_value(context) == flag
 
 
 def test_declared_handler_arguments_match_those_a_run_provides():
