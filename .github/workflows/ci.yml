@@ -1,0 +1,92 @@
+name: CI
+
+on:
+  push:
+  pull_request:
+  schedule:
+    - cron: "23 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    # The e2e tier uses Debian 12's packages. Ubuntu has no kubectl 1.20, and its Chromium is a snap.
+    container:
+      image: python:3.11-bookworm
+      # Tests check that processes have ended, so orphans must be reaped.
+      options: --init --shm-size 1g
+    timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 45 || 120 }}
+    defaults:
+      run:
+        shell: bash
+    env:
+      MODE: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || '' }}
+      # .ci/run replaces HOME, so the caches are elsewhere.
+      OPKIT_TEST_CACHE: /var/cache/opkit/programs
+      PIP_CACHE_DIR: /var/cache/opkit/pip
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+
+      - uses: actions/cache@v4
+        with:
+          path: /var/cache/opkit
+          key: opkit-${{ env.MODE || 'short' }}-${{ hashFiles('setup.cfg', 'tests/e2e/prepare.py', 'tests/e2e/**/*.go', 'tests/e2e/**/go.*', 'tests/e2e/**/pom.xml') }}
+
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false  # the built programs are cached instead
+
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+
+      - name: Install Debian's packages
+        env:
+          DEBIAN_FRONTEND: noninteractive
+        run: |
+          packages=(jq postgresql procps redis-server)
+          if [ "$MODE" = full ]; then
+            packages+=(chromium fonts-dejavu-core maven openjdk-17-jdk-headless pgbouncer prometheus)
+          fi
+          apt-get -q update
+          apt-get -qy install --no-install-recommends "${packages[@]}"
+
+      - name: Install kube-apiserver 1.37
+        env:
+          GOTOOLCHAIN: auto  # setup-envtest may need a newer Go
+        run: |
+          assets="$(go run sigs.k8s.io/controller-runtime/tools/setup-envtest@latest use --bin-dir /var/cache/opkit/envtest -p path 1.37.x)"
+          echo "KUBEBUILDER_ASSETS_NEWEST=$assets" >>"$GITHUB_ENV"
+
+      - name: Install kube-apiserver 1.20 and a newer Python
+        if: env.MODE == 'full'
+        run: |
+          micromamba create -qy -p /opt/kube-1.20 --override-channels -c conda-forge kubernetes-server=1.20 etcd
+          echo "KUBEBUILDER_ASSETS_OLDEST=/opt/kube-1.20/bin" >>"$GITHUB_ENV"
+          # Only this name goes on PATH, so that python3 remains 3.11.
+          micromamba create -qy -p /opt/python --override-channels -c conda-forge python=3.13
+          ln -s /opt/python/bin/python3.13 /usr/local/bin/
+
+      - name: Test
+        run: |
+          # The checkout belongs to the runner's user, and the container runs as root.
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          .ci/run ${MODE:+"$MODE"}
+
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: screenshots
+          path: build/screenshots
+          if-no-files-found: ignore
+          retention-days: 7
