@@ -179,7 +179,8 @@ def _api(name: str, level: str = "2") -> Iterator[str]:
             is_error = issubclass(thing, Exception)
             # The other constructors take internal objects.
             is_created = re.search(rf"\b{thing.__name__}\(", docstring(path)) is not None
-            options |= dict.fromkeys(("members", "inherited_members"), list(members(thing)))
+            names = list(members(thing))
+            options |= {"members": names, "inherited_members": names}
             options |= {"show_bases": is_error, "merge_init_into_class": is_created}
         yield _directive(path, **options)
 

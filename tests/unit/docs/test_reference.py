@@ -6,6 +6,7 @@ import runpy
 
 import click
 
+from opkit._aliases.names import HANDLER_ARGUMENTS
 from opkit._cli import main
 from opkit._registry.declarations.arguments import ARGUMENTS
 from opkit._registry.declarations.signature import HandlerRole
@@ -51,5 +52,6 @@ def test_opkit_run_reads_the_documented_variables(monkeypatch):
 def test_declared_handler_arguments_match_those_a_run_provides():
     given = set(inspect.signature(Run).parameters) - {"raw", "controller", "tools", "number"}
     given |= {"errors"} & set(Run.__annotations__)  # set only if there are errors
-    assert given | set(Run.makers) - {"calls"} == HandlerRole.DELETE.known | HandlerRole.INVALID.known
-    assert set(ARGUMENTS) == {name for role in HandlerRole for name in role.known}
+    given |= {*Run.makers, *HANDLER_ARGUMENTS} - {"calls"}
+    assert given == HandlerRole.DELETE.known | HandlerRole.INVALID.known
+    assert {*ARGUMENTS, *HANDLER_ARGUMENTS} == {name for role in HandlerRole for name in role.known}
