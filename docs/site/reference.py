@@ -177,11 +177,13 @@ def _api(name: str, level: str = "2") -> Iterator[str]:
             continue
         if inspect.isclass(thing):
             is_error = issubclass(thing, Exception)
-            # The other constructors take internal objects.
-            is_created = re.search(rf"\b{thing.__name__}\(", docstring(path)) is not None
+            # Show a constructor that the docstring calls or explains. The others take internal objects.
+            is_created = re.search(rf"\b{thing.__name__}\(|\n- `\w+`: ", docstring(path)) is not None
             names = list(members(thing))
             options |= {"members": names, "inherited_members": names}
             options |= {"show_bases": is_error, "merge_init_into_class": is_created}
+        else:
+            options |= {"show_overloads": True, "overloads_only": True}
         yield _directive(path, **options)
 
 
