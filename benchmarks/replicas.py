@@ -76,7 +76,7 @@ class Replica:
             "-n",
             "default",
             "--leader-election",
-            "scoped",
+            "sharded",
             "--lease",
             "ring",
             "--lease-namespace",

@@ -40,7 +40,7 @@ file = open(os.environ["WORKER_LOG"], "a", buffering=1)
 
 @opkit.startup()
 def start(settings):
-    settings.queue.hold = {HOLD}
+    settings.queue.visibility_timeout = {HOLD}
     settings.parallel.limit = 20
 
 @opkit.reconcile("v1", "configmaps", label_selector="work=yes")

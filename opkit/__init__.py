@@ -1,7 +1,7 @@
 """
 Write Kubernetes operators as plain, decorated Python functions.
 
-    @opkit.reconcile("example.com", "v1", "websites")
+    @opkit.reconcile("websites.v1.example.com")
     def website(spec, patch):
         patch.status["title"] = spec["title"]
 
@@ -14,12 +14,13 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
-from opkit import _aliases, filter, schema
+from opkit import filter, schema
+from opkit._aliases import modules as _legacy
 from opkit._core.api.body import Body, Meta
-from opkit._core.api.children import create_only
+from opkit._core.api.children import CreateOnly, create_only
 from opkit._core.api.conditions import Condition, Conditions
 from opkit._core.api.resource import Resource
-from opkit._core.api.watch import watch
+from opkit._core.api.watch import Watch, watch
 from opkit._core.config.settings import (
     ConflictStrategy,
     LeaderElectionMode,
@@ -53,6 +54,7 @@ from opkit._registry.decorators import (
 from opkit._registry.plan.plan import Plan
 from opkit._registry.registry import Registry
 from opkit._registry.webhook_decorators import convert, mutate, validate
+from opkit._version import __version__ as __version__
 from opkit.errors import (
     AlreadyExists,
     AlreadyOwned,
@@ -80,15 +82,17 @@ from opkit.errors import (
 )
 
 if TYPE_CHECKING:
-    from opkit._crd.columns import column, scale
-    from opkit._leaderelection.custom import CustomLead, Elector
+    from opkit._crd.columns import Column, Scale, column, scale
+    from opkit._leaderelection.custom import Elector, LeadershipHandle
     from opkit._leaderelection.leadership import Leadership
-    from opkit._leaderelection.shard_ownership import Scope, Shards
+    from opkit._leaderelection.pod_identity import PodIdentity
+    from opkit._leaderelection.shard_ownership import Sharder, Shards
+    from opkit._runtime.cache.reflector import WatchStatistics
     from opkit._runtime.handlers.blocking_cluster import BlockingCluster
     from opkit._runtime.handlers.cluster import Cluster
     from opkit._runtime.handlers.external.argument import BlockingExternal, External
     from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Secondary, Stopping, UserInfo
-    from opkit._runtime.operator import Operator
+    from opkit._runtime.operator import Operator, OperatorStatistics, Pending
 
 __all__ = [
     "AlreadyExists",
@@ -98,12 +102,13 @@ __all__ = [
     "BlockingExternal",
     "Body",
     "Cluster",
+    "Column",
     "Condition",
     "Conditions",
     "Conflict",
     "ConflictStrategy",
+    "CreateOnly",
     "CredentialsError",
-    "CustomLead",
     "DeleteReason",
     "Denied",
     "Elector",
@@ -114,6 +119,7 @@ __all__ = [
     "InvalidObject",
     "LeaderElectionMode",
     "Leadership",
+    "LeadershipHandle",
     "LeadershipLost",
     "Memo",
     "Meta",
@@ -124,11 +130,14 @@ __all__ = [
     "OnLeave",
     "OnStuck",
     "Operator",
+    "OperatorStatistics",
     "OpkitError",
     "OutcomeUnknown",
     "Patch",
+    "Pending",
     "PermanentError",
     "Plan",
+    "PodIdentity",
     "Problem",
     "QueueStrategy",
     "ReconcileStrategy",
@@ -139,9 +148,10 @@ __all__ = [
     "Result",
     "Retry",
     "Role",
-    "Scope",
+    "Scale",
     "Secondary",
     "Settings",
+    "Sharder",
     "Shards",
     "StartupError",
     "Stopping",
@@ -151,6 +161,8 @@ __all__ = [
     "Trigger",
     "Unreachable",
     "UserInfo",
+    "Watch",
+    "WatchStatistics",
     "WatchStrategy",
     "column",
     "convert",
@@ -183,23 +195,25 @@ __all__ = [
 _ON_DEMAND = {
     "BlockingCluster": "opkit._runtime.handlers.blocking_cluster",
     "Cluster": "opkit._runtime.handlers.cluster",
-    "CustomLead": "opkit._leaderelection.custom",
+    "LeadershipHandle": "opkit._leaderelection.custom",
     "Elector": "opkit._leaderelection.custom",
     "Leadership": "opkit._leaderelection.leadership",
-    "Operator": "opkit._runtime.operator",
+    "PodIdentity": "opkit._leaderelection.pod_identity",
+    "WatchStatistics": "opkit._runtime.cache.reflector",
+    **dict.fromkeys(("Operator", "OperatorStatistics", "Pending"), "opkit._runtime.operator"),
     **dict.fromkeys(("BlockingExternal", "External"), "opkit._runtime.handlers.external.argument"),
-    **dict.fromkeys(("column", "scale"), "opkit._crd.columns"),
-    **dict.fromkeys(("Scope", "Shards"), "opkit._leaderelection.shard_ownership"),
+    **dict.fromkeys(("Column", "Scale", "column", "scale"), "opkit._crd.columns"),
+    **dict.fromkeys(("Sharder", "Shards"), "opkit._leaderelection.shard_ownership"),
     **dict.fromkeys(("Event", "Memo", "Patch", "Requeue", "Secondary", "Stopping"), "opkit._runtime.handlers.values"),
     "UserInfo": "opkit._runtime.handlers.values",
 }
-_SUBMODULES = ("backlog", "metrics", "observer", "queue", "settings")
+_SUBMODULES = ("metrics", "observer", "queue", "settings", "shared_queue")
 
-_aliases.install()
+_legacy.install()
 
 
 def __getattr__(name: str) -> Any:
-    if name in _SUBMODULES or f"opkit.{name}" in _aliases.ALIASES:
+    if name in _SUBMODULES:
         return importlib.import_module(f"opkit.{name}")
     if name in _ON_DEMAND:
         return getattr(importlib.import_module(_ON_DEMAND[name]), name)
@@ -208,3 +222,6 @@ def __getattr__(name: str) -> Any:
 
 def __dir__() -> list[str]:
     return sorted({*globals(), *__all__})
+
+
+_legacy.export_legacy_names(__name__)

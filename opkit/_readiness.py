@@ -30,7 +30,7 @@ def is_ready(body: Mapping[str, Any] | Object | None) -> bool:
     that field, also in a test. Raises `TypeError` for anything but one object or `None`.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "webapps", owns=[("apps", "v1", "deployments")])
+    @opkit.reconcile("webapps.v1.example.com", owns=["deployments.apps"])
     def reconcile(secondary, conditions):
         deployments = secondary("deployments")
         ready = bool(deployments) and all(map(opkit.is_ready, deployments))

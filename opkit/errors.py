@@ -8,8 +8,8 @@ Define the errors that opkit raises, and those that handlers raise to control re
     ├── LeadershipLost       leadership was lost and a handler did not stop
     ├── InvalidObject        an object failed validation against its class
     ├── StartupError         a startup handler failed, or the settings are invalid
-    ├── BacklogError         the Redis or PostgreSQL queue has a wrong address, password or version
-    │   └── BacklogUnavailable   that queue is unreachable; the operation can be retried
+    ├── QueueBackendError    the Redis or PostgreSQL queue has a wrong address, password or version
+    │   └── QueueBackendUnavailable   that queue is unreachable; the operation can be retried
     ├── NotSynced            the cache of a related resource is not synced yet; also a TemporaryError
     ├── OutcomeUnknown       an external resource may or may not have been created; also a TemporaryError
     └── ApiError             an API request failed
@@ -30,6 +30,8 @@ import datetime
 import math
 from collections.abc import Iterable, Mapping
 from typing import Any
+
+from opkit._aliases.modules import export_legacy_names
 
 
 class OpkitError(Exception):
@@ -120,19 +122,19 @@ class LeadershipLost(OpkitError):
     """
 
 
-class BacklogError(OpkitError):
+class QueueBackendError(OpkitError):
     """
     Report that the database of a shared work queue is misconfigured or unsupported. The message gives the fix.
 
     ```python
     def check_version(version):
         if version < 2:
-            raise opkit.backlog.BacklogError("the queue server is too old; upgrade it to version 2")
+            raise opkit.shared_queue.QueueBackendError("the queue server is too old; upgrade it to version 2")
     ```
     """
 
 
-class BacklogUnavailable(BacklogError):
+class QueueBackendUnavailable(QueueBackendError):
     """
     Report that the database of a shared work queue did not respond. The operation may or may not have happened.
 
@@ -141,7 +143,7 @@ class BacklogUnavailable(BacklogError):
         try:
             return await connection.execute(command)
         except OSError as error:
-            raise opkit.backlog.BacklogUnavailable(str(error)) from error
+            raise opkit.shared_queue.QueueBackendUnavailable(str(error)) from error
     ```
     """
 
@@ -198,7 +200,7 @@ class ApiError(OpkitError):
         try:
             await cluster.get("secrets", name)
         except opkit.ApiError as error:
-            return opkit.failure(f"HTTP {error.status}: {error.message}")
+            raise opkit.TemporaryError(f"HTTP {error.status}: {error.message}") from error
     ```
     """
 
@@ -298,7 +300,7 @@ class NotFound(ApiError):
         try:
             await cluster.get("secrets", spec["secretName"])
         except opkit.NotFound:
-            return opkit.failure("the Secret does not exist yet", requeue_after=30)
+            raise opkit.TemporaryError("the Secret does not exist yet", delay=30) from None
     ```
     """
 
@@ -616,3 +618,6 @@ def describe(error: BaseException) -> str:
     except Exception as failure:  # a user-defined `__str__` must not crash the runtime
         return f"{kind} (str() raised {type(failure).__name__})"
     return shortened(f"{kind}: {text[0]}") if text else kind
+
+
+export_legacy_names(__name__)

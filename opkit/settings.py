@@ -1,5 +1,6 @@
 """Export the classes of the operator's settings, for type annotations."""
 
+from opkit._aliases.modules import export_legacy_names
 from opkit._core.config.settings import (
     ConflictStrategy,
     EventSettings,
@@ -9,7 +10,6 @@ from opkit._core.config.settings import (
     MetricsSettings,
     OnLeave,
     OnStuck,
-    PageSettings,
     ParallelSettings,
     QueueSettings,
     QueueStrategy,
@@ -18,6 +18,7 @@ from opkit._core.config.settings import (
     Role,
     Settings,
     ShutdownSettings,
+    UISettings,
     WatchSettings,
     WatchStrategy,
 )
@@ -32,7 +33,6 @@ __all__ = [
     "MetricsSettings",
     "OnLeave",
     "OnStuck",
-    "PageSettings",
     "ParallelSettings",
     "QueueSettings",
     "QueueStrategy",
@@ -42,6 +42,10 @@ __all__ = [
     "Role",
     "Settings",
     "ShutdownSettings",
+    "UISettings",
     "WatchSettings",
     "WatchStrategy",
 ]
+
+
+export_legacy_names(__name__)

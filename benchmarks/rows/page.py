@@ -45,7 +45,7 @@ async def measure(options: Options) -> Row:
     async with operating(_registry(), cluster := MemoryCluster("widgets"), _settings()) as operator:
         for number in range(count):
             cluster.add("widgets", f"w{number}")
-        endpoint = HttpEndpoint("--page", Address(LOOPBACK, 0), route_group(OperatorStatus(operator), Authenticator()))
+        endpoint = HttpEndpoint("--ui", Address(LOOPBACK, 0), route_group(OperatorStatus(operator), Authenticator()))
         async with (
             opened(group_by_address([endpoint])) as (address,),
             aiohttp.ClientSession(f"http://{address}/api/v1/") as session,

@@ -16,8 +16,8 @@ from benchmarks.memory_cluster import MemoryCluster, operating
 from benchmarks.options import Options
 from opkit._cli import collect_rarely
 from opkit.settings import Settings
-from tests.e2e.backlog.postgres_server import postgres_server
-from tests.e2e.backlog.redis_server import redis_server
+from tests.e2e.shared_queue.postgres_server import postgres_server
+from tests.e2e.shared_queue.redis_server import redis_server
 
 
 async def measure(options: Options) -> Row:
@@ -34,8 +34,8 @@ async def measure(options: Options) -> Row:
         redis = stack.enter_context(redis_server(Path(folder)))
         queues: dict[str, Callable[[], Any]] = {
             "in memory": lambda: None,
-            "PostgreSQL": lambda: opkit.backlog.postgres(postgres.url()),
-            "Redis": lambda: opkit.backlog.redis(redis.url),
+            "PostgreSQL": lambda: opkit.shared_queue.postgres(postgres.url()),
+            "Redis": lambda: opkit.shared_queue.redis(redis.url),
         }
         for turn in range(options.size(3, 5, options.rounds)):
             for name, make in queues.items():

@@ -119,7 +119,7 @@ class WatchFaults:
         """A callback that wakes the watch's task, so that it checks `is_silent`, `is_held` and `injected` again."""
 
 
-class StreamFailure:
+class WatchFailure:
     """Inject faults into the open watches of one resource. Each method returns the number of affected watches."""
 
     def __init__(self, streams: list[WatchFaults], expire: Callable[[], None]) -> None:
@@ -193,9 +193,9 @@ class FaultPlan:
         """
         return RequestFailure(self._rules, verb, resource, subresource)
 
-    def watch(self, resource: str = ANY) -> StreamFailure:
+    def watch(self, resource: str = ANY) -> WatchFailure:
         """Select the open watches to inject faults into."""
-        return StreamFailure(list(self.streams(resource)), self.expire)
+        return WatchFailure(list(self.streams(resource)), self.expire)
 
     def affects(self, verb: str, resource: str) -> bool:
         """Return whether a fault is scheduled for such a request, or a watch of the resource is paused or muted."""

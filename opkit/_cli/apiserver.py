@@ -16,7 +16,6 @@ from opkit.errors import ApiError, OpkitError
 @click.command()
 @click.option("--port", type=click.IntRange(0, 65535), default=0, help="The port to listen on; 0 picks a free one.")
 @click.option(
-    "--kubeconfig",
     "--write-kubeconfig",
     "kubeconfig",
     type=click.Path(dir_okay=False, path_type=Path),
@@ -46,7 +45,7 @@ def apiserver(
     """
     Run the embedded API server on loopback until interrupted, for use with kubectl or other clients.
 
-    Example: opkit apiserver --apply config/crds --kubeconfig dev.kubeconfig
+    Example: opkit apiserver --apply config/crds --write-kubeconfig dev.kubeconfig
     """
     try:
         asyncio.run(_serve(port, kubeconfig, manifests, data, garbage_collection))

@@ -29,7 +29,8 @@ from opkit.errors import Problem, RegistrationError
 @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
 @crds_option
 @click.option(
-    "--format",
+    "-o",
+    "--output",
     "form",
     type=click.Choice(["text", "json"]),
     default="text",
@@ -72,7 +73,7 @@ def _namespace_notes(plan: Plan) -> Iterator[str]:
     """Yield a note for each webhook that asks for namespaces that an installation does not have by default."""
     for webhook in plan.webhooks:
         if note := excluded_note(webhook, installed_in()):
-            yield f"{short_path(webhook.handler.file)}:{webhook.handler.line}: without -n, {note}"
+            yield f"{short_path(webhook.handler.file)}:{webhook.handler.line}: without --watch-namespace, {note}"
 
 
 def _kopf_notes(plan: Plan) -> Iterator[str]:

@@ -22,7 +22,7 @@ import click
 from opkit._cli.connection_options import chosen_cluster, embedded_environment
 from opkit._cli.failure import report_errors
 from opkit._cli.kopf_variables import KopfVariables
-from opkit._cli.manifests.workload import PAGE_PORT
+from opkit._cli.manifests.workload import UI_PORT
 from opkit._cli.output import echo
 from opkit._cli.reload.reloader import Reloader
 from opkit._cli.run import run
@@ -33,10 +33,10 @@ _POLL_INTERVAL = 0.2
 
 def free_address() -> Address:
     """Return a loopback address for the web UI: port 8091, as in generated Deployments, or else any free port."""
-    for port in (PAGE_PORT, 0):
+    for port in (UI_PORT, 0):
         with contextlib.suppress(OSError), socket.create_server((LOOPBACK, port)) as listener:
             return Address(LOOPBACK, listener.getsockname()[1])
-    return Address(LOOPBACK, PAGE_PORT)  # the operator will report why it cannot bind
+    return Address(LOOPBACK, UI_PORT)  # the operator will report why it cannot bind
 
 
 def is_desktop_session() -> bool:
@@ -116,24 +116,24 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
         raise click.UsageError(
             "--kubeconfig and --context need --cluster; without it, `opkit dev` uses an embedded API server"
         )
-    if cluster and (options["embedded"] or options["applied"] or options["data"] or options["write_kubeconfig"]):
+    if cluster and (options["embedded"] or options["apply"] or options["data"] or options["write_kubeconfig"]):
         raise click.UsageError("--embedded, --apply, --data and --write-kubeconfig cannot be combined with --cluster")
     command = [sys.executable, "-P", "-m", "opkit", "run", *context.meta[__name__]]
     page: _BrowserOpener = contextlib.nullcontext()
-    if options["page"] is None:
+    if options["ui"] is None:
         address = free_address()
-        command += ["--page", str(address)]
-        url = f"{'https' if options['page_tls'] else 'http'}://{address}/"
+        command += ["--ui", str(address)]
+        url = f"{'https' if options['ui_tls'] else 'http'}://{address}/"
         _log(f"Web UI: {url}")
         if browser and is_desktop_session():
             page = open_in_browser(address, url)
-    packages = (Path(name.partition(".")[0]) for name in options["modules"])
+    packages = (Path(name.partition(".")[0]) for name in options["module"])
     handler_paths = [*map(Path, options["paths"]), *packages] or [Path()]
     with report_errors(debug=options["debug"]), chosen_cluster(options["kubeconfig"], options["context"]):
         if cluster:
             # No CRDs are applied, because a half-written handler file must not change a real cluster.
             return asyncio.run(_run(Reloader(command, handler_paths, contents=None, log=_log), page))
-        manifests = options["applied"] or [path for path in _MANIFESTS if Path(path).exists()]
+        manifests = options["apply"] or [path for path in _MANIFESTS if Path(path).exists()]
         data, kubeconfig = options["data"], options["write_kubeconfig"]
         return asyncio.run(_run_embedded([*command, "--embedded"], handler_paths, manifests, data, kubeconfig, page))
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from opkit._endpoints.status.authentication import Authenticator, TokenCheck
     from opkit._runtime.operator import Operator
 
-# The --page-token value that selects TokenReview. Write `./kubernetes` for a file of that name.
+# The --ui-token value that selects TokenReview. Write `./kubernetes` for a file of that name.
 _REVIEWED = "kubernetes"
 
 
@@ -140,23 +140,22 @@ def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:
         help="Serve an HTTP endpoint that triggers reconciles on this address, e.g. 127.0.0.1:8090.",
     )
     @click.option("--trigger-token", metavar="FILE", help="A file with the bearer token for --trigger.")
-    @click.option("--page", metavar="ADDRESS", help="Serve the web UI and the status API on this address, e.g. :8091.")
+    @click.option("--ui", metavar="ADDRESS", help="Serve the web UI and the status API on this address, e.g. :8091.")
     @click.option(
-        "--page-tls",
+        "--ui-tls",
         metavar="DIR",
-        help="A directory with tls.crt and tls.key, to serve the web UI (--page) over HTTPS.",
+        help="A directory with tls.crt and tls.key, to serve the web UI (--ui) over HTTPS.",
     )
     @click.option(
-        "--page-token",
+        "--ui-token",
         metavar="FILE",
-        help="A file with the bearer token for --page, or `kubernetes` to authenticate with TokenReview.",
+        help="A file with the bearer token for --ui, or `kubernetes` to authenticate with TokenReview.",
     )
     @click.option(
-        "--page-name",
-        "page_names",
+        "--ui-name",
         metavar="HOST",
         multiple=True,
-        help="A host name that the web UI (--page) accepts in the Host header. May be repeated.",
+        help="A host name that the web UI (--ui) accepts in the Host header. May be repeated.",
     )
     @functools.wraps(function)
     def wrapper(
@@ -165,10 +164,10 @@ def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:
         metrics_tls: str | None,
         trigger: str | None,
         trigger_token: str | None,
-        page: str | None,
-        page_tls: str | None,
-        page_token: str | None,
-        page_names: tuple[str, ...],
+        ui: str | None,
+        ui_tls: str | None,
+        ui_token: str | None,
+        ui_name: tuple[str, ...],
         **options: Any,
     ) -> Any:
         if current_worker() is not None:  # the parent process serves the endpoints and reads their files
@@ -178,7 +177,7 @@ def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:
                 *_health(liveness),
                 *_metrics(metrics, metrics_tls),
                 *_triggers(trigger, trigger_token),
-                *_web_ui(page, page_tls, page_token, page_names),
+                *_web_ui(ui, ui_tls, ui_token, ui_name),
             )
         return function(endpoints=EndpointOptions(requested), **options)
 
@@ -227,13 +226,13 @@ def _web_ui(
 ) -> Iterator[_EnabledEndpoint]:
     if address is None:
         if token_from is not None or certificates is not None or names:
-            raise ValueError("--page-token, --page-tls and --page-name only work with --page ADDRESS")
+            raise ValueError("--ui-token, --ui-tls and --ui-name only work with --ui ADDRESS")
         return
-    place = parse_address(address, "--page")
+    place = parse_address(address, "--ui")
     if token_from is None and not is_loopback(place.host):
         raise ValueError(
-            f"--page {address} is not a loopback address, so it needs authentication: add --page-token "
-            "FILE or --page-token kubernetes"
+            f"--ui {address} is not a loopback address, so it needs authentication: add --ui-token "
+            "FILE or --ui-token kubernetes"
         )
     is_reviewed = token_from == _REVIEWED
     token = _read_token(token_from) if token_from is not None and not is_reviewed else None
@@ -245,7 +244,7 @@ def _web_ui(
         check_token = provider.token_reviewer() if is_reviewed else None
         return provider.state(Authenticator(names, token, check_token=check_token, has_tls=folder is not None))
 
-    yield _EnabledEndpoint("--page", place, group, folder)
+    yield _EnabledEndpoint("--ui", place, group, folder)
 
 
 def _read_token(file: str) -> str:

@@ -127,9 +127,7 @@ def _controller_state(one: dict[str, Any], found: dict[str, Any]) -> str:
             names = ", ".join(undeclared["finalizer"] for undeclared in found["undeclared_finalizers"])
             now = f"{one['controller']} cannot finish the deletion, because it has no handler for {names}"
         case _ if found["shared_queue"]:
-            now = (
-                f"{one['controller']} uses a shared work queue; run `opkit backlog` to see this object's next reconcile"
-            )
+            now = f"{one['controller']} uses a shared work queue; run `opkit queue` to see this object's next reconcile"
         case _:
             now = f"{one['controller']} is idle until the object changes"
     return f"Now: the controller {now}." + (

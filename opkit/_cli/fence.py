@@ -33,8 +33,9 @@ _LIMITS = """\
 @click.option("--lease-namespace", metavar="NS", help="The Lease's namespace.  [default: that of the service account]")
 @click.option("--service-account", "account", metavar="NS/NAME", required=True, help="The operator's service account.")
 @click.option(
-    "--mode",
-    type=click.Choice(["single", "scoped"]),
+    "--leader-election",
+    "mode",
+    type=click.Choice(["single", "sharded"]),
     default="single",
     show_default=True,
     help="The operator's leader election mode.",
@@ -57,7 +58,7 @@ def fence(lease: str, lease_namespace: str | None, account: str, mode: str) -> N
             raise click.UsageError(
                 f"{option} {value!r} is not a valid name: use up to 120 lower-case letters, digits, '-' and '.'"
             )
-    found = Fence(lease, namespace, account, is_sharded=mode == "scoped")
+    found = Fence(lease, namespace, account, is_sharded=mode == "sharded")
     click.echo(policy_yaml(found), nl=False)
 
 

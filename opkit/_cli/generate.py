@@ -20,6 +20,7 @@ from opkit._cli.manifests.helm.chart import Chart, is_generated
 from opkit._cli.manifests.image import (
     BuildContext,
     Image,
+    file_with_legacy_opkit,
     kopf_pin_notes,
     missing_extra_notes,
     outside_dependency_notes,
@@ -41,6 +42,8 @@ from opkit._cli.manifests.usage import Usage
 from opkit._cli.output import write, write_lines
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.printing import short_path
+from opkit._version import __version__
 
 _FOLDER = "config"
 
@@ -72,12 +75,13 @@ def _with_part_argument(function: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--out", metavar="DIR", help="The output directory, or - for standard output (the default).")
 @click.option("--check", is_flag=True, help="Write nothing; fail if the files in --out are out of date.")
 @click.option(
-    "--format",
+    "-o",
+    "--output",
     "form",
     type=click.Choice(["yaml", "json"]),
     default="yaml",
     show_default=True,
-    help="The output format.",
+    help="The format of standard output. To write files, use --out.",
 )
 @click.option(
     "--observed",
@@ -121,8 +125,11 @@ def generate(
         raise click.UsageError(
             "--check compares the manifests in --out; it does not apply to the Dockerfile or to standard output"
         )
+    is_written = out != "-" and (part is Part.DOCKERFILE or (part is Part.ALL and out is not None))
+    is_replaced = force and not check and is_written
+    if part in (Part.OPERATOR, Part.HELM, Part.ALL):
+        installation = _for_image(installation, source, keeps_dockerfile=not is_replaced)
     if part in (Part.DOCKERFILE, Part.ALL):
-        is_replaced = force and not check and out != "-" and (part is Part.DOCKERFILE or out is not None)
         write_lines(kopf_pin_notes(source, None if is_replaced else source.folder / "Dockerfile"))
         write_lines(outside_dependency_notes(source))
     if part is Part.DOCKERFILE:
@@ -131,7 +138,7 @@ def generate(
         return 0
     chart_target = chart_directory(out) if part is Part.HELM else None
     part = Part.ALL if part is Part.HELM else part  # a chart has all manifests, and needs the same notes
-    if plan.kopf_handlers and installation.election is LeaderElectionMode.SCOPED and part in (Part.OPERATOR, Part.ALL):
+    if plan.kopf_handlers and installation.election is LeaderElectionMode.SHARDED and part in (Part.OPERATOR, Part.ALL):
         raise Failure(
             "kopf handlers can't be sharded, so this Deployment would not start; use --leader-election single, or "
             "pass --ignore-kopf-handlers to deploy only opkit's handlers"
@@ -161,7 +168,7 @@ def generate(
         _print(manifests, part, form, monitored=monitored)
         return 0
     if form == "json":
-        raise click.UsageError("--format json only works on standard output; files are always YAML")
+        raise click.UsageError("-o json only works on standard output; files are always YAML")
     if Path(out or _FOLDER).is_file() or Path(out or _FOLDER).suffix in (".yaml", ".yml"):
         raise click.UsageError(f"--out must be a directory; for a single file, use `opkit generate ... > {out}`")
     if chart_target is not None:
@@ -204,6 +211,21 @@ def generate(
         _write_image(source, image, source.folder, force=force)
         write_lines(missing_extra_notes(source, installation))
     return 0
+
+
+def _for_image(installation: Installation, source: BuildContext, *, keeps_dockerfile: bool) -> Installation:
+    """Return the installation with options that the opkit in the project's image accepts."""
+    if (file := file_with_legacy_opkit(source, keeps_dockerfile=keeps_dockerfile)) is None:
+        return installation
+    fix = "run `opkit generate dockerfile --force`" if file.name == "Dockerfile" else "update that file"
+    write_lines(
+        [
+            f"{short_path(str(file))} installs an older opkit than {__version__}, so the Deployment keeps the "
+            "legacy names of "
+            f"its options; to upgrade the image, {fix} and build it"
+        ]
+    )
+    return dataclasses.replace(installation, has_legacy_image=True)
 
 
 def _rules(

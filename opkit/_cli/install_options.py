@@ -31,7 +31,7 @@ from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import singular_of
 from opkit._registry.registry import Registry
 
-_MODES = [LeaderElectionMode.NONE.value, LeaderElectionMode.SINGLE.value, LeaderElectionMode.SCOPED.value]
+_MODES = [mode.word for mode in LeaderElectionMode if mode is not LeaderElectionMode.CUSTOM]
 
 _NAME = bounded(DNS_LABEL, 63)
 
@@ -63,10 +63,14 @@ def _with_installation(load: Load, function: Callable[..., Any]) -> Callable[...
     @crds_option
     @click.option("--name", help="The operator's name in the cluster.  [default: the resource name plus -operator]")
     @click.option(
-        "--namespace", metavar="NS", help="The namespace that the operator runs in.  [default: its name plus -system]"
+        "--operator-namespace",
+        "namespace",
+        metavar="NS",
+        help="The namespace that the operator runs in.  [default: its name plus -system]",
     )
     @click.option(
         "-n",
+        "--watch-namespace",
         "served",
         metavar="NS",
         multiple=True,
@@ -108,7 +112,7 @@ def _with_installation(load: Load, function: Callable[..., Any]) -> Callable[...
         **options: Any,
     ) -> Any:
         if served and clusterwide:
-            raise click.UsageError("either -n or --all-namespaces can be used, not both")
+            raise click.UsageError("either --watch-namespace or --all-namespaces can be used, not both")
         if lease is not None and mode is None:
             mode = LeaderElectionMode.SINGLE.value
         with report_errors(debug=debug):
@@ -132,7 +136,7 @@ def _with_installation(load: Load, function: Callable[..., Any]) -> Callable[...
                 mode = None
             installation = Installation(
                 name=name,
-                namespace=_validate_name("--namespace", namespace or f"{name}-system"),
+                namespace=_validate_name("--operator-namespace", namespace or f"{name}-system"),
                 image=image or f"{name}:latest",
                 handlers=source.handlers,
                 served=served,

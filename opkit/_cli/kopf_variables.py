@@ -32,9 +32,9 @@ ELECTION = "for several replicas, use --leader-election single --lease NAME"
 _PREFIX = "KOPF_RUN_"
 
 # The options that decide one thing together, by their parameter names.
-_SCOPE = ("namespaces", "clusterwide")
+_SCOPE = ("watch_namespace", "all_namespaces")
 _LEVEL = ("verbose", "debug", "quiet")
-_ELECTION = ("standalone", "mode", "lease", "processes")
+_ELECTION = ("standalone", "leader_election", "lease", "processes")
 
 _NAMESPACES = ("NAMESPACES", "NAMESPACE")
 
@@ -58,7 +58,7 @@ class KopfVariables:
         self._take("LOG_PREFIX", "log_prefix", _flag)
         self._take("LOG_REFKEY", "log_refkey", str)
         self._take("LIVENESS_ENDPOINT", "liveness", _liveness, ("liveness", *self._listeners_on_liveness_port()))
-        self._take("MODULES", "modules", self._modules)
+        self._take("MODULES", "module", self._modules)
         self._take("STANDALONE", "standalone", _flag, _ELECTION)
         self._peering()
 
@@ -101,19 +101,19 @@ class KopfVariables:
 
     def _scope(self) -> None:
         # Unlike the other variables, these are never skipped: the operator would serve all namespaces.
-        self._take("CLUSTERWIDE", "clusterwide", _flag, _SCOPE)
+        self._take("CLUSTERWIDE", "all_namespaces", _flag, _SCOPE)
         used = [name for name in _NAMESPACES if _value(name).strip() and not self._is_overridden(name, _SCOPE)]
         if not used:
             return
         names = " and ".join(_PREFIX + name for name in used)
-        if self._context.params["clusterwide"]:
+        if self._context.params["all_namespaces"]:
             raise click.UsageError(f"{names} can't be combined with {_PREFIX}CLUSTERWIDE; unset one of them")
         # As in kopf, whitespace separates the values of the first variable, and the second has a single value.
         values = [*_value("NAMESPACES").split(), *filter(None, [_value("NAMESPACE").strip()])]
         if invalid := [one for one in values if not _NAMESPACE_PATTERN.fullmatch(one)]:
             raise click.UsageError(f"{names}: {invalid[0]!r} can't match any namespace; use a name such as 'shop'")
         try:
-            self._context.params["namespaces"] = namespace_patterns.split(values)
+            self._context.params["watch_namespace"] = namespace_patterns.split(values)
         except ValueError as error:
             raise click.UsageError(f"{names}: {error}") from None
         self._used += [f"{_PREFIX}{name}={_value(name)}" for name in used]
@@ -121,7 +121,7 @@ class KopfVariables:
     def _listeners_on_liveness_port(self) -> Iterator[str]:
         """Yield the options that listen on the port in kopf's liveness URL, and can't share it."""
         options = self._context.params
-        for name in ("metrics", "page", "trigger", "webhook"):
+        for name in ("metrics", "ui", "trigger", "webhook"):
             with contextlib.suppress(ValueError):  # reported where the value is used
                 liveness, _ = parse_url(_value("LIVENESS_ENDPOINT"), "", "")
                 other = parse_address(options[name] or "", "")

@@ -112,7 +112,6 @@ def owner_lines(found: dict[str, Any]) -> Iterator[str]:
 @click.option(
     "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
 )
-@click.option("--json", "output", flag_value="json", help="The same as --output json.")
 def lease(
     name: str,
     home: str | None,

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from opkit import _tracing
+from opkit._aliases.names import LOGGERS
 from opkit._core.safe_text import escape_controls
 from opkit._runtime.handlers.run import current_run
 
@@ -79,11 +80,11 @@ _NOISY = ("aiohttp", "kopf", "urllib3", "kubernetes")
 
 # All of opkit's loggers. They are created up front to protect them from `logging.config`.
 _OPKIT_LOGGERS = (
-    "opkit", "opkit.activities", "opkit.apiserver", "opkit.apiserver.server", "opkit.apiserver.state", "opkit.backlog",
-    "opkit.cluster", "opkit.coordinator", "opkit.discovery", "opkit.doors", "opkit.events",
-    "opkit.finalizers", "opkit.lease", "opkit.metrics", "opkit.objects", "opkit.operator", "opkit.polling",
-    "opkit.run", "opkit.secondary", "opkit.sieve", "opkit.simulation", "opkit.store", "opkit.stream", "opkit.testing",
-    "opkit.watchdog", "opkit.watches", "opkit.webhooks",
+    "opkit", "opkit.activities", "opkit.apiserver", "opkit.apiserver.server", "opkit.apiserver.state", "opkit.cluster",
+    "opkit.coordinator", "opkit.discovery", "opkit.events", "opkit.filters", "opkit.finalizers", "opkit.http",
+    "opkit.lease", "opkit.metrics", "opkit.objects", "opkit.operator", "opkit.polling", "opkit.run", "opkit.secondary",
+    "opkit.shared_queue", "opkit.simulation", "opkit.store", "opkit.testing", "opkit.watchdog", "opkit.watches",
+    "opkit.webhooks", *LOGGERS,
 )  # fmt: skip
 
 

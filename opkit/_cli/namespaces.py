@@ -1,4 +1,4 @@
-"""Parse the values of the `-n` (namespace) option, as click callbacks."""
+"""Parse the values of the namespace options, as click callbacks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Define the options of `opkit run` and `opkit backlog` for a work queue shared through PostgreSQL or Redis."""
+"""Define the options of `opkit run` and `opkit queue` for a work queue shared through PostgreSQL or Redis."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from opkit._core.config.settings import Role, Settings
-from opkit.errors import BacklogError
+from opkit.errors import QueueBackendError
 
 if TYPE_CHECKING:
-    from opkit.backlog import Backlog
+    from opkit.shared_queue import QueueBackend
 
 _ROLES = [role.value for role in Role]
 
@@ -22,19 +22,19 @@ _ROLES = [role.value for role in Role]
 class QueueOptions:
     """Store the command-line options for a work queue that several processes share."""
 
-    backlog: Backlog | None
+    backend: QueueBackend | None
     role: str | None
 
     def apply(self, settings: Settings) -> None:
         """Copy the `--queue` and `--role` options, if given, into the operator's settings."""
-        if self.backlog is not None:
-            settings.queue.strategy = self.backlog
+        if self.backend is not None:
+            settings.queue.strategy = self.backend
         if self.role is not None:
             settings.queue.role = Role(self.role)
 
 
-def backlog_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Add `--queue` and `--queue-name`. The command receives the shared work queue that they name as `backlog`."""
+def backend_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Add `--queue` and `--queue-name`. The command receives the shared work queue that they name as `backend`."""
 
     @click.option(
         "--queue",
@@ -53,17 +53,17 @@ def backlog_options(function: Callable[..., Any]) -> Callable[..., Any]:
     )
     @functools.wraps(function)
     def wrapper(queue: str | None, queue_name: str, **options: Any) -> Any:
-        return function(backlog=_from_url(queue, queue_name) if queue else None, **options)
+        return function(backend=_from_url(queue, queue_name) if queue else None, **options)
 
     return wrapper
 
 
-def _from_url(url: str, name: str) -> Backlog:
-    from opkit.backlog import from_url
+def _from_url(url: str, name: str) -> QueueBackend:
+    from opkit.shared_queue import from_url
 
     try:
         return from_url(url, name=name)
-    except BacklogError as error:
+    except QueueBackendError as error:
         raise click.UsageError(f"--queue: {error}") from None
 
 
@@ -76,12 +76,12 @@ def queue_options(function: Callable[..., Any]) -> Callable[..., Any]:
         help="With --queue: only watch objects and enqueue reconcile requests (watch), only run handlers "
         "(work), or do both (all).",
     )
-    @backlog_options
+    @backend_options
     @functools.wraps(function)
-    def wrapper(backlog: Backlog | None, role: str | None, **options: Any) -> Any:
-        if backlog is not None and (options.get("until_idle") or options.get("processes") is not None):
+    def wrapper(backend: QueueBackend | None, role: str | None, **options: Any) -> Any:
+        if backend is not None and (options.get("until_idle") or options.get("processes") is not None):
             other = "--until-idle" if options.get("until_idle") else "--processes"
             raise click.UsageError(f"--queue cannot be combined with {other}")
-        return function(queue=QueueOptions(backlog, role), **options)
+        return function(queue=QueueOptions(backend, role), **options)
 
     return wrapper

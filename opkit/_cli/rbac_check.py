@@ -42,7 +42,7 @@ def rbac_check(
 
     In a pod, the service account's credentials are checked. The exit status is 1 if a permission is missing.
 
-    Example: opkit rbac-check handlers.py -n shop
+    Example: opkit rbac-check handlers.py --watch-namespace shop
     """
     kinds = known_kinds(plan, source, crds)
     rules = rules_for(plan, installation, kinds=kinds)

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from opkit._cli.embedded_server import Embedded
     from opkit._cli.until_idle import IdleWatch
 
-_MODES = [LeaderElectionMode.NONE.value, LeaderElectionMode.SINGLE.value, LeaderElectionMode.SCOPED.value]
+_MODES = [mode.word for mode in LeaderElectionMode if mode is not LeaderElectionMode.CUSTOM]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -70,9 +70,8 @@ def election_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
     @click.option(
         "--leader-election",
-        "mode",
         type=click.Choice(_MODES),
-        help="The leader election mode: none, single (one leader) or scoped (objects are sharded among replicas).",
+        help="The leader election mode: none, single (one leader) or sharded (the objects are divided among replicas).",
     )
     @click.option("--standalone", is_flag=True, help="The same as --leader-election none, as in kopf.")
     @click.option("--lease", metavar="NAME", help="The name of the leader election Lease.")
@@ -80,19 +79,22 @@ def election_options(function: Callable[..., Any]) -> Callable[..., Any]:
     @click.option("--identity", metavar="NAME", help="This replica's identity in the Lease.  [default: the pod's name]")
     @functools.wraps(function)
     def wrapper(
-        mode: str | None,
+        leader_election: str | None,
         standalone: bool,
         lease: str | None,
         lease_namespace: str | None,
         identity: str | None,
         **options: Any,
     ) -> Any:
+        mode = leader_election
         if standalone and mode not in (None, "none"):
             raise click.UsageError(f"--standalone and --leader-election {mode} can't be combined")
         if options.get("processes") is not None:
-            if standalone or mode not in (None, "scoped"):
-                raise click.UsageError("--processes shards the objects, so it only works with --leader-election scoped")
-            mode = LeaderElectionMode.SCOPED.value
+            if standalone or mode not in (None, "sharded"):
+                raise click.UsageError(
+                    "--processes shards the objects, so it only works with --leader-election sharded"
+                )
+            mode = LeaderElectionMode.SHARDED.word
         if lease is not None and mode is None and not standalone:
             mode = LeaderElectionMode.SINGLE.value
         mode = LeaderElectionMode.NONE.value if standalone else mode
@@ -197,22 +199,20 @@ class _Run(click.Command):
 
 @click.command(cls=_Run)
 @click.argument("paths", nargs=-1)
-@click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
+@click.option("-m", "--module", multiple=True, help="A module with handlers. May be repeated.")
 @click.option(
     "-n",
-    "--namespace",
-    "namespaces",
+    "--watch-namespace",
     multiple=True,
     callback=namespace_list,
     help="Namespaces or patterns to watch, separated by commas. May be repeated. The default is all namespaces.",
 )
-@click.option("-A", "--all-namespaces", "clusterwide", is_flag=True, help="Watch all namespaces.")
+@click.option("-A", "--all-namespaces", is_flag=True, help="Watch all namespaces.")
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
 @click.option("--embedded", is_flag=True, help="Start an API server in this process, and connect only to it.")
 @click.option(
     "--apply",
-    "applied",
     multiple=True,
     help="A file or directory of manifests to apply to the embedded server. May be repeated.",
 )
@@ -255,13 +255,13 @@ class _Run(click.Command):
 @_logging_options
 def run(
     paths: tuple[str, ...],
-    modules: tuple[str, ...],
-    namespaces: tuple[str, ...],
-    clusterwide: bool,
+    module: tuple[str, ...],
+    watch_namespace: tuple[str, ...],
+    all_namespaces: bool,
     kubeconfig: str | None,
     context: str | None,
     embedded: bool,
-    applied: tuple[str, ...],
+    apply: tuple[str, ...],
     data: str | None,
     write_kubeconfig: Path | None,
     until_idle: bool,
@@ -280,11 +280,11 @@ def run(
 
     The first SIGINT or SIGTERM lets running handlers finish; the second stops the process immediately.
 
-    Example: opkit run handlers.py -n shop --metrics :8080
+    Example: opkit run handlers.py --watch-namespace shop --metrics :8080
     """
-    if namespaces and clusterwide:
-        raise click.UsageError("either --namespace or --all-namespaces can be used, not both")
-    if applied and not embedded:
+    if watch_namespace and all_namespaces:
+        raise click.UsageError("either --watch-namespace or --all-namespaces can be used, not both")
+    if apply and not embedded:
         raise click.UsageError("--apply only works with --embedded; for a real cluster, use `kubectl apply -f`")
     if data and not embedded:
         raise click.UsageError("--data only works with --embedded")
@@ -299,14 +299,14 @@ def run(
     worker, dev_child = current_worker(), current_dev_child()
     # A child process uses its parent's server.
     has_server = embedded and worker is None and dev_child is None
-    own_server = _reserve_embedded(applied, data, write_kubeconfig, namespaces) if has_server else None
+    own_server = _reserve_embedded(apply, data, write_kubeconfig, watch_namespace) if has_server else None
     if embedded:
         # An explicit kubeconfig takes precedence over login handlers and a pod's service account.
         kubeconfig = os.environ["KUBECONFIG"]
     if worker is None and processes is not None and processes > 1:
         if own_server is None:
             return _run_processes(processes, endpoints, webhook, lambda stop: contextlib.nullcontext())
-        plan = load(paths, modules).compile()  # for its CRDs and webhooks: the handlers run in the child processes
+        plan = load(paths, module).compile()  # for its CRDs and webhooks: the handlers run in the child processes
         return _run_processes(processes, endpoints, webhook, functools.partial(own_server.for_processes, plan))
     link = worker.open_link() if worker is not None else None
     # Errors above are usage errors (exit status 2); errors below are in the user's files.
@@ -325,17 +325,17 @@ def run(
         summary = Summary()
     # For the clients that the modules create. The embedded server's kubeconfig is already selected.
     with chosen_cluster(None if embedded else kubeconfig, context):
-        registry = load(paths, modules)
+        registry = load(paths, module)
     operator = Operator(
         registry=registry,
         settings=settings,
-        namespaces=namespaces,
-        clusterwide=clusterwide,
+        namespaces=watch_namespace,
+        clusterwide=all_namespaces,
         observers=[summary] if summary else [],
         kubeconfig=kubeconfig,
         context=context,
-        give_up=exit_for_handover,
-        whereabouts=worker.pod_identity if worker is not None else PodIdentity.here(port=endpoints.port("--trigger")),
+        on_stuck=exit_for_handover,
+        pod_identity=worker.pod_identity if worker is not None else PodIdentity.here(port=endpoints.port("--trigger")),
     )
     if worker is None or worker.number == 1:
         variables: KopfVariables = click.get_current_context().meta[KopfVariables.__name__]
@@ -359,7 +359,7 @@ def run(
 
         idle = IdleWatch(operator, summary, timeout)
     if dev_child is not None:
-        dev_child.wait_for_start(operator, namespaces)
+        dev_child.wait_for_start(operator, watch_namespace)
     with contextlib.ExitStack() as stack:
         stack.enter_context(chosen_cluster(kubeconfig, context))
         # Install this before user code can fork.

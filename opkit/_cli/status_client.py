@@ -23,7 +23,7 @@ _TIMEOUT = 10.0
 
 _NONE = (
     "no operator is running on this machine as this user; run this command in its pod with `kubectl "
-    "exec`, or start it with --page ADDRESS and pass --url"
+    "exec`, or start it with --ui ADDRESS and pass --url"
 )
 
 
@@ -100,7 +100,7 @@ def status_client_options(function: Callable[..., Any]) -> Callable[..., Any]:
         "--url",
         metavar="URL",
         envvar="OPKIT_URL",
-        help="The URL at which the operator serves its web UI (`opkit run --page`).  [env: OPKIT_URL]",
+        help="The URL at which the operator serves its web UI (`opkit run --ui`).  [env: OPKIT_URL]",
     )
     @click.option("--token-file", metavar="FILE", help="A file with the bearer token for --url.")
     @click.option("--pid", type=int, metavar="PID", help="The operator's process ID, if several run on this machine.")

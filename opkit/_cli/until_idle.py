@@ -115,7 +115,7 @@ class IdleWatch:
         """
         Return the watches whose initial list is incomplete: those that failed too often if `has_failed`, else the rest.
         """
-        streams = [stream for stream in self._operator.statistics().streams if not stream.listed]
+        streams = [stream for stream in self._operator.statistics().watches if not stream.listed]
         return [str(stream.scope) for stream in streams if (stream.failures >= _MAX_LIST_FAILURES) is has_failed]
 
     def _due(self) -> list[str]:
@@ -156,7 +156,7 @@ def _is_awaited(one: Pending) -> bool:
 
 
 def _describe_pending(one: Pending) -> str:
-    return f"{one.lane} of {one.name} {'is running' if one.running else f'is due in {one.due_in:.1f} s'}"
+    return f"{one.queue} of {one.name} {'is running' if one.running else f'is due in {one.due_in:.1f} s'}"
 
 
 def _join_truncated(names: list[str]) -> str:

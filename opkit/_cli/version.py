@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import importlib.metadata
 import platform
 
 import click
 
 from opkit import _kopf_version as kopf_version
+from opkit._version import __version__
 
 
 @click.command()
 def version() -> None:
     """Show the versions of opkit, kopf and Python."""
-    ours, kopf = importlib.metadata.version("opkit-k8s"), kopf_version.installed() or "not installed"
+    ours, kopf = __version__, kopf_version.installed() or "not installed"
     click.echo(f"opkit {ours} (kopf {kopf}, Python {platform.python_version()})")

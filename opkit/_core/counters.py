@@ -242,7 +242,7 @@ class LeaseCounters:
         """The number of API writes that were blocked because another replica may have been the leader."""
 
 
-class BacklogCounters:
+class BackendCounters:
     """Count activity on the work queue that several operator processes share."""
 
     def __init__(self) -> None:
@@ -275,7 +275,7 @@ class Counters:
         """The number of Kubernetes Events that the operator tried to post, by outcome."""
         self.requests = RequestCounters()
         self.lease = LeaseCounters()
-        self.backlog = BacklogCounters()
+        self.backlog = BackendCounters()
         self.webhooks: dict[str, WebhookCounters] = {}
         """The counters of each webhook that is served over HTTP, by URL path."""
 

@@ -37,7 +37,7 @@ def column(
     A column with a `priority` above 0 is shown only with `-o wide`.
 
     ```python
-    @opkit.resource("example.com", "v1", "webapps", columns=[opkit.column("Ready", ".status.ready", "integer")])
+    @opkit.resource("webapps.v1.example.com", columns=[opkit.column("Ready", ".status.ready", "integer")])
     class WebApp(opkit.Object):
         status: dict[str, int]
     ```
@@ -67,7 +67,7 @@ def scale(wanted: str, current: str, selector: str | None = None) -> Scale:
     the `labelSelectorPath`: a string field in the status that selects the pods.
 
     ```python
-    @opkit.resource("example.com", "v1", "webapps", scale=opkit.scale(".spec.replicas", ".status.replicas"))
+    @opkit.resource("webapps.v1.example.com", scale=opkit.scale(".spec.replicas", ".status.replicas"))
     class WebApp(opkit.Object):
         spec: dict[str, int]
         status: dict[str, int]

@@ -52,7 +52,7 @@ class Object:
         image: str
 
 
-    @opkit.resource("example.com", "v1", "webapps")
+    @opkit.resource("webapps.v1.example.com")
     class WebApp(opkit.Object):
         spec: WebAppSpec
 

@@ -17,6 +17,7 @@ import json
 from collections.abc import Mapping, Set
 from typing import TYPE_CHECKING, Any
 
+from opkit._aliases.members import as_json
 from opkit._core.api.body import identity
 from opkit._core.config.settings import LeaderElectionMode, Role
 from opkit._core.timing.clock import Clock, LoopClock
@@ -165,7 +166,7 @@ def _default(value: Any) -> Any:
     if hasattr(value, "model_dump"):
         return value.model_dump(mode="json")
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return dataclasses.asdict(value)
+        return as_json(value)
     if isinstance(value, Mapping):
         return dict(value)
     return list(value) if isinstance(value, Set) else str(value)
@@ -183,7 +184,7 @@ def route_group(operator: Operator, path: str = "/healthz") -> RouteGroup:
             "ok": ok,
             "checks": {one.name: {"ok": one.ok, "detail": one.detail} for one in checks},
             "failing": _count_failing(operator),
-            "polls": operator.settings.page.shown_polls(operator.polls()),
+            "polls": operator.settings.ui.shown_polls(operator.polls()),
             "probes": {name: _as_json(value) for name, value in probes.items()},
         }
         return aiohttp.web.json_response(body, status=200 if ok else 503)

@@ -20,7 +20,7 @@ from opkit._core.config.settings import Role
 from opkit._core.timing.backoff import TokenBucket
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.server.routes import RouteGroup
-from opkit.errors import ApiError, BacklogError, NotFound
+from opkit.errors import ApiError, NotFound, QueueBackendError
 
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
@@ -94,7 +94,7 @@ async def _acknowledge(operator: Operator) -> TriggerResult:
         try:
             async with asyncio.timeout(_STORING):
                 await queue_client.outbox.stored()
-        except (BacklogError, TimeoutError):
+        except (QueueBackendError, TimeoutError):
             return TriggerResult(503, "cannot store the reconcile request: the shared queue is not responding")
     return TriggerResult(202, "accepted")
 

@@ -10,7 +10,7 @@ from typing import Protocol
 
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.elector import NEVER, ElectionStatus
-from opkit._leaderelection.shard_ownership import Scope
+from opkit._leaderelection.shard_ownership import Sharder
 from opkit._leaderelection.state import ElectionState
 from opkit.errors import describe
 
@@ -46,7 +46,7 @@ class Elector(Protocol):
     ```
     """
 
-    async def run(self, lead: CustomLead) -> None:
+    async def run(self, lead: LeadershipHandle) -> None:
         """
         Call `lead.gain` and `lead.lose` as leadership changes, until cancelled.
 
@@ -54,7 +54,7 @@ class Elector(Protocol):
         """
 
 
-class CustomLead:
+class LeadershipHandle:
     """
     Let a custom elector report gained and lost leadership. Use it in the operator's event loop.
 
@@ -108,15 +108,15 @@ class CustomLead:
             self._timer = None
 
 
-class ScopeElector:
+class SharderElector:
     """
-    Run a user's `opkit.Scope` as a custom elector that reports leadership whenever the scope's assignment changes.
+    Run a user's `opkit.Sharder` as a custom elector that reports leadership whenever the scope's assignment changes.
     """
 
-    def __init__(self, scope: Scope) -> None:
+    def __init__(self, scope: Sharder) -> None:
         self._scope = scope
 
-    async def run(self, lead: CustomLead) -> None:
+    async def run(self, lead: LeadershipHandle) -> None:
         def changed() -> None:
             lead.gain(self._scope.until())
 
@@ -137,7 +137,7 @@ class CustomElection:
         self._call: asyncio.TimerHandle | None = None
         self._is_leaving = False
         self._epoch = 0
-        self._handle = CustomLead(clock, self._announce)
+        self._handle = LeadershipHandle(clock, self._announce)
         self.running = asyncio.get_running_loop().create_task(self._run(), name="elector")
 
     def _announce(self, status: ElectionStatus) -> None:

@@ -2,7 +2,7 @@
 Take part in a Lease-based election, from startup until the Lease is released.
 
 The election has its own connection and, in production, its own thread, so a handler that briefly blocks the operator's
-event loop does not lose the Lease. Renewals stop if that loop stalls for longer than `leader_election.stall`.
+event loop does not lose the Lease. Renewals stop if that loop stalls for longer than `leader_election.max_loop_block`.
 """
 
 from __future__ import annotations
@@ -117,7 +117,7 @@ class LeaseElection:
                 announce=self._candidate.announce,
                 last_call=self._candidate.last_call,
                 count=self._count,
-                is_alive=lambda: self._host.is_responsive(settings.stall),
+                is_alive=lambda: self._host.is_responsive(settings.max_loop_block),
             )
             for action in self._actions:
                 self._election_loop.act(action)

@@ -6,6 +6,7 @@ import dataclasses
 import math
 from typing import TYPE_CHECKING, Any
 
+from opkit._aliases.members import legacy_members
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._leaderelection.state import ElectionState
 
@@ -13,6 +14,7 @@ if TYPE_CHECKING:
     from opkit._leaderelection.elector import ElectionStatus
 
 
+@legacy_members
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class Leadership:
     """
@@ -32,7 +34,7 @@ class Leadership:
     """This replica's holder identity in the Lease."""
     holder: str | None = None
     """The identity of the last known leader."""
-    term: int | None = None
+    fencing_token: int | None = None
     """A fencing token, which is greater than that of every previous leader."""
     valid_for: float | None = None
     """The seconds for which this replica may keep working without renewing the Lease."""
@@ -42,11 +44,11 @@ class Leadership:
     """The identities of all replicas that share the objects, if sharding is enabled."""
     epoch: int | None = None
     """The sequence number of the current assignment of shards to replicas, which grows with each rebalance."""
-    divided: int | None = None
+    total_shards: int | None = None
     """The total number of shards."""
-    slots: int | None = None
+    owned_shards: int | None = None
     """The number of shards that this replica owns."""
-    taking: int | None = None
+    pending_shards: int | None = None
     """The number of shards that this replica takes over once their previous owners release them."""
     problem: str | None = None
     """The reason why this replica can't take part in the election, such as a missing Lease namespace."""
@@ -64,7 +66,7 @@ class Leadership:
             state=state,
             identity=standing.identity or None,
             holder=standing.holder or None,
-            term=standing.term if state in (ElectionState.LEADING, ElectionState.SUSPECT) else None,
+            fencing_token=standing.term if state in (ElectionState.LEADING, ElectionState.SUSPECT) else None,
             valid_for=left if state is ElectionState.LEADING and left < math.inf else None,
             since=now - since,
             problem=standing.problem,
@@ -81,7 +83,7 @@ def _sharding_fields(status: ElectionStatus) -> dict[str, Any]:
     return {
         "members": tuple(one.process for one in map.members.values()),
         "epoch": map.epoch,
-        "divided": map.layout.count,
-        "slots": len(held),
-        "taking": len(status.awaited),
+        "total_shards": map.layout.count,
+        "owned_shards": len(held),
+        "pending_shards": len(status.awaited),
     }

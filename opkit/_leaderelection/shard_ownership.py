@@ -11,6 +11,7 @@ import functools
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
+from opkit._aliases.members import legacy_members
 from opkit._core.api.body import Body, Raw, identity, metadata
 from opkit._core.sharding import MAX_SHARDS, ShardLayout, shard_of, shard_of_text
 from opkit._leaderelection.elector import ElectionStatus
@@ -25,43 +26,44 @@ _REMEMBERED = 1 << 17
 _NOTHING: frozenset[int] = frozenset()
 
 
+@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
 class Shards:
     """
-    Configure how objects are divided among replicas, in the leader election mode `SCOPED`.
+    Configure how objects are divided among replicas, in the leader election mode `SHARDED`.
 
     `by` is `"uid"`, `"namespace"`, or a function of namespace, name and UID that returns a string. Objects with the
-    same value stay on the same replica. `slots` is the number of shards, a power of two from 16 to 1024. Replicas that
-    differ in `by` or `slots` never work at the same time: the new ones wait until the old ones have stopped.
+    same value stay on the same replica. `count` is the number of shards, a power of two from 16 to 1024. Replicas that
+    differ in `by` or `count` never work at the same time: the new ones wait until the old ones have stopped.
 
     ```python
     @opkit.startup()
     def configure(settings: opkit.Settings):
-        settings.leader_election.mode = "scoped"
+        settings.leader_election.mode = "sharded"
         settings.leader_election.lease_name = "widgets"
-        settings.leader_election.scope = opkit.Shards(by="namespace", slots=64)
+        settings.leader_election.sharding = opkit.Shards(by="namespace", count=64)
     ```
     """
 
     by: str | Key = "uid"
-    slots: int = 128
+    count: int = 128
 
     def __post_init__(self) -> None:
         if not callable(self.by) and self.by not in ("uid", "namespace"):
             raise ValueError(f'Shards(by=...) must be "uid", "namespace" or a function, not {self.by!r}')
-        if self.slots not in {2**power for power in range(4, MAX_SHARDS.bit_length())}:
-            raise ValueError(f"Shards(slots=...) must be a power of two from 16 to {MAX_SHARDS}, not {self.slots!r}")
+        if self.count not in {2**power for power in range(4, MAX_SHARDS.bit_length())}:
+            raise ValueError(f"Shards(count=...) must be a power of two from 16 to {MAX_SHARDS}, not {self.count!r}")
 
     @property
     def layout(self) -> ShardLayout:
         """Return the shard key and the number of shards, on which all replicas must agree."""
         key = f"{self.by.__module__}.{self.by.__qualname__}" if callable(self.by) else self.by
-        return ShardLayout(key, self.slots)
+        return ShardLayout(key, self.count)
 
 
-class Scope(Protocol):
+class Sharder(Protocol):
     """
-    Divide objects among replicas by your own rule, in the leader election mode `SCOPED`.
+    Divide objects among replicas by your own rule, in the leader election mode `SHARDED`.
 
     ```python
     import asyncio
@@ -184,13 +186,13 @@ def _assigned_shards(status: ElectionStatus) -> Mapping[str, frozenset[int]] | N
 
 
 class ScopeOwnership:
-    """Determine which objects this replica owns by asking the user's `opkit.Scope`."""
+    """Determine which objects this replica owns by asking the user's `opkit.Sharder`."""
 
-    def __init__(self, scope: Scope) -> None:
+    def __init__(self, scope: Sharder) -> None:
         self._scope = scope
         self._is_held = False
         self._known: dict[str, bool] = {}
-        """The last result of `Scope.owns` for each UID, to detect the objects that change owner."""
+        """The last result of `Sharder.owns` for each UID, to detect the objects that change owner."""
 
     def has(self, kind: str, raw: Raw) -> bool:
         if len(self._known) >= _REMEMBERED:
@@ -213,7 +215,7 @@ class ScopeOwnership:
 
 
 def _shard_function(shards: Shards) -> Callable[[Raw], int]:
-    by, count = shards.by, shards.slots
+    by, count = shards.by, shards.count
     if callable(by):
         return lambda raw: shard_of_text(
             by(metadata(raw).get("namespace"), metadata(raw).get("name", ""), identity(raw)), count

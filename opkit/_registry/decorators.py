@@ -55,7 +55,10 @@ Seconds = float | datetime.timedelta
 ResourceNamePart = str | type[Object]
 """A group, version or resource name passed to a decorator, or an `opkit.Object` subclass in place of all three."""
 ResourceName = ResourceNamePart | tuple[str, ...]
-"""A resource in a decorator option: `"deployments"`, `("apps", "v1", "deployments")`, or an `opkit.Object` subclass."""
+"""
+A resource in a decorator option: a name such as `"deployments.apps"`, a tuple of its parts, or an `opkit.Object`
+subclass.
+"""
 
 BodyFilter = Filter | Callable[[Body], object]
 UpdateFilter = Filter | Callable[[Body, Body], object]
@@ -175,7 +178,7 @@ def reconcile(
     - `registry`: the registry to use, for programs with more than one operator.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "webapps", label_selector="tier=frontend")
+    @opkit.reconcile("webapps.v1.example.com", label_selector="tier=frontend")
     async def reconcile(spec, patch):
         patch.status["url"] = f"https://{spec['host']}"
     ```
@@ -196,7 +199,7 @@ def delete(
     - `registry`: the registry to use.
 
     ```python
-    @opkit.delete("example.com", "v1", "webapps")
+    @opkit.delete("webapps.v1.example.com")
     def log_deletion(name, reason, logger):
         logger.info("%s is gone (%s)", name, reason)
     ```
@@ -224,7 +227,7 @@ def finalizer(
     - `registry`: the registry to use.
 
     ```python
-    @opkit.finalizer("example.com", "v1", "webapps", name="example.com/remove-route")
+    @opkit.finalizer("webapps.v1.example.com", name="example.com/remove-route")
     async def remove_route(name, spec, cluster):
         if spec.get("deletionPolicy") == "Retain":
             return
@@ -412,18 +415,18 @@ def rbac(
     """
     Declare an RBAC permission that handlers need, for `opkit generate rbac`.
 
-    Pass the plural of a resource, optionally with a subresource, or an `opkit.Object` subclass. Call it on its own or
-    use it as a decorator, which leaves the handler unchanged. Permissions for reconciled, owned and watched resources
-    are added automatically.
+    Pass the plural of a resource with its API group, optionally with a subresource, or an `opkit.Object` subclass.
+    Without a group, it is a core resource. Call this on its own or use it as a decorator, which leaves the handler
+    unchanged. Permissions for reconciled, owned and watched resources are added automatically.
 
     - `verbs`: the verbs to allow, as in `["get", "list"]`.
-    - `group`: the API group (default: the core group).
+    - `group`: the API group, if the name does not include it.
     - `names`: restrict the permission to objects with these names.
     - `namespace`: restrict the permission to this namespace (default: all that the operator watches).
     - `registry`: the registry to use.
 
     ```python
-    opkit.rbac("pods/eviction", verbs=["create"])
+    opkit.rbac("deployments.apps/scale", verbs=["patch"])
     opkit.rbac("secrets", verbs=["get"], names=["registry-token"], namespace="shop")
     ```
     """
@@ -511,7 +514,7 @@ def resource(
     """
     Declare a custom resource. opkit generates its CRD from the class.
 
-    Pass the group, version and plural, and decorate a subclass of `opkit.Object`.
+    Pass its name as `"plural.version.group"`, and decorate a subclass of `opkit.Object`.
 
     - `kind`: the kind (default: the class's name).
     - `singular`: the singular name (default: the kind in lower case).
@@ -535,7 +538,7 @@ def resource(
         replicas: int = 1
 
 
-    @opkit.resource("example.com", "v1", "webapps", short_names=["wa"])
+    @opkit.resource("webapps.v1.example.com", short_names=["wa"])
     class WebApp(opkit.Object):
         spec: WebAppSpec
     ```

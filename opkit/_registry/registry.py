@@ -22,7 +22,7 @@ class Registry:
     registry = opkit.Registry()
 
 
-    @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
+    @opkit.reconcile("webapps.v1.example.com", registry=registry)
     def reconcile(spec): ...
 
 

@@ -43,14 +43,15 @@ def validate(
     - `label_selector`: the objects for which the API server calls the webhook. On an update, either the old or the
       new object must match. A request to `scale`, `eviction`, `binding` or `token` lacks the object's labels.
     - `namespace_selector`: the labels of the namespaces in which it does. It narrows the installation's namespaces:
-      those after `-n`, or without `-n` or with a pattern, all but the operator's own namespace and kube-system.
+      those after `--watch-namespace`, or without `--watch-namespace` or with a pattern, all but the operator's own
+      namespace and kube-system.
     - `all_namespaces`: also apply outside the installation's namespaces, including kube-system and the operator's own.
     - `match`: CEL expressions that must all be true for the API server to call the webhook (Kubernetes 1.28).
     - `dry_run_safe`: `False` declares that the function has side effects, which it skips if `dry_run` is true.
     - `registry`: the registry to use.
 
     ```python
-    @opkit.validate("example.com", "v1", "webapps")
+    @opkit.validate("webapps.v1.example.com")
     def check_image(spec):
         if spec["image"].endswith(":latest"):
             raise opkit.Denied("spec.image must have a fixed tag")
@@ -89,7 +90,7 @@ def mutate(
     - `registry`: the registry to use.
 
     ```python
-    @opkit.mutate("example.com", "v1", "webapps", operations=["create"])
+    @opkit.mutate("webapps.v1.example.com", operations=["create"])
     def record_creator(user, patch):
         patch.metadata.annotations["example.com/created-by"] = user.username
     ```
@@ -107,9 +108,9 @@ def convert(
     """
     Register a function that converts a custom object from one API version to another.
 
-    Pass the group and the plural, unless the versions are given as classes. Register one function for each direction;
-    opkit chains them to reach further versions. The function must depend only on the object, and must accept one with
-    missing fields, which server-side apply sends.
+    Pass the name as `"plural.group"`, unless the versions are given as classes. Register one function for each
+    direction; opkit chains them to reach further versions. The function must depend only on the object, and must accept
+    one with missing fields, which server-side apply sends.
 
     It returns the converted body. opkit sets `apiVersion` and `kind`, and keeps the metadata, of which only labels and
     annotations may change. If the result has only those under `metadata`, they are merged, and `None` removes one. A
@@ -119,14 +120,14 @@ def convert(
     - `registry`: the registry to use.
 
     ```python
-    @opkit.convert("example.com", "webapps", from_="v1alpha1", to="v1")
+    @opkit.convert("webapps.example.com", from_="v1alpha1", to="v1")
     def to_v1(body):
         if "size" in body.spec:
             body.spec["replicas"] = body.spec.pop("size")
         return body
 
 
-    @opkit.convert("example.com", "webapps", from_="v1", to="v1alpha1")
+    @opkit.convert("webapps.example.com", from_="v1", to="v1alpha1")
     def to_v1alpha1(body):
         if "replicas" in body.spec:
             body.spec["size"] = body.spec.pop("replicas")

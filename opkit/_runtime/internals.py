@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from opkit._workqueue.queue_client import QueueClient
 
 ResourceName = str | Collection[str] | type
-"""A resource as decorators name it: a string, a tuple such as `("apps", "v1", "deployments")`, or a typed class."""
+"""A resource as decorators name it: a string such as `"deployments.apps"`, a tuple of its parts, or a typed class."""
 
 
 class Internals:
@@ -50,9 +50,9 @@ class Internals:
         """Return the resources that are being watched."""
         return list(self.manager.watches or ()) if self.manager is not None else []
 
-    def resource(self, name: ResourceName) -> ServedResource | None:
+    def resource(self, resource: ResourceName) -> ServedResource | None:
         """Return the watched resource with this name. Raises `TypeError` if it is not a valid resource name."""
-        selector = selector_of(name)
+        selector = selector_of(resource)
         watches = self.manager.watches if self.manager is not None else None
         return watches.find(selector) if watches is not None else None
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit import _kopf_version as kopf_version
 from opkit import _tracing
+from opkit._aliases.members import legacy_keywords, legacy_members
 from opkit._core.api import namespace_patterns
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
@@ -48,7 +49,6 @@ if TYPE_CHECKING:
     from opkit._core.sharding import ShardMember
     from opkit._leaderelection.election import Election
     from opkit._leaderelection.pod_identity import PodIdentity
-    from opkit._workqueue.queue_client import QueueClient
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -154,7 +154,7 @@ class Connections:
     def elect(self, settings: Settings, leading: LeadershipManager) -> Election:
         """Join the leader election that the settings configure. Call it in the operator's event loop."""
         # Imported lazily, because most operators have no election.
-        from opkit._leaderelection.custom import CustomElection, ScopeElector
+        from opkit._leaderelection.custom import CustomElection, SharderElector
         from opkit._leaderelection.election import Candidate, LeaseElection
         from opkit._leaderelection.loops import OwnThread, SameLoop
         from opkit._leaderelection.pod_identity import PodIdentity
@@ -162,8 +162,8 @@ class Connections:
 
         election = settings.leader_election
         elector = election.elector if election.mode is LeaderElectionMode.CUSTOM else None
-        if election.mode is LeaderElectionMode.SCOPED and not isinstance(election.scope, Shards | None):
-            elector = ScopeElector(election.scope)
+        if election.mode is LeaderElectionMode.SHARDED and not isinstance(election.sharding, Shards | None):
+            elector = SharderElector(election.sharding)
         if elector is not None:
             return CustomElection(elector, self._clock(), leading.on_status, leading.handle_stuck_runs)
         candidate = Candidate(
@@ -171,7 +171,7 @@ class Connections:
             lease=election.lease_name or lease_name(settings.name),
             pod_identity=self._given.pod_identity or PodIdentity.here(),
             random=self._random,
-            shards=(election.scope or Shards()) if election.mode is LeaderElectionMode.SCOPED else None,
+            shards=(election.sharding or Shards()) if election.mode is LeaderElectionMode.SHARDED else None,
             announce=leading.on_status,
             last_call=leading.handle_stuck_runs,
             stats=self._counters.lease,
@@ -196,6 +196,7 @@ class Connections:
 T = TypeVar("T")
 
 
+@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
 class OperatorStatistics:
     """
@@ -204,24 +205,25 @@ class OperatorStatistics:
     ```python
     def is_idle(operator: opkit.Operator) -> bool:
         statistics = operator.statistics()
-        return statistics.listed and statistics.running == 0
+        return statistics.synced and statistics.running == 0
     ```
     """
 
-    listed: bool
+    synced: bool
     """Whether all caches are synced."""
     running: int
     waiting: int
     objects: int
     failing: dict[str, str]
     """The error message of each object whose last reconcile failed, by `namespace/name`."""
-    streams: tuple[WatchStatistics, ...]
+    watches: tuple[WatchStatistics, ...]
 
 
+@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
 class Pending:
     """
-    Describe one queued or active reconcile, as returned by `Operator.pending`. `lane` is the name of its work queue.
+    Describe one queued or active reconcile, as returned by `Operator.pending`. `queue` is the name of its work queue.
 
     ```python
     def retrying(operator: opkit.Operator) -> list[str]:
@@ -229,7 +231,7 @@ class Pending:
     ```
     """
 
-    lane: str
+    queue: str
     key: str
     """The UID of the object to reconcile."""
     name: str
@@ -239,6 +241,7 @@ class Pending:
     running: bool = False
 
 
+@legacy_members
 class Operator:
     """
     Run an operator's registered handlers from your own code, instead of with `opkit run`.
@@ -247,7 +250,7 @@ class Operator:
     namespaces are watched. Startup handlers can still change the settings; after that, they are frozen.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "widgets")
+    @opkit.reconcile("widgets.v1.example.com")
     def reconcile(name, logger):
         logger.info("Reconciling %s", name)
 
@@ -257,6 +260,7 @@ class Operator:
     ```
     """
 
+    @legacy_keywords
     def __init__(
         self,
         *,
@@ -272,18 +276,18 @@ class Operator:
         clients: Mapping[str, Any] | None = None,
         kubeconfig: str | Path | None = None,
         context: str | None = None,
-        whereabouts: PodIdentity | None = None,
-        give_up: GiveUp | None = None,
+        pod_identity: PodIdentity | None = None,
+        on_stuck: GiveUp | None = None,
     ) -> None:
         """
         Validate the registry's handlers and prepare to run them. Raises `RegistrationError`, which lists all problems.
 
         `kubeconfig` and `context` select a kubeconfig file and one of its contexts, instead of the defaults.
         `observers` are notified of watch events, reconciles and writes. `cluster`, `clock`, `random_source`,
-        `make_invoker` and `clients` are replacements for tests. `whereabouts` identifies this replica to the others,
+        `make_invoker` and `clients` are replacements for tests. `pod_identity` identifies this replica to the others,
         and defaults to the current pod.
 
-        `give_up` must exit the process at once. It is called from another thread, with the names of the active
+        `on_stuck` must exit the process at once. It is called from another thread, with the names of the active
         reconciles, if any are left when another replica may take over. Without it, `Operator.run` raises
         `LeadershipLost`.
         """
@@ -317,10 +321,10 @@ class Operator:
             clients=clients,
             kubeconfig=kubeconfig,
             context=context,
-            pod_identity=whereabouts,
+            pod_identity=pod_identity,
         )
         self._connections = Connections(self.plan, given, self._random, self._internals, self._on_client_write)
-        self._give_up = give_up
+        self._on_stuck = on_stuck
 
     def _on_client_write(self, write: ClientWrite) -> None:
         if self._manager is not None and self._manager.runtime is not None:
@@ -354,7 +358,7 @@ class Operator:
             elect=self._connections.elect,
             # An injected clock also drives the election.
             moment=moment if self._clock is None else self._clock.now,
-            give_up=self._give_up,
+            give_up=self._on_stuck,
             webhooks=self._internals.webhooks,
             installation=self._internals.installation,
             is_only_operator=self._internals.is_only_operator,
@@ -438,7 +442,7 @@ class Operator:
         if served is None or not served.controllers:
             return False
         is_kept = served.find(name, namespace if served.resource.namespaced else None) is not None
-        return is_kept or not self.settings.leader_election.warm
+        return is_kept or not self.settings.leader_election.cache_all_shards
 
     def explain(self, resource: ResourceName, name: str, namespace: str | None = None) -> list[dict[str, Any]]:
         """
@@ -456,13 +460,13 @@ class Operator:
         served = list(self._watches or ())
         failing = {one.name_of(uid): why for one in served for uid, why in one.failing().items()}
         return OperatorStatistics(
-            listed=self._watches is not None and self._watches.listed,
+            synced=self._watches is not None and self._watches.listed,
             running=sum(one.coordinator.statistics().running for one in self._kinds()),
             waiting=sum(one.coordinator.statistics().waiting for one in self._kinds()),
             # Count UIDs, because several watches or API versions can contain the same object.
             objects=len({uid for one in served for store in one.stores.values() for uid in store}),
             failing=failing,
-            streams=self.streams(),
+            watches=self.streams(),
         )
 
     def _kinds(self) -> list[ServedResource]:
@@ -609,21 +613,3 @@ class Operator:
     def served(self) -> list[Resource]:
         """Return the resources that the operator currently watches."""
         return [served.resource for served in self._watches] if self._watches is not None else []
-
-    @property
-    def meters(self) -> Counters:
-        """Return the internal counters. Deprecated: use `opkit.metrics.Collector` or `statistics`."""
-        return self._internals.counters
-
-    @property
-    def exchange(self) -> QueueClient | None:
-        """Return the internal client of the shared queue. Deprecated: use `opkit.backlog.Backlog.counts`."""
-        return self._internals.queue_client
-
-    def rooms(self) -> list[ServedResource]:
-        """Return the internal state of all watched resources. Deprecated: use `served` and `statistics`."""
-        return self._internals.resources()
-
-    def room_of(self, resource: ResourceName) -> ServedResource | None:
-        """Return the internal state of one watched resource. Deprecated: use `knows` and `explain`."""
-        return self._internals.resource(resource)

@@ -159,7 +159,7 @@ class Coordinator:
                 controller_queue.queue.hold(key)
 
     def _conflicts(self, request: Request) -> bool:
-        return request.key in self._running and request.is_change and not request.afresh
+        return request.key in self._running and request.is_change and not request.reset_backoff
 
     def wake(self) -> None:
         """

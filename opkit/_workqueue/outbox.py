@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import Callable
 
 from opkit._core.timing.clock import Clock
-from opkit._workqueue.backlog import Backlog, End, Entry, Place, merge_entries, moved
+from opkit._workqueue.backend import Completion, Entry, EntryKey, QueueBackend, merge_entries, shift_times
 from opkit._workqueue.queue import Added
 
 # The maximum batch size. Larger batches would block the backend's other clients.
@@ -41,14 +41,14 @@ class _RateLimiter:
 class Outbox:
     """Buffer the entries and cancellations that a process sends to a shared queue. Times are on the loop's clock."""
 
-    def __init__(self, backlog: Backlog, clock: Clock, limit: int) -> None:
+    def __init__(self, backend: QueueBackend, clock: Clock, limit: int) -> None:
         """Create the send buffer. It keeps at most `limit` entries while the shared queue is unavailable."""
-        self._backlog = backlog
+        self._backend = backend
         self._clock = clock
         self._limit = limit
         self._pace = _RateLimiter(clock, _PUTS)
-        self._entries: dict[Place, Entry] = {}
-        self._cancelled: dict[Place, None] = {}
+        self._entries: dict[EntryKey, Entry] = {}
+        self._cancelled: dict[EntryKey, None] = {}
         self._has_items = asyncio.Event()
         self._next: asyncio.Future[None] | None = None
         """
@@ -67,7 +67,7 @@ class Outbox:
     def __len__(self) -> int:
         return len(self._entries)
 
-    def get(self, place: Place) -> Entry | None:
+    def get(self, place: EntryKey) -> Entry | None:
         """Return the buffered entry for an object and controller that was not yet sent to the shared queue, if any."""
         return self._entries.get(place)
 
@@ -76,7 +76,7 @@ class Outbox:
         Buffer an entry for sending to the shared queue, merging it into any unsent one for the same object and
         controller.
         """
-        waiting = self._entries.get(entry.place)
+        waiting = self._entries.get(entry.key)
         if waiting is not None:
             before = waiting.request.due
             merge_entries(waiting, entry)
@@ -84,11 +84,11 @@ class Outbox:
         if self.is_unavailable and len(self._entries) >= self._limit:
             self.has_overflowed = True
             return Added.REFUSED
-        self._entries[entry.place] = entry
+        self._entries[entry.key] = entry
         self._has_items.set()
         return Added.SCHEDULED
 
-    def cancel(self, place: Place, *, everywhere: bool = True) -> Entry | None:
+    def cancel(self, place: EntryKey, *, everywhere: bool = True) -> Entry | None:
         """
         Remove and return an object's unsent queue entry. With `everywhere`, also remove its entry from the shared
         queue.
@@ -100,7 +100,8 @@ class Outbox:
 
     async def stored(self) -> None:
         """
-        Wait until the shared queue has stored all buffered updates. Raises `BacklogUnavailable` if it is unreachable.
+        Wait until the shared queue has stored all buffered updates. Raises `QueueBackendUnavailable` if it is
+        unreachable.
         """
         if self._entries or self._cancelled:
             self._next = self._next or asyncio.get_running_loop().create_future()
@@ -112,7 +113,7 @@ class Outbox:
         """
         Wait until queue entries or cancellations are buffered, and send them to the shared queue.
 
-        Raises `BacklogUnavailable`, in which case they stay buffered.
+        Raises `QueueBackendUnavailable`, in which case they stay buffered.
         """
         await self._has_items.wait()
         await self._pace.keep()
@@ -135,7 +136,7 @@ class Outbox:
 
     async def _send_cancellations(self) -> None:
         while cancelled := list(self._cancelled)[:_BATCH]:
-            await self._backlog.cancel(cancelled)
+            await self._backend.cancel(cancelled)
             for place in cancelled:
                 del self._cancelled[place]
 
@@ -144,7 +145,7 @@ class Outbox:
         try:
             while left:
                 now = self._clock.now()
-                await self._backlog.put([moved(entry, -now) for entry in left[:_BATCH]])
+                await self._backend.put([shift_times(entry, -now) for entry in left[:_BATCH]])
                 del left[:_BATCH]
         finally:
             if left:
@@ -152,29 +153,29 @@ class Outbox:
 
     def _restore_unsent(self, entries: list[Entry]) -> None:
         """Put the queue entries of a failed send back into the buffer, ahead of those that arrived in the meantime."""
-        later, self._entries = self._entries, {entry.place: entry for entry in entries}
+        later, self._entries = self._entries, {entry.key: entry for entry in entries}
         for entry in later.values():
-            waiting = self._entries.get(entry.place)
-            self._entries[entry.place] = entry if waiting is None else merge_entries(waiting, entry)
+            waiting = self._entries.get(entry.key)
+            self._entries[entry.key] = entry if waiting is None else merge_entries(waiting, entry)
 
 
 class CompletionBuffer:
     """Report finished reconciles to the shared queue in batches, which frees their objects for other workers."""
 
-    def __init__(self, backlog: Backlog, clock: Clock, on_lost: Callable[[End], None]) -> None:
+    def __init__(self, backend: QueueBackend, clock: Clock, on_lost: Callable[[Completion], None]) -> None:
         """
         Create the buffer of finished reconciles. `on_lost` receives each one whose claim on its queue entry had
         expired.
         """
-        self._backlog = backlog
+        self._backend = backend
         self._clock = clock
         self._on_lost = on_lost
         self._pace = _RateLimiter(clock, _ENDS)
-        self._ends: list[End] = []
+        self._ends: list[Completion] = []
         self._has_items, self._empty = asyncio.Event(), asyncio.Event()
         self._empty.set()
 
-    def add(self, end: End) -> None:
+    def add(self, end: Completion) -> None:
         self._ends.append(end)
         self._has_items.set()
         self._empty.clear()
@@ -187,18 +188,18 @@ class CompletionBuffer:
         """
         Wait until a reconcile has finished, and report a batch of finished reconciles to the shared queue.
 
-        Raises `BacklogUnavailable`, in which case the batch stays buffered.
+        Raises `QueueBackendUnavailable`, in which case the batch stays buffered.
         """
         await self._has_items.wait()
         await self._pace.keep()
         ends, now = self._ends[:_BATCH], self._clock.now()
-        lost = await self._backlog.done(
-            [End(end.hold, moved(end.again, -now) if end.again is not None else None) for end in ends]
+        lost = await self._backend.done(
+            [Completion(end.claim, end.next_entry and shift_times(end.next_entry, -now)) for end in ends]
         )
         del self._ends[: len(ends)]
-        gone = {(hold.entry.place, hold.token) for hold in lost}  # tokens are unique only per object
+        gone = {(hold.entry.key, hold.token) for hold in lost}  # tokens are unique only per object
         for end in ends:
-            if (end.hold.entry.place, end.hold.token) in gone:
+            if (end.claim.entry.key, end.claim.token) in gone:
                 self._on_lost(end)
         if not self._ends:
             self._has_items.clear()

@@ -11,19 +11,28 @@ import asyncio
 import contextlib
 import functools
 import inspect
-import logging
 import math
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Protocol, TypeVar
 
-from opkit._core.counters import BacklogCounters
+from opkit._aliases.loggers import renamed_logger
+from opkit._core.counters import BackendCounters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
-from opkit._workqueue.backlog import MAX_EXPIRIES, Backlog, End, Entry, Hold, Taken, WritesRejectedError, moved
+from opkit._workqueue.backend import (
+    MAX_EXPIRIES,
+    Claim,
+    ClaimResult,
+    Completion,
+    Entry,
+    QueueBackend,
+    WritesRejectedError,
+    shift_times,
+)
 from opkit._workqueue.outbox import CompletionBuffer, Outbox
-from opkit.errors import BacklogError, BacklogUnavailable
+from opkit.errors import QueueBackendError, QueueBackendUnavailable
 
-logger = logging.getLogger("opkit.backlog")
+logger = renamed_logger("opkit.shared_queue")
 
 # Fractions of the claim duration: when unextended reconciles are cancelled, and when they must have ended.
 _SURE, _LAST = 0.8, 0.95
@@ -43,7 +52,7 @@ _WARNING_INTERVAL = 60.0
 T = TypeVar("T")
 
 Step = Callable[[], Awaitable[None]]
-"""A function that performs one iteration of a background loop of the queue client. It may raise `BacklogError`."""
+"""A function that performs one iteration of a background loop of the queue client. It may raise `QueueBackendError`."""
 
 # Seconds between retries during an outage, and for the final flush at shutdown.
 _PAUSE, _FLUSH_TIMEOUT = 0.5, 5.0
@@ -83,7 +92,7 @@ class QueueClient:
 
     def __init__(
         self,
-        backlog: Backlog,
+        backend: QueueBackend,
         *,
         clock: Clock,
         leader_state: LeaderState,
@@ -92,7 +101,7 @@ class QueueClient:
         holder: str,
         delay: Callable[[int], float],
         listener: QueueClientListener,
-        stats: BacklogCounters,
+        stats: BackendCounters,
         watches: bool = True,
     ) -> None:
         """
@@ -102,9 +111,9 @@ class QueueClient:
         of failures. `watches` means that this process watches the cluster, so it fills the queue and reports its size
         as metrics.
         """
-        self._backlog = backlog
-        self._take: Callable[..., Awaitable[Taken]] = backlog.take
-        self.splits_priorities = "low_limit" in inspect.signature(backlog.take).parameters
+        self._backend = backend
+        self._take: Callable[..., Awaitable[ClaimResult]] = backend.take
+        self.splits_priorities = "low_limit" in inspect.signature(backend.take).parameters
         """Whether the backend can be asked for each priority separately. A custom backend may lack that."""
         self._clock = clock
         self._leader_state = leader_state
@@ -115,9 +124,9 @@ class QueueClient:
         self._stats = stats
         self._watches = watches
         self._loop = asyncio.get_running_loop()
-        self.outbox = Outbox(backlog, clock, limit)
-        self._ends = CompletionBuffer(backlog, clock, self._ended_late)
-        self._holds: dict[tuple[str, str], Hold] = {}
+        self.outbox = Outbox(backend, clock, limit)
+        self._ends = CompletionBuffer(backend, clock, self._ended_late)
+        self._holds: dict[tuple[str, str], Claim] = {}
         self._identity: str | None = None
         self._opened, self._begun, self._leaving = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._maintain_now = asyncio.Event()
@@ -135,10 +144,10 @@ class QueueClient:
         """
         Connect to the shared queue, and keep sending updates and extending claims until cancelled.
 
-        Raises `BacklogError` if the configuration is wrong.
+        Raises `QueueBackendError` if the configuration is wrong.
         """
-        await self._when_available(self._backlog.open)
-        self._identity = await self._when_available(self._backlog.identity)
+        await self._when_available(self._backend.open)
+        self._identity = await self._when_available(self._backend.identity)
         self._mark_available()
         self._opened.set()
         steps: list[Step] = [functools.partial(self._send, sender) for sender in (self.outbox.send, self._ends.send)]
@@ -148,7 +157,7 @@ class QueueClient:
         while True:
             try:
                 return await call()
-            except BacklogUnavailable as error:
+            except QueueBackendUnavailable as error:
                 await self._fail(error)
 
     async def _send(self, sender: Step) -> None:
@@ -195,9 +204,9 @@ class QueueClient:
         self._forget_timer()
         if not self._holds:
             self._leader_state.limit(math.inf)  # later writes don't depend on a claim
-        with contextlib.suppress(TimeoutError, BacklogError):
+        with contextlib.suppress(TimeoutError, QueueBackendError):
             async with asyncio.timeout(_FLUSH_TIMEOUT):
-                await self._backlog.close()
+                await self._backend.close()
 
     async def _flush(self) -> None:
         if self._takers:
@@ -206,7 +215,7 @@ class QueueClient:
         while True:
             try:
                 return await self.outbox.stored()
-            except BacklogError:
+            except QueueBackendError:
                 await self._clock.sleep(_PAUSE)
 
     async def _repeat(self, step: Step) -> None:
@@ -218,12 +227,12 @@ class QueueClient:
         while not (self._leaving.is_set() and asyncio.current_task() in self._takers):
             try:
                 await step()
-            except BacklogError as error:
+            except QueueBackendError as error:
                 await self._fail(error)
             except Exception as error:  # a custom backend's error, or a bug
-                await self._fail(BacklogError(f"unexpected error: {error!r}"), error)
+                await self._fail(QueueBackendError(f"unexpected error: {error!r}"), error)
 
-    async def _fail(self, error: BacklogError, unknown: Exception | None = None) -> None:
+    async def _fail(self, error: QueueBackendError, unknown: Exception | None = None) -> None:
         """
         Mark the shared queue as unavailable, log a warning, and sleep before the next attempt.
 
@@ -246,14 +255,14 @@ class QueueClient:
             self._logged.clear()
             logger.info("The shared queue has recovered.")
 
-    async def take(self, resource: str, controller: str, limit: int, low_limit: int) -> Taken:
+    async def take(self, resource: str, controller: str, limit: int, low_limit: int) -> ClaimResult:
         """
-        Wait until this worker may reconcile, then claim due entries from the shared queue. Raises `BacklogError`.
+        Wait until this worker may reconcile, then claim due entries from the shared queue. Raises `QueueBackendError`.
 
         With `splits_priorities`, `limit` is for high priority and `low_limit` for low. Otherwise `limit` is for both.
         """
         if not await self._may_take():
-            return Taken(())
+            return ClaimResult(())
         sent, started = self._leader_state.now(), self._clock.now()
         split = {"low_limit": low_limit} if self.splits_priorities else {}
         taken = await self._take(resource, controller, limit, holder=self._holder, hold=self._hold, **split)
@@ -261,13 +270,13 @@ class QueueClient:
         if self._leader_state.now() - sent > (1 - _SURE) * self._hold:
             # Release these claims: the response was so slow that they would expire before the others, which were
             # extended.
-            for hold in taken.holds:
-                self._ends.add(End(hold, moved(hold.entry, self._clock.now())))
-            return Taken((), 0.0)
+            for hold in taken.claims:
+                self._ends.add(Completion(hold, shift_times(hold.entry, self._clock.now())))
+            return ClaimResult((), 0.0)
         is_first = not self._holds
-        for hold in taken.holds:
+        for hold in taken.claims:
             self._holds[resource, hold.entry.request.key] = hold
-        if is_first and taken.holds:
+        if is_first and taken.claims:
             self._restart_expiry_timer(sent)  # existing claims expire earlier, so only the first sets the limit
         return taken
 
@@ -280,16 +289,16 @@ class QueueClient:
             await self._await_until_shutdown(self._leader_state.wait())
         return not self._leaving.is_set()
 
-    async def wait_for_work(self, resource: str, controller: str, taken: Taken, interrupt: asyncio.Event) -> None:
+    async def wait_for_work(self, resource: str, controller: str, taken: ClaimResult, interrupt: asyncio.Event) -> None:
         """
         Wait until a controller's shared queue may have new work, or until `interrupt` is set.
 
-        `taken` is the last fetch's result. Raises `BacklogError`.
+        `taken` is the last fetch's result. Raises `QueueBackendError`.
         """
         timeout = (
             _MAINTENANCE_INTERVAL if taken.next_in is None else min(max(0.0, taken.next_in), _MAINTENANCE_INTERVAL)
         )
-        await self._await_until_shutdown(self._backlog.wait(resource, controller, timeout), interrupt.wait())
+        await self._await_until_shutdown(self._backend.wait(resource, controller, timeout), interrupt.wait())
 
     async def _await_until_shutdown(self, *waiting: Coroutine[Any, Any, Any]) -> None:
         """Wait until one of the coroutines ends, but return early at shutdown."""
@@ -307,11 +316,11 @@ class QueueClient:
         """Return whether this process adds entries to the shared queue: it has watches, and is not a standby."""
         return self._watches and self._leader_state.is_open
 
-    def has(self, hold: Hold) -> bool:
+    def has(self, hold: Claim) -> bool:
         """Return whether this worker's claim on a queue entry is still active."""
         return self._holds.get((hold.entry.resource, hold.entry.request.key)) is hold
 
-    def end(self, hold: Hold, again: Entry | None) -> None:
+    def end(self, hold: Claim, again: Entry | None) -> None:
         """
         Release this worker's claim on a shared-queue entry whose reconcile has ended or never started.
 
@@ -319,16 +328,16 @@ class QueueClient:
         """
         if self.has(hold):
             del self._holds[hold.entry.resource, hold.entry.request.key]
-        self._ends.add(End(hold, again))
+        self._ends.add(Completion(hold, again))
 
-    def _ended_late(self, end: End) -> None:
+    def _ended_late(self, end: Completion) -> None:
         """
         Queue an object's next entry (such as a retry) separately, after a reconcile that outlasted its claim.
 
         The shared queue ignores the result of such a reconcile, including that entry.
         """
-        if end.again is not None:
-            self.outbox.put(end.again)
+        if end.next_entry is not None:
+            self.outbox.put(end.next_entry)
 
     async def _maintain(self) -> None:
         with contextlib.suppress(TimeoutError):
@@ -336,9 +345,9 @@ class QueueClient:
                 await self._maintain_now.wait()
         self._maintain_now.clear()
         await self._extend()
-        for entry in await self._backlog.reclaim(self._delay_of):
+        for entry in await self._backend.reclaim(self._delay_of):
             self._log_expiry(entry)
-        identity = await self._backlog.identity()
+        identity = await self._backend.identity()
         if self._failed_senders:
             return
         self._mark_available()  # first, because a full outbox rejects entries during an outage
@@ -358,14 +367,14 @@ class QueueClient:
         Count the shared queue's entries for metrics, then sleep until the next count: longer, if this one was slow.
         """
         begun = self._clock.now()
-        with contextlib.suppress(BacklogUnavailable):  # the other loops log the outage
-            counts = await self._backlog.counts()
-            self._stats.counts = {place: (one.due, one.scheduled, one.held) for place, one in counts.items()}
+        with contextlib.suppress(QueueBackendUnavailable):  # the other loops log the outage
+            counts = await self._backend.counts()
+            self._stats.counts = {place: (one.due, one.scheduled, one.claimed) for place, one in counts.items()}
         await self._clock.sleep(max(_COUNTS, 100 * (self._clock.now() - begun)))
 
     async def _extend(self) -> None:
         sent, holds = self._leader_state.now(), list(self._holds.values())
-        lost = await self._backlog.extend(holds, self._hold) if holds else ()
+        lost = await self._backend.extend(holds, self._hold) if holds else ()
         for hold in lost:
             if self.has(hold):
                 key = (hold.entry.resource, hold.entry.request.key)
@@ -420,12 +429,12 @@ class QueueClient:
             self._listener.handle_stuck_runs()
 
     def _delay_of(self, entry: Entry) -> float:
-        return self._delay(entry.returns - MAX_EXPIRIES + 1)
+        return self._delay(entry.expirations - MAX_EXPIRIES + 1)
 
     def _log_expiry(self, entry: Entry) -> None:
         self._stats.expired += 1
         where = f"{entry.namespace}/{entry.name}" if entry.namespace else entry.name
-        if entry.returns < MAX_EXPIRIES:
+        if entry.expirations < MAX_EXPIRIES:
             logger.info(
                 "A worker's claim on %s %s expired before its reconcile ended; requeued the object for another worker.",
                 entry.resource,
@@ -435,7 +444,7 @@ class QueueClient:
             logger.warning(
                 "%d workers in a row failed to finish %s %s before their claims expired; retrying in "
                 "%.0f s. Its handler may be crashing them.",
-                entry.returns,
+                entry.expirations,
                 entry.resource,
                 where,
                 entry.request.due,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import math
 
+from opkit._aliases.members import legacy_members
 from opkit._core.api.body import Raw
 from opkit._core.reconcile.triggers import Trigger
 
@@ -30,6 +31,7 @@ _FOLLOW_UPS = frozenset({Trigger.RETRY, Trigger.REQUEUE})
 _LISTS = frozenset({Trigger.ADDED, Trigger.SECONDARY})
 
 
+@legacy_members
 @dataclasses.dataclass(eq=False, slots=True)
 class Request:
     """
@@ -62,18 +64,18 @@ class Request:
     The original due time of a retry that an event has brought forward. If the early reconcile fails, this time is
     restored.
     """
-    overtaken: bool = False
+    backoff_shortened: bool = False
     """
     Whether an event has already cut the object's retry backoff short. Further events then start no immediate run.
     """
     conflicts: int = 0
     """The number of consecutive reconciles of the object that failed with HTTP 409 (Conflict)."""
-    afresh: bool = False
+    reset_backoff: bool = False
     """
     Whether this request resets the object's retry backoff even without a new generation, as the start of a deletion
     does.
     """
-    listed: bool = False
+    low_priority: bool = False
     """
     Whether this request has low priority: it stems from an initial list, a failover or a resync, and not from a change.
     """
@@ -83,15 +85,6 @@ class Request:
     """The monotonic time, in seconds, when the requested reconcile started."""
     requested: float = -math.inf
     """The time when this request was queued, if known. `merge` tells by it whether a request is already due."""
-
-    @property
-    def low_priority(self) -> bool:
-        """Return whether this request has low priority. This is another name for `listed`."""
-        return self.listed
-
-    @low_priority.setter
-    def low_priority(self, value: bool) -> None:
-        self.listed = value
 
     @property
     def in_backoff(self) -> bool:
@@ -131,7 +124,7 @@ def merge(waiting: Request, arriving: Request) -> bool:
             waiting.due = arriving.due
     elif _resets_backoff(waiting, arriving):
         waiting.attempt, waiting.conflicts = 1, 0
-        waiting.retry_due, waiting.overtaken = None, False
+        waiting.retry_due, waiting.backoff_shortened = None, False
         waiting.due = min(waiting.due, arriving.due)
     elif _resets_exhausted_retries(waiting, arriving):
         waiting.attempt, waiting.conflicts = 1, 0
@@ -155,7 +148,7 @@ def merge(waiting: Request, arriving: Request) -> bool:
         waiting.triggers = arriving.triggers
     elif waiting.triggers != arriving.triggers:
         waiting.triggers = (waiting.triggers | arriving.triggers) - RESYNC_ONLY
-    waiting.afresh = waiting.afresh or arriving.afresh
+    waiting.reset_backoff = waiting.reset_backoff or arriving.reset_backoff
     if arriving.body is not None:
         waiting.body = arriving.body
     return waiting.due < before
@@ -186,7 +179,7 @@ def _resets_backoff(one: Request, other: Request) -> bool:
 def _supersedes_failure(change: Request, failed: Request) -> bool:
     if change.triggers.isdisjoint(CHANGES) or not (failed.attempt > 1 or failed.in_backoff):
         return False
-    if change.afresh:
+    if change.reset_backoff:
         return True
     return None not in (change.generation, failed.generation) and change.generation != failed.generation
 
@@ -215,11 +208,11 @@ def _merge_with_retry(waiting: Request, arriving: Request) -> None:
     retry_due = backoff.retry_due if backoff.retry_due is not None else backoff.due
     explicit = not other.is_change
     due = backoff.due
-    if explicit or not backoff.overtaken:
+    if explicit or not backoff.backoff_shortened:
         due = min(due, other.due)
     elif Trigger.SECONDARY in other.triggers:
         due = min(due, other.due + _SECONDARY_DELAY)
-    overtaken = backoff.overtaken or (not explicit and due < retry_due)
+    backoff_shortened = backoff.backoff_shortened or (not explicit and due < retry_due)
     waiting.attempt = max(backoff.attempt, other.attempt)
     waiting.conflicts = max(backoff.conflicts, other.conflicts)
-    waiting.due, waiting.retry_due, waiting.overtaken = due, retry_due, overtaken
+    waiting.due, waiting.retry_due, waiting.backoff_shortened = due, retry_due, backoff_shortened

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from opkit._core.api.body import metadata
 from opkit._core.timing.clock import Clock
-from opkit._workqueue.backlog import Entry, Hold, Place, moved
+from opkit._workqueue.backend import Claim, Entry, EntryKey, shift_times
 from opkit._workqueue.priority import Fetching
 from opkit._workqueue.queue import Added
 from opkit._workqueue.queue_client import QueueClient
@@ -37,7 +37,7 @@ _FETCH_TIMEOUT = 0.5
 class _Buffer:
     """Store the entries of one priority that this worker has claimed but not started."""
 
-    entries: dict[str, tuple[Hold, Entry]] = dataclasses.field(default_factory=dict)
+    entries: dict[str, tuple[Claim, Entry]] = dataclasses.field(default_factory=dict)
     """The claims and their entries by UID. Times are on the event loop's clock."""
     batch: int = 1
     """The number of entries to fetch at once."""
@@ -66,7 +66,7 @@ class SharedQueue:
         self._controller = controller
         self._buffers = self._high, self._low = _Buffer(), _Buffer()
         self._takes = takes
-        self._running: dict[str, Hold] = {}
+        self._running: dict[str, Claim] = {}
         self._again: dict[str, Request] = {}
         """
         By UID: the next request (such as a retry) of each object being reconciled, sent to the shared queue afterwards.
@@ -174,12 +174,12 @@ class SharedQueue:
             return stocked[1].request
         return again or (unsent.request if unsent is not None else None)
 
-    def _place(self, key: str) -> Place:
-        return Place(self._resource, self._controller, key)
+    def _place(self, key: str) -> EntryKey:
+        return EntryKey(self._resource, self._controller, key)
 
     def waiting(self) -> Iterator[Request]:
         """
-        Return the reconcile requests that this process has buffered. `opkit backlog` shows the rest of the shared
+        Return the reconcile requests that this process has buffered. `opkit queue` shows the rest of the shared
         queue.
         """
         return iter([*self._again.values(), *self._prefetched()])
@@ -191,7 +191,7 @@ class SharedQueue:
         """
         self._release_prefetched(*self._buffers)
         for key, hold in self._running.items():
-            request = moved(hold.entry, self._clock.now()).request
+            request = shift_times(hold.entry, self._clock.now()).request
             self._again.setdefault(key, request)
 
     def close(self) -> None:
@@ -232,10 +232,10 @@ class SharedQueue:
             await self._wanted.wait()
         limits = [0 if buffer.wanted is None else buffer.batch for buffer in self._buffers]
         taken = await self._queue_client.take(self._resource, self._controller, *limits)
-        high, low = taken.holds, list[Hold]()
+        high, low = taken.claims, list[Claim]()
         if self._queue_client.splits_priorities:
-            high = [hold for hold in taken.holds if not hold.entry.priority]
-            low = [hold for hold in taken.holds if hold.entry.priority]
+            high = [hold for hold in taken.claims if not hold.entry.priority]
+            low = [hold for hold in taken.claims if hold.entry.priority]
         self._wanted.clear()
         for buffer, limit, holds in zip(self._buffers, limits, (high, low), strict=True):
             self._store_prefetched(buffer, limit, holds)
@@ -244,14 +244,14 @@ class SharedQueue:
         elif (self._high.is_exhausted or self._low.is_exhausted) and not self._wanted.is_set():
             await self._queue_client.wait_for_work(self._resource, self._controller, taken, self._wanted)
 
-    def _store_prefetched(self, buffer: _Buffer, limit: int, holds: Sequence[Hold]) -> None:
+    def _store_prefetched(self, buffer: _Buffer, limit: int, holds: Sequence[Claim]) -> None:
         """Add the result of a fetch of up to `limit` entries to a buffer."""
         was_exhausted, buffer.is_exhausted = buffer.is_exhausted, len(holds) < limit
         if holds:
             now = buffer.filled = self._clock.now()
             buffer.wanted = None
             for hold in holds:
-                buffer.entries[hold.entry.request.key] = (hold, moved(hold.entry, now))
+                buffer.entries[hold.entry.request.key] = (hold, shift_times(hold.entry, now))
             self._clock.call_at(now + _STALE, self._release_stale_prefetch, buffer, now)
         elif buffer.wanted is not None and not buffer.is_exhausted:
             self._wanted.set()  # it ran out during the fetch
@@ -270,6 +270,6 @@ class SharedQueue:
                 self._release(hold, entry)
             buffer.entries.clear()
 
-    def _release(self, hold: Hold, entry: Entry) -> None:
+    def _release(self, hold: Claim, entry: Entry) -> None:
         entry.request.requested = self._clock.now()
         self._queue_client.end(hold, entry)

@@ -17,7 +17,7 @@ to a controller:
 With a resource, the decorator registers the filter for all controllers of that resource, or only for the named one, and
 returns the function unchanged:
 
-    @opkit.filter.generic("example.com", "v1", "webapps", controller="dns")
+    @opkit.filter.generic("webapps.v1.example.com", controller="dns")
     def is_public(body):
         return body.spec.get("public", False)
 """
@@ -49,7 +49,7 @@ def add(*args: Any, **options: Any) -> Any:
     Filter additions, including the objects of the initial list: `(body) -> bool`.
 
     ```python
-    @opkit.filter.add("example.com", "v1", "webapps")
+    @opkit.filter.add("webapps.v1.example.com")
     def has_host(body):
         return "host" in body.spec
     ```
@@ -71,7 +71,7 @@ def update(*args: Any, **options: Any) -> Any:
         return new.spec.get("image") != old.spec.get("image")
 
 
-    @opkit.reconcile("example.com", "v1", "webapps", on_update=image_changed)
+    @opkit.reconcile("webapps.v1.example.com", on_update=image_changed)
     def reconcile(spec): ...
     ```
     """
@@ -89,7 +89,7 @@ def delete(*args: Any, **options: Any) -> Any:
     The second argument is true if the deletion was not observed, so the last known body may be outdated.
 
     ```python
-    @opkit.filter.delete("example.com", "v1", "webapps")
+    @opkit.filter.delete("webapps.v1.example.com")
     def was_observed(body, final_state_unknown):
         return not final_state_unknown
     ```
@@ -108,7 +108,7 @@ def generic(*args: Any, **options: Any) -> Any:
     A generic filter can be combined with a filter of any kind.
 
     ```python
-    @opkit.filter.generic("example.com", "v1", "webapps")
+    @opkit.filter.generic("webapps.v1.example.com")
     def is_public(body):
         return body.spec.get("public", False)
     ```

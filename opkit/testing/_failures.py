@@ -43,7 +43,7 @@ class WebhookFailed(OpkitError):
     def test_finds_a_bug(event_injector):
         registry = opkit.Registry()
 
-        @opkit.validate("example.com", "v1", "widgets", registry=registry)
+        @opkit.validate("widgets.v1.example.com", registry=registry)
         def check_size(spec):
             assert spec["size"] > 0
 

@@ -9,7 +9,8 @@ import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, Literal
 
-from opkit._apiserver.faults import StreamFailure
+from opkit._aliases.members import legacy_members
+from opkit._apiserver.faults import WatchFailure
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.exchange import Call, Exchange, Outcome
 from opkit._core.api.body import Raw, metadata
@@ -31,6 +32,7 @@ from opkit.testing._virtual_time import VirtualLoop
 _BOOKMARK_INTERVAL = 60.0
 
 
+@legacy_members
 class FakeEventInjector(Harness, Observations):
     """
     Run one operator against a simulated API server in virtual time, without sockets or sleeping.
@@ -255,7 +257,7 @@ class FakeEventInjector(Harness, Observations):
         open_streams = list(self._faults.streams())
         own_streams = len(open_streams) - len(self._current.cluster.http_watches)
         silent = any(stream.is_silent for stream in open_streams)
-        return statistics.listed and own_streams >= len(statistics.streams) and not silent
+        return statistics.synced and own_streams >= len(statistics.watches) and not silent
 
     def _outstanding_work(self, within: float, timer: float | None) -> str:
         running = [call for call in self._recorder.calls if call.outcome is None and call.controller != KOPF]
@@ -301,7 +303,7 @@ class FakeEventInjector(Harness, Observations):
             self._faults.watch().release()
 
     @contextlib.contextmanager
-    def hold(self, handler: str) -> Iterator[None]:
+    def pause(self, handler: str) -> Iterator[None]:
         """
         Pause the next call of this handler until the block ends, so that the test can act in the middle of a reconcile.
         """
@@ -326,7 +328,7 @@ class FakeEventInjector(Harness, Observations):
             raise UnknownResource(f"cannot inject the watch event: the operator does not watch {plural}")
         self.drain()
 
-    def watch(self, resource: ResourceName = "*") -> StreamFailure:
+    def watch(self, resource: ResourceName = "*") -> WatchFailure:
         """
         Select the operator's watches that are to fail.
 

@@ -6,6 +6,7 @@ import dataclasses
 from collections.abc import Sequence
 from typing import Any
 
+from opkit._aliases.members import legacy_members
 from opkit._core.reconcile.report import Call
 from opkit._core.reconcile.triggers import Trigger
 from opkit._endpoints.metrics.samples import read
@@ -30,7 +31,7 @@ class Scheduled:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Refused:
+class Filtered:
     """Describe a watch event that was filtered out, and the filter that rejected it."""
 
     type: str
@@ -39,6 +40,7 @@ class Refused:
     uid: str
 
 
+@legacy_members
 class Records(ClusterEdits):
     """Let a test query the recorded handler calls, API writes and filtered-out watch events."""
 
@@ -71,12 +73,12 @@ class Records(ClusterEdits):
         uid = self._uid(ref)
         return [call for call in self._recorder.calls if is_call_of(handler, call) and uid in (None, call.uid)]
 
-    def refused(self, ref: Reference | None = None) -> Sequence[Refused]:
+    def filtered(self, ref: Reference | None = None) -> Sequence[Filtered]:
         """Return the watch events that were filtered out."""
         uid = self._uid(ref)
         return [
-            Refused(one.type, one.by, one.controller, one.uid)
-            for one in self._recorder.refusals
+            Filtered(one.type, one.by, one.controller, one.uid)
+            for one in self._recorder.filtered
             if uid in (None, one.uid)
         ]
 

@@ -76,7 +76,7 @@ def copy_of(settings: Settings) -> Settings:
     objects.
     """
     election, queue = settings.leader_election, settings.queue
-    shared = (election.scope, election.elector, queue.strategy if queue.is_shared else None)
+    shared = (election.sharding, election.elector, queue.strategy if queue.is_shared else None)
     # A thread pool can't be copied, and the virtual loop does not use it.
     executor = settings.touched_kopf and settings.kopf.execution.executor
     return copy.deepcopy(settings, {id(one): one for one in (*shared, executor) if one is not None})
@@ -131,8 +131,8 @@ class Process:
             random_source=random.Random(seed),
             observers=[*observers, _LoopGuard(loop)],
             make_invoker=self._make_invoker,
-            whereabouts=pod_identity or PodIdentity("pod"),
-            give_up=give_up,
+            pod_identity=pod_identity or PodIdentity("pod"),
+            on_stuck=give_up,
         )
         self.operator._internals.installation, self.operator._internals.is_only_operator = None, True
         if self.operator.plan.kopf_handlers:

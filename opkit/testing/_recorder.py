@@ -7,7 +7,7 @@ import reprlib
 from collections.abc import Callable, Iterator
 
 from opkit._core.reconcile.report import Call, Outcome
-from opkit._runtime.observers.observer import Observer, Refusal, Write
+from opkit._runtime.observers.observer import FilteredEvent, Observer, Write
 from opkit.errors import ForgottenAwait
 
 KOPF = "kopf"
@@ -35,7 +35,7 @@ class Recorder(Observer):
         """The name of the replica whose code is running, or "" in a test with a single operator."""
         self.moments: list[TimelineEntry] = []
         self.calls: list[Call] = []
-        self.refusals: list[Refusal] = []
+        self.filtered: list[FilteredEvent] = []
         self.writes: list[Write] = []
         self.skipped: list[Write] = []
         self.bugs: list[BaseException] = []
@@ -73,9 +73,9 @@ class Recorder(Observer):
                 self.moments[index] = dataclasses.replace(one, kind="failed write")
                 return
 
-    def on_refusal(self, refusal: Refusal) -> None:
-        self.refusals.append(refusal)
-        self.note("refused", refusal)
+    def on_filtered(self, event: FilteredEvent) -> None:
+        self.filtered.append(event)
+        self.note("filtered", event)
 
     def on_write(self, write: Write) -> None:
         self.writes.append(write)
@@ -118,7 +118,7 @@ def _lines(moment: TimelineEntry) -> Iterator[str]:
     what = moment.what
     if isinstance(what, Call):
         yield describe_call(what)
-    elif isinstance(what, Refusal):
+    elif isinstance(what, FilteredEvent):
         meta = what.body.get("metadata") or {}
         yield (
             f"{what.type} event of {meta.get('name')} was filtered out for controller {what.controller} by {what.by}"

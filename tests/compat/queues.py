@@ -3,8 +3,9 @@
 import contextlib
 import time
 
-from opkit import Trigger
 from opkit.backlog import Entry, from_url
+
+from opkit import Trigger
 from opkit.queue import Request
 
 RESOURCE, CONTROLLER = "widgets.example.com", "reconcile"

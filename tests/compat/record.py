@@ -10,9 +10,9 @@ from pathlib import Path
 import redis
 
 from tests.compat import RELEASES, certificates, children, finalizers, objects, queues, run_module, state_file, surface
-from tests.e2e.backlog.postgres_server import postgres_server
-from tests.e2e.backlog.redis_server import redis_server
 from tests.e2e.prepare import RECIPES
+from tests.e2e.shared_queue.postgres_server import postgres_server
+from tests.e2e.shared_queue.redis_server import redis_server
 from tests.support import ROOT
 
 

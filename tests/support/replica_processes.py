@@ -30,7 +30,7 @@ def note(what):
 def times(settings):
     election = settings.leader_election
     election.lease_duration, election.renew_deadline, election.retry_period = 3, 2, 0.5
-    election.stall = 5
+    election.max_loop_block = 5
     settings.watch.reconnect_backoff = 0.2
 
 def task(name):

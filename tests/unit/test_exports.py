@@ -7,12 +7,13 @@ import sys
 import pytest
 
 import opkit
+from opkit._aliases.names import EXPORTS
 
 
 def test_public_names_match_dunder_all():
     names = {name for name, value in vars(opkit).items() if not name.startswith("_") and not inspect.ismodule(value)}
     own = {name for name in names if name not in ("annotations", "TYPE_CHECKING", "Any")}
-    assert own | {"filter", "schema", *opkit._ON_DEMAND} == set(opkit.__all__)
+    assert own | {"filter", "schema", *opkit._ON_DEMAND, *EXPORTS["opkit"]} == set(opkit.__all__)
 
 
 def test_dir_includes_lazily_imported_names():

@@ -41,7 +41,7 @@ def notes(
         is_written = (_GROUP, written) in declared and any((written, one) in granted for one in _WRITES)
         if is_written and not any((target, verb) in granted for target in targets):
             names = ', names=["ROLE"]' if verb == "bind" else ""
-            calls = " or ".join(f'opkit.rbac("{one}", group="{_GROUP}", verbs=["{verb}"]{names})' for one in targets)
+            calls = " or ".join(f'opkit.rbac("{one}.{_GROUP}", verbs=["{verb}"]{names})' for one in targets)
             yield (
                 f"the operator writes {written}, which the API server rejects if they grant a permission that the "
                 f"operator lacks; declare those permissions with opkit.rbac, or allow it to {verb} with {calls}"

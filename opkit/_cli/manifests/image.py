@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from opkit import _kopf_version as kopf_version
+from opkit._aliases.commands import names_legacy_release
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.manifests.requirements import (
@@ -221,6 +222,12 @@ def missing_extra_notes(source: BuildContext, installation: Installation) -> Ite
             "--webhook-certs auto needs opkit's extra `webhooks`, which the image does not appear to install; add it "
             "where the Dockerfile or the dependency file names opkit, as in [metrics,webhooks]"
         )
+
+
+def file_with_legacy_opkit(source: BuildContext, *, keeps_dockerfile: bool) -> Path | None:
+    """Return the project's file that makes its image install a release which rejects the current names of options."""
+    files = [source.folder / "Dockerfile" if keeps_dockerfile else None, dependency_file(source.folder)]
+    return next((one for one in files if one and one.is_file() and names_legacy_release(_without_comments(one))), None)
 
 
 def outside_dependency_notes(source: BuildContext) -> Iterator[str]:

@@ -49,6 +49,8 @@ class Installation:
     """The issuer of the webhooks' certificate, or `None` if the operator has no webhooks."""
     has_only_webhooks: bool = False
     """Whether the operator watches nothing, so that its replicas need no coordination."""
+    has_legacy_image: bool = False
+    """Whether the image has a release of opkit that accepts only the legacy names of options."""
 
     def metadata(self, namespace: str | None) -> Raw:
         """Return the metadata for one of the operator's objects. `namespace` is `None` for a cluster-scoped one."""

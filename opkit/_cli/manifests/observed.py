@@ -52,6 +52,7 @@ def notes(recorded: RulesByScope) -> Iterator[str]:
         yield f"granted from the record: {', '.join(rule.verbs)} on {resource} {' and '.join(where)}"
     if recorded.keys() - {None}:
         yield (
-            "the record has no namespaces, so its requests are granted only in those after -n; if a handler uses "
-            "another one, declare that with opkit.rbac(..., namespace=NAME), or omit -n"
+            "the record has no namespaces, so its requests are granted only in those after --watch-namespace; if "
+            "a handler uses "
+            "another one, declare that with opkit.rbac(..., namespace=NAME), or omit --watch-namespace"
         )

@@ -21,6 +21,7 @@ from opkit._leaderelection.election_loop import LEASES
 from opkit._leaderelection.permissions import NEEDED, NEEDED_FOR_SHARDING, RECOMMENDED
 from opkit._registry.plan.parts import ANCHORS, ControllerPlan, Handler, Permission, ResourcePlan
 from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.resource_names import rbac_name
 from opkit._registry.plan.webhook_manifests import KINDS
 from opkit.errors import Problem, RegistrationError
 
@@ -144,10 +145,9 @@ def missing_rule_messages(usage: Usage, rules: Mapping[RoleScope, Iterable[Rule]
     for (group, resource), verbs in sorted(rest.items()):
         if verbs:
             words = ", ".join(f'"{verb}"' for verb in sorted(verbs))
-            where = f', group="{group}"' if group else ""
             yield (
                 f"the tests use {' and '.join(sorted(verbs))} on {resource}, which no RBAC rule allows: "
-                f'add opkit.rbac("{resource}", verbs=[{words}]{where})'
+                f'add opkit.rbac("{rbac_name(group, resource)}", verbs=[{words}])'
             )
 
 
@@ -223,7 +223,7 @@ def _add_installation(rules: Rules, installation: Installation) -> None:
     if installation.has_patterns:
         rules.add("", "namespaces", ("list", "watch"), at=(None,))
     if installation.is_elected:
-        is_shared = installation.election is LeaderElectionMode.SCOPED
+        is_shared = installation.election is LeaderElectionMode.SHARDED
         verbs = NEEDED_FOR_SHARDING if is_shared else (*NEEDED, *RECOMMENDED)
         rules.add(LEASES.group, LEASES.plural, verbs, at=(installation.effective_lease_namespace,))
 

@@ -61,7 +61,11 @@ def _narrowing_note(old: Raw, new: Raw) -> str | None:
         return None
     names = sorted(map(str, lost.get(NAMESPACE_LABEL, ())))
     where = ", ".join(names) if lost.keys() == {NAMESPACE_LABEL} and OTHER not in names else "the others"
-    fix = "list the namespaces after -n, or pass all_namespaces=True" if names else "restore its namespace_selector"
+    fix = (
+        "list the namespaces after --watch-namespace, or pass all_namespaces=True"
+        if names
+        else "restore its namespace_selector"
+    )
     return (
         f"{new['name']} now applies in fewer namespaces ({after}) than before ({before or 'all'}), so it is no longer "
         f"enforced in {where}; if that is not intended, {fix}"

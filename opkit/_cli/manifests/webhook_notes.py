@@ -97,7 +97,8 @@ def _namespace_notes(webhooks: Mapping[AdmissionWebhook, RbacKind], installation
             yield note
         elif not kind.namespaced and installation.listed_namespaces:
             yield (
-                f"{one.name} is called only for the Namespaces after -n; to check the others, including new ones, "
+                f"{one.name} is called only for the Namespaces after --watch-namespace; to check the others, "
+                "including new ones, "
                 "pass all_namespaces=True"
             )
     by_name = {one: kind for one, kind in webhooks.items() if not one.all_namespaces}
@@ -126,7 +127,7 @@ def _widening_note(webhook: AdmissionWebhook, installation: Installation) -> Ite
     if listed and names.difference(listed):
         effects.append(
             f"is called outside {', '.join(listed)}, where the operator has no Roles, so that its reads get 403; "
-            "omit -n, or declare them with opkit.rbac(..., namespace=...)"
+            "omit --watch-namespace, or declare them with opkit.rbac(..., namespace=...)"
         )
     if effects:
         yield f"{webhook.name} has all_namespaces=True, so it {', and '.join(effects)}"

@@ -116,9 +116,7 @@ def _resource(webhook: AdmissionWebhook, kinds: Kinds) -> Resource:
     kind = kinds.find(webhook.resource)
     version = webhook.resource.version or next(iter(kind.versions), None)
     if version is None:
-        raise ValueError(
-            f'the API version of {kind} is unknown; specify it, as in ("{kind.group}", "v1", "{kind.plural}")'
-        )
+        raise ValueError(f'the API version of {kind} is unknown; specify it, as in "{kind.plural}.v1.{kind.group}"')
     if kind.definition is not None and not kind.is_external and version not in kind.versions:
         raise ValueError(
             f"{kind} is not served as {version}, so the webhook would never be called; use {' or '.join(kind.versions)}"

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
+from opkit._aliases.commands import in_legacy_form
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._core.api.body import Raw
 from opkit._core.api.namespace_patterns import matches
@@ -17,7 +18,7 @@ HEALTH_PORT, METRICS_PORT, WEBHOOK_PORT = 8081, 8080, 9443
 _WEBHOOK_TLS = "/etc/webhook-tls"
 
 # Not declared as a container port: the web UI listens on loopback, for `kubectl port-forward`.
-PAGE_PORT = 8091
+UI_PORT = 8091
 
 _SYSTEM_NAMESPACE = re.compile(r"default|kube-(system|public|node-lease)|openshift(-operators)?")
 
@@ -106,7 +107,7 @@ def _container(installation: Installation) -> Raw:
     return {
         "name": "operator",
         "image": installation.image,
-        "args": list(_arguments(installation)),
+        "args": [in_legacy_form(one) if installation.has_legacy_image else one for one in _arguments(installation)],
         "env": list(_environment(installation)),
         "ports": [
             {"name": "health", "containerPort": HEALTH_PORT},
@@ -136,11 +137,11 @@ def _arguments(installation: Installation) -> Iterator[str]:
     """Yield the `opkit run` command line of the operator's container."""
     yield "run"
     yield from installation.handlers
-    yield from (f"--namespace={name}" for name in installation.served)
+    yield from (f"--watch-namespace={name}" for name in installation.served)
     if not installation.served:
         yield "--all-namespaces"
     if installation.is_elected:
-        yield f"--leader-election={installation.election}"
+        yield f"--leader-election={installation.election.word}"
         yield f"--lease={installation.lease or installation.name}"
         if installation.lease_namespace is not None:
             yield f"--lease-namespace={installation.lease_namespace}"
@@ -150,7 +151,7 @@ def _arguments(installation: Installation) -> Iterator[str]:
     yield f"--metrics=*:{METRICS_PORT}"
     if installation.metrics_tls is not None:
         yield f"--metrics-tls={installation.metrics_tls}"
-    yield f"--page=127.0.0.1:{PAGE_PORT}"
+    yield f"--ui=127.0.0.1:{UI_PORT}"
     if installation.webhook_certs is not None:
         yield f"--webhook=*:{WEBHOOK_PORT}"
     if installation.webhook_certs is Certificates.CERT_MANAGER:

@@ -8,7 +8,7 @@ import re
 
 from opkit._core.api.names import DNS_LABEL, DOMAIN, bounded
 from opkit._core.config.operator_name import dns_label
-from opkit._registry.declarations.arguments import ARGUMENTS
+from opkit._registry.declarations import arguments
 from opkit._registry.plan.resource_names import group_of, plural_of
 
 _KIND = re.compile(r"[A-Z][A-Za-z0-9]{0,62}")
@@ -43,7 +43,11 @@ class ResourceNames:
         names = cls(group, kind, f"{dns_label(project)}.{group}"[:_MAX_NAME].rstrip(".-"))
         if group_of(names.plural) is not None:
             raise ValueError(f"{names.plural} is a built-in resource: choose another kind with --kind")
-        if names.singular in ARGUMENTS or keyword.iskeyword(names.singular) or keyword.iskeyword(kind):
+        if (
+            names.singular in arguments.names(*arguments.ArgumentGroup)
+            or keyword.iskeyword(names.singular)
+            or keyword.iskeyword(kind)
+        ):
             raise ValueError(
                 f"{names.singular!r} is reserved as a handler argument name: choose another kind with --kind"
             )

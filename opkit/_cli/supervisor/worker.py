@@ -62,7 +62,7 @@ class WorkerInfo:
     def settings(self) -> Settings:
         """Return the operator settings that a child process starts with, in which sharding is enabled."""
         settings = _Settings(number=self.number)
-        settings.leader_election.mode = LeaderElectionMode.SCOPED
+        settings.leader_election.mode = LeaderElectionMode.SHARDED
         return settings
 
     def open_link(self) -> socket.socket:
@@ -103,8 +103,8 @@ class _Settings(Settings):
 
     def check(self) -> None:
         election = self.leader_election
-        if election.mode is not LeaderElectionMode.SCOPED:
-            raise ValueError(f"settings.leader_election.mode must be scoped with --processes, not {election.mode}")
+        if election.mode is not LeaderElectionMode.SHARDED:
+            raise ValueError(f"settings.leader_election.mode must be sharded with --processes, not {election.mode}")
         if election.lease_name is None and self.name == type(self).name:
             raise ValueError("--processes needs a Lease name; pass --lease")
         if election.identity is not None:

@@ -39,7 +39,7 @@ _ADVICE = {
     "watching.label_selectors": "the excluded objects are still reconciled; use label_selector= on each handler",
     "watching.reconnect_backoff": "use settings.watch.reconnect_backoff",
     "watching.server_timeout": "use settings.watch.server_timeout",
-    "watching.shard_selectors": "the excluded objects are still reconciled; use settings.leader_election.scope",
+    "watching.shard_selectors": "the excluded objects are still reconciled; use settings.leader_election.sharding",
 }
 
 

@@ -57,7 +57,7 @@ def create_only(body: object) -> CreateOnly | None:
     import secrets
 
 
-    @opkit.reconcile("example.com", "v1", "widgets", owns=["secrets"])
+    @opkit.reconcile("widgets.v1.example.com", owns=["secrets"])
     async def reconcile(name: str, cluster: opkit.Cluster):
         token = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}}
         await cluster.sync([opkit.create_only({**token, "stringData": {"token": secrets.token_hex()}})])

@@ -148,9 +148,7 @@ class ResourceSelector:
         """
         words = args[1:] if len(args) == 3 and args[0] == "" else args  # the core group in kopf's long form
         if not words or not all(isinstance(word, str) and word for word in words):
-            raise TypeError(
-                'name the resource, as in ("example.com", "v1", "webapps"), ("v1", "configmaps") or ("webapps")'
-            )
+            raise TypeError('name the resource, as in "configmaps", "deployments.apps" or "webapps.v1.example.com"')
         if len(args) > 3:
             raise TypeError(f"a resource is at most a group, a version and a name, not {len(args)} arguments: {args!r}")
         _check_order(words)
@@ -176,7 +174,7 @@ class ResourceSelector:
     @classmethod
     def _of_one(cls, text: str) -> ResourceSelector:
         if "/" in text and any(map(_VERSION.fullmatch, text.split("/"))):
-            raise TypeError(f"pass group/version and name as two arguments, not {text!r}")
+            raise TypeError(f'write the name as in kubectl, such as "deployments.v1.apps", not {text!r}')
         name, *rest = text.split(".")
         if not rest:
             return cls(name=name)
@@ -269,9 +267,7 @@ def _check_syntax(selector: ResourceSelector) -> None:
             f"{name!r} is a subresource, which is not supported here: name the resource, {name.partition('/')[0]!r}"
         )
     if "*" in (name, group, version):
-        raise TypeError(
-            'the wildcard \'*\' is not supported: name each resource, as in ("example.com", "v1", "webapps")'
-        )
+        raise TypeError("the wildcard '*' is not supported: name each resource, as in \"webapps.v1.example.com\"")
     if _VERSION.fullmatch(name):
         raise TypeError(f"{name!r} is a version, not a resource: name its plural, singular or kind")
     if not _NAME.fullmatch(name):

@@ -47,7 +47,7 @@ def watch(
       rest of an object with `cluster.get`.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "webapps", owns=[opkit.watch("secrets", label_selector="app=webapp")])
+    @opkit.reconcile("webapps.v1.example.com", owns=[opkit.watch("secrets", label_selector="app=webapp")])
     def reconcile(secondary, logger):
         logger.info("%d Secrets", len(secondary("secrets")))
     ```

@@ -16,6 +16,7 @@ import typing
 from collections.abc import Mapping
 from typing import Any
 
+from opkit._aliases.members import current_name, legacy_members
 from opkit._core.reconcile.retry import Retry
 from opkit.errors import shortened
 
@@ -127,6 +128,7 @@ class Role(enum.StrEnum):
     """Take reconcile requests from the shared queue, read each object and run its handler, without watching."""
 
 
+@legacy_members
 class LeaderElectionMode(enum.StrEnum):
     """
     Select the leader election mode.
@@ -143,11 +145,28 @@ class LeaderElectionMode(enum.StrEnum):
     SINGLE = "single"
     """One leader reconciles, and the other replicas are on standby."""
 
-    SCOPED = "scoped"
-    """The objects are sharded across the replicas."""
+    SHARDED = "scoped"
+    """The objects are sharded across the replicas. Write it as `"sharded"`; the value is that of the status API."""
 
     CUSTOM = "custom"
     """Your own `leader_election.elector` object decides when this replica is the leader."""
+
+    @property
+    def word(self) -> str:
+        """Return the mode as it is written in settings and on the command line."""
+        return self.name.lower()
+
+    @classmethod
+    def _missing_(cls, value: object) -> LeaderElectionMode | None:
+        return next((mode for mode in cls if mode.word == value), None)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, str) and str(other) in (self.value, self.word)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    __hash__ = str.__hash__
 
 
 class OnStuck(enum.StrEnum):
@@ -196,6 +215,8 @@ class Group:
             raise AttributeError(
                 f"settings are frozen once the operator has started; set {name!r} in a startup handler"
             )
+        if name not in self.__dataclass_fields__:
+            name = current_name(type(self), name)
         if "_frozen" in self.__dict__ and name not in self.__dataclass_fields__:
             names = ", ".join(sorted(self.__dataclass_fields__))
             raise AttributeError(f"there is no setting {name!r} here; the settings are: {names}")
@@ -244,7 +265,7 @@ def _parse_enum(name: str, value: str, kind: type[enum.Enum]) -> enum.Enum:
     try:
         return kind(value)
     except ValueError:
-        words = ", ".join(str(one.value) for one in kind)
+        words = ", ".join(str(getattr(one, "word", one.value)) for one in kind)
         raise ValueError(f"the setting {name!r} must be one of {words}, not {value!r}") from None
 
 
@@ -360,6 +381,7 @@ class FinalizerSettings(Group):
     """What happens to this operator's finalizers when an object stops matching all selectors. Accepts a string."""
 
 
+@legacy_members
 @dataclasses.dataclass(eq=False, repr=False)
 class LeaderElectionSettings(Group):
     """
@@ -394,18 +416,18 @@ class LeaderElectionSettings(Group):
     identity: str | None = None
     """This replica's holder identity, to which a random suffix is added; `None` means the pod name."""
 
-    stall: float = 30.0
+    max_loop_block: float = 30.0
     """Seconds for which the operator's event loop may be blocked before the Lease is no longer renewed."""
 
     on_stuck: OnStuck = OnStuck.EXIT
     """What happens when leadership is lost and a handler does not stop."""
 
-    scope: Any = None
-    """How objects are sharded in `SCOPED` mode: `opkit.Shards(...)` or an `opkit.Scope`; `None` means by UID."""
+    sharding: Any = None
+    """How objects are sharded in `SHARDED` mode: `opkit.Shards(...)` or an `opkit.Sharder`; `None` means by UID."""
 
-    warm: bool = True
+    cache_all_shards: bool = True
     """
-    In `SCOPED` mode, cache the objects of all shards for immediate failover. If false, a replica caches only its own
+    In `SHARDED` mode, cache the objects of all shards for immediate failover. If false, a replica caches only its own
     shards and must list those that it takes over.
     """
 
@@ -416,6 +438,7 @@ class LeaderElectionSettings(Group):
     """The `opkit.Elector` to use in `CUSTOM` mode."""
 
 
+@legacy_members
 @dataclasses.dataclass(eq=False, repr=False)
 class QueueSettings(Group):
     """
@@ -423,20 +446,21 @@ class QueueSettings(Group):
 
     ```python
     settings = opkit.Settings()
-    settings.queue.hold = 60
+    settings.queue.visibility_timeout = 60
     ```
     """
 
     strategy: QueueStrategy | Any = QueueStrategy.IN_MEMORY
     """
     The queue of each controller: a strategy, or an object that implements `opkit.queue.Queue`. For a queue shared
-    between processes, use `opkit.backlog.postgres(...)`, `opkit.backlog.redis(...)` or your own `Backlog`.
+    between processes, use `opkit.shared_queue.postgres(...)`, `opkit.shared_queue.redis(...)` or your own
+    `QueueBackend`.
     """
 
     role: Role = Role.ALL
     """Whether a process that uses a shared queue watches objects, runs handlers, or does both. Accepts a string."""
 
-    hold: float = 30.0
+    visibility_timeout: float = 30.0
     """The visibility timeout of a shared queue: seconds until an unresponsive worker's objects go to another worker."""
 
     limit: int = 100_000
@@ -494,13 +518,13 @@ class MetricsSettings(Group):
 
 
 @dataclasses.dataclass(eq=False, repr=False)
-class PageSettings(Group):
+class UISettings(Group):
     """
     Configure what `opkit status`, `opkit explain`, the status API and `/healthz` show.
 
     ```python
     settings = opkit.Settings()
-    settings.page.messages = False
+    settings.ui.messages = False
     ```
     """
 
@@ -518,6 +542,7 @@ class PageSettings(Group):
         return {name: state if state == "ok" else self.shown(state) for name, state in polls.items()}
 
 
+@legacy_members
 @dataclasses.dataclass(eq=False, repr=False)
 class Settings(Group):
     """
@@ -541,7 +566,7 @@ class Settings(Group):
     events: EventSettings = dataclasses.field(default_factory=EventSettings)
     shutdown: ShutdownSettings = dataclasses.field(default_factory=ShutdownSettings)
     metrics: MetricsSettings = dataclasses.field(default_factory=MetricsSettings)
-    page: PageSettings = dataclasses.field(default_factory=PageSettings)
+    ui: UISettings = dataclasses.field(default_factory=UISettings)
 
     name: str = "opkit"
     """
@@ -574,8 +599,8 @@ class Settings(Group):
             "leader_election.renew_deadline": self.leader_election.renew_deadline,
             "leader_election.retry_period": self.leader_election.retry_period,
             "leader_election.handover_grace": self.leader_election.handover_grace,
-            "leader_election.stall": self.leader_election.stall,
-            "queue.hold": self.queue.hold,
+            "leader_election.max_loop_block": self.leader_election.max_loop_block,
+            "queue.visibility_timeout": self.queue.visibility_timeout,
         }
         for name, value in times.items():
             if value is not None and not (math.isfinite(value) and value >= 0):
@@ -592,19 +617,19 @@ class Settings(Group):
             if queue.role != Role.ALL:
                 raise ValueError(
                     f"queue.role='{queue.role}' needs a queue that several processes share: set queue.strategy to "
-                    "opkit.backlog.postgres(...) or opkit.backlog.redis(...), or use `opkit run --queue URL`"
+                    "opkit.shared_queue.postgres(...) or opkit.shared_queue.redis(...), or use `opkit run --queue URL`"
                 )
             return
-        if queue.hold < 1 or queue.limit < 1:
-            raise ValueError("queue.hold must be at least 1 second, and queue.limit at least 1")
+        if queue.visibility_timeout < 1 or queue.limit < 1:
+            raise ValueError("queue.visibility_timeout must be at least 1 second, and queue.limit at least 1")
         if self.finalizers.on_leave is OnLeave.FINALIZE and queue.role is not Role.ALL:
             raise ValueError(
                 "finalizers.on_leave='finalize' can't be used with separate worker processes, because the watching "
                 "process and a worker could call the same handler at once; set it to 'detach' or 'keep'"
             )
-        if self.leader_election.mode is LeaderElectionMode.SCOPED:
+        if self.leader_election.mode is LeaderElectionMode.SHARDED:
             raise ValueError(
-                "leader_election.mode='scoped' shards the objects among replicas, and a shared queue spreads them "
+                "leader_election.mode='sharded' shards the objects among replicas, and a shared queue spreads them "
                 "among workers: use one of the two"
             )
 
@@ -613,15 +638,19 @@ class Settings(Group):
         election = self.leader_election
         if election.mode is LeaderElectionMode.NONE:
             return
-        if not election.warm and (election.mode is not LeaderElectionMode.SCOPED or hasattr(election.scope, "owns")):
-            raise ValueError("leader_election.warm can be false only in the mode scoped, with opkit.Shards or no scope")
+        if not election.cache_all_shards and (
+            election.mode is not LeaderElectionMode.SHARDED or hasattr(election.sharding, "owns")
+        ):
+            raise ValueError(
+                "leader_election.cache_all_shards can be false only in the mode sharded, and not with an opkit.Sharder"
+            )
         if election.mode is LeaderElectionMode.CUSTOM:
             if not callable(getattr(election.elector, "run", None)):
                 raise ValueError(
                     "leader_election.mode='custom' needs leader_election.elector, with a method `run(lead)`"
                 )
             return
-        if election.mode is LeaderElectionMode.SCOPED and callable(getattr(election.scope, "owns", None)):
+        if election.mode is LeaderElectionMode.SHARDED and callable(getattr(election.sharding, "owns", None)):
             return
         if election.lease_name is None and self.name == type(self).name:
             raise ValueError(

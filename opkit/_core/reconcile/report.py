@@ -6,6 +6,7 @@ import dataclasses
 import enum
 from typing import Any
 
+from opkit._aliases.members import legacy_members
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
@@ -104,6 +105,7 @@ def object_reference(raw: Raw) -> dict[str, Any]:
     }
 
 
+@legacy_members
 @dataclasses.dataclass(slots=True)
 class Report:
     """
@@ -134,7 +136,7 @@ class Report:
     """Whether the object failed validation, so that the handler was not called and a retry is pointless."""
     timed_out: bool = False
     """Whether the reconcile exceeded its timeout."""
-    refused_by: str = ""
+    filtered_by: str = ""
     """The `when=` condition that was false for the object, if that is why the reconcile was skipped."""
     call: Call | None = None
     """

@@ -17,7 +17,7 @@ class Result:
 
     ```python
     def reconcile(spec) -> opkit.Result:
-        return opkit.success() if spec.get("image") else opkit.failure("spec.image is missing")
+        return opkit.success(requeue_after=spec.get("interval"))
     ```
     """
 
@@ -69,6 +69,8 @@ def failure(
 ) -> Result:
     """
     Report a failed reconcile, which is retried after exactly `requeue_after`, or else after the retry policy's backoff.
+
+    The usual way to fail is to raise an exception, such as `opkit.TemporaryError`.
 
     `error` is logged with the message. Negative or infinite delays raise `ValueError`.
 

@@ -17,7 +17,7 @@ class Retry:
     `ValueError` for invalid numbers.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "webapps", retry=opkit.Retry(initial=5, maximum=60, attempts=10))
+    @opkit.reconcile("webapps.v1.example.com", retry=opkit.Retry(initial=5, maximum=60, attempts=10))
     def reconcile(spec): ...
     ```
     """

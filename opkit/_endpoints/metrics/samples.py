@@ -26,6 +26,7 @@ from opkit._endpoints.server.certificates import reads
 from opkit._endpoints.server.lag import meter as lag_meter
 from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
 from opkit._endpoints.status.hosted import HostedSnapshot
+from opkit._version import __version__
 
 if TYPE_CHECKING:
     from opkit._runtime.kopf.objects import KopfObject
@@ -232,7 +233,7 @@ def _election(operator: Operator) -> Iterator[_Reading]:
     yield "opkit_lease_transitions_total", (), stats.transitions
     yield "opkit_lease_suspect_total", (), stats.overdue_renewals
     yield "opkit_writes_fenced_total", (), stats.fenced
-    if not settings.leader_election.warm:
+    if not settings.leader_election.cache_all_shards:
         sharing = collections.Counter(stream.shards for stream in operator.streams())
         for by in ("server", "client"):
             yield "opkit_stream_shards", (by,), sharing[by]
@@ -241,7 +242,7 @@ def _election(operator: Operator) -> Iterator[_Reading]:
         yield "opkit_ring_members", (), len(part.members)
         yield "opkit_ring_epoch", (), part.epoch
         yield "opkit_handover_seconds", (), _buckets(stats.handovers)
-        for state, count in (("all", part.divided), ("held", part.slots), ("taking", part.taking)):
+        for state, count in (("all", part.total_shards), ("held", part.owned_shards), ("taking", part.pending_shards)):
             yield "opkit_slots", (state,), count or 0
 
 
@@ -275,7 +276,7 @@ def _process(operator: Operator) -> Iterator[_Reading]:
 @functools.cache  # reads package metadata from disk
 def versions() -> tuple[str, str, str]:
     """Return the versions of opkit, Python and kopf."""
-    return importlib.metadata.version("opkit-k8s"), platform.python_version(), importlib.metadata.version("kopf")
+    return __version__, platform.python_version(), importlib.metadata.version("kopf")
 
 
 def _buckets(histogram: Histogram) -> Buckets:

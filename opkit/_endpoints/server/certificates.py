@@ -9,15 +9,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import logging
 import ssl
 import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+from opkit._aliases.loggers import renamed_logger
 from opkit._files import reader
 
-logger = logging.getLogger("opkit.doors")
+logger = renamed_logger("opkit.http")
 
 _INTERVAL = 10.0
 

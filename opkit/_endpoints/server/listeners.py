@@ -7,7 +7,6 @@ import contextlib
 import dataclasses
 import errno
 import itertools
-import logging
 import socket
 import ssl
 from collections.abc import AsyncIterator, Iterable, Sequence
@@ -16,13 +15,14 @@ from pathlib import Path
 import aiohttp.typedefs
 import aiohttp.web
 
+from opkit._aliases.loggers import renamed_logger
 from opkit._endpoints.server.address import ALL_INTERFACES, Address
 from opkit._endpoints.server.certificates import Certificates
 from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.private import PrivateRunner
 from opkit._endpoints.server.routes import HttpEndpoint, RouteGroup
 
-logger = logging.getLogger("opkit.doors")
+logger = renamed_logger("opkit.http")
 
 # Seconds for in-flight responses to finish when a listener closes.
 _SHUTDOWN_TIMEOUT = 1.0

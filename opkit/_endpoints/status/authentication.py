@@ -116,7 +116,7 @@ class Authenticator:
         host = _host(headers.get("Host", ""))
         if is_loopback(host) or host.lower() in self._names:
             return None
-        return 421, f"the host {host or '(none)'} is not allowed; add it with --page-name"
+        return 421, f"the host {host or '(none)'} is not allowed; add it with --ui-name"
 
     async def check_request(self, headers: Mapping[str, str], caller: str, now: float) -> Rejection | None:
         """Check an HTTP request's host and credentials. Return the status and reason to reject it with, or `None`."""

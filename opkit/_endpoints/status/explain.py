@@ -220,7 +220,7 @@ def _reasons(operator: Operator, served: ServedResource, namespace: str | None, 
     if operator.settings.queue.role is Role.WORK:
         yield (
             "this process is only a queue worker (--role work) and has no cache; query a process that "
-            "watches the cluster, or run `opkit backlog`"
+            "watches the cluster, or run `opkit queue`"
         )
         return
     streams = [stream for stream in operator.streams() if stream.scope.resource == served.resource]
@@ -228,7 +228,7 @@ def _reasons(operator: Operator, served: ServedResource, namespace: str | None, 
         yield "the cache is not synced yet"
     if elsewhere:
         yield f"an object of that name exists in another namespace ({_join_truncated(elsewhere)})"
-    if not operator.settings.leader_election.warm:
+    if not operator.settings.leader_election.cache_all_shards:
         yield "the object is assigned to another replica (see `opkit lease`)"
     watched = {stream.scope.namespace for stream in streams}
     if namespace is not None and None not in watched and namespace not in watched:

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import socket
 from collections.abc import AsyncIterator, Callable
 from typing import TYPE_CHECKING
 
+from opkit._aliases.loggers import renamed_logger
 from opkit._endpoints.status import sockets
 from opkit._endpoints.status.recent import RecentCounters
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from opkit._endpoints.server.routes import RouteGroup
     from opkit._runtime.operator import Operator
 
-logger = logging.getLogger("opkit.doors")
+logger = renamed_logger("opkit.http")
 
 
 Load = Callable[[], "RouteGroup"]
@@ -52,7 +52,7 @@ async def serving_routes(load: Load) -> AsyncIterator[None]:
             listener, path = sockets.listen()
         except (OSError, AttributeError) as error:  # AttributeError: the platform has no Unix sockets
             logger.debug(
-                "Cannot create the Unix socket for `opkit status`, which will need the --page address instead: %s",
+                "Cannot create the Unix socket for `opkit status`, which will need the --ui address instead: %s",
                 error,
             )
         else:

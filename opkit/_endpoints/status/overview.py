@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import dataclasses
-import functools
-import importlib.metadata
 import os
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
+from opkit._aliases.members import as_json
 from opkit._core.config.settings import Role
 from opkit._endpoints.health import readiness
 from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
@@ -17,6 +15,7 @@ from opkit._endpoints.status.hosted import HostedSnapshot
 from opkit._endpoints.status.recent import RecentCounters, RecentRates
 from opkit._registry.plan.printing import short_path
 from opkit._runtime.resource.undeclared_finalizers import describe
+from opkit._version import __version__
 from opkit.errors import shortened
 
 if TYPE_CHECKING:
@@ -59,23 +58,18 @@ async def overview(operator: Operator, recent: RecentCounters, lag: float) -> di
     }
 
 
-@functools.cache  # reads package metadata from disk
-def _version() -> str:
-    return importlib.metadata.version("opkit-k8s")
-
-
 def _operator(operator: Operator, started_at: float, lag: float) -> dict[str, Any]:
     now = readiness(operator)
     hosted = operator._internals.kopf.handlers if operator._internals.kopf is not None else []
     files = [handler.file for handler in operator.plan.handlers()] + [handler.file for handler in hosted]
     return {
         "name": operator.settings.name,
-        "version": _version(),
+        "version": __version__,
         "pid": os.getpid(),
         "files": sorted({short_path(file) for file in files}),
         **now.as_json(),
         "leads": operator.leads,
-        "leadership": dataclasses.asdict(operator.leadership()),
+        "leadership": as_json(operator.leadership()),
         "time": operator.clock.wall().isoformat(timespec="milliseconds"),
         "uptime": round(operator.clock.now() - started_at, 3),
         "lag": round(lag, 4),

@@ -1,7 +1,7 @@
 """
 Provide an operator's status as JSON-compatible data.
 
-Error messages from handlers are truncated or hidden, according to `settings.page.messages`.
+Error messages from handlers are truncated or hidden, according to `settings.ui.messages`.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ class OperatorStatus:
 
     async def _overview(self) -> dict[str, Any]:
         found = await overview(self._operator, self._recent, meter.lag())
-        found["polls"] = self._operator.settings.page.shown_polls(found["polls"])
+        found["polls"] = self._operator.settings.ui.shown_polls(found["polls"])
         return found
 
     async def _failures(self) -> dict[str, Any]:
@@ -117,4 +117,4 @@ class OperatorStatus:
     def _with_shown_message(self, data: dict[str, Any]) -> dict[str, Any]:
         if not data.get("message"):
             return data
-        return {**data, "message": self._operator.settings.page.shown(data["message"])}
+        return {**data, "message": self._operator.settings.ui.shown(data["message"])}

@@ -12,12 +12,12 @@ import asyncio
 import collections
 import dataclasses
 import hashlib
-import logging
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
 import aiohttp.web
 
+from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._endpoints.server.routes import RouteGroup
@@ -27,7 +27,7 @@ from opkit.errors import ApiError, NotFound
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
-logger = logging.getLogger("opkit.doors")
+logger = renamed_logger("opkit.http")
 
 PATH = "/review"
 """The internal HTTP path at which, with `--processes`, the parent process asks a child process to check a token."""
@@ -75,7 +75,7 @@ class Reviewer:
                 refused = await _reviewed(cluster, token)
         except NotFound:
             self._log_failure(
-                "the API server has no TokenReview or SubjectAccessReview API; use --page-token FILE instead"
+                "the API server has no TokenReview or SubjectAccessReview API; use --ui-token FILE instead"
             )
         except ApiError as error:
             self._log_failure(error.message or str(error))

@@ -10,6 +10,8 @@ import dataclasses
 import enum
 from collections.abc import Mapping
 
+from opkit._aliases.names import HANDLER_ARGUMENTS
+
 
 class ArgumentGroup(enum.Enum):
     """Group handler arguments by topic. The group determines which types of handlers can request an argument."""
@@ -104,7 +106,7 @@ _ALL = (
         ArgumentGroup.RUN,
     ),
     Argument(
-        "term",
+        "fencing_token",
         "int | None",
         "A fencing token, to reject writes from a former leader: it is greater than that of every "
         "earlier leader. `None` without leader election.",
@@ -113,8 +115,8 @@ _ALL = (
     Argument(
         "requeue",
         "opkit.Requeue",
-        "`requeue(after=60)` queues another reconcile of this object, or of the object with the given "
-        "`name`, and returns whether it was accepted.",
+        "`requeue(name=..., after=60)` queues a reconcile of another object of this resource, and returns whether it "
+        "was accepted. For this object, return `opkit.success(requeue_after=60)`.",
         ArgumentGroup.RUN,
     ),
     Argument(
@@ -221,4 +223,6 @@ ARGUMENTS: Mapping[str, Argument] = {one.name: one for one in _ALL}
 
 
 def names(*groups: ArgumentGroup) -> frozenset[str]:
-    return frozenset(one.name for one in _ALL if one.group in groups)
+    """Return the names of the arguments in these groups, including legacy names."""
+    current = frozenset(one.name for one in _ALL if one.group in groups)
+    return current | {old for old, new in HANDLER_ARGUMENTS.items() if new in current}

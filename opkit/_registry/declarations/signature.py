@@ -271,7 +271,10 @@ _KNOWN_ELSEWHERE = {
 }
 
 # The parameter names that, in a webhook, must not receive the object.
-_NOT_THE_OBJECT = {*ARGUMENTS, "diff", "dryrun", "warnings", "userinfo", "sslpeer", "headers"} - {"old", "external"}
+_NOT_THE_OBJECT = {*names(*ArgumentGroup), "diff", "dryrun", "warnings", "userinfo", "sslpeer", "headers"} - {
+    "old",
+    "external",
+}
 
 # The minimum similarity for treating a name as a typo of a known argument.
 _ALIKE = 0.7
@@ -586,6 +589,11 @@ class _SignatureReader:
                 "object and must not depend on what has changed; to run only on certain changes, use "
                 "@opkit.filter.update"
             )
+        elif name == "fencing_token" and name in self.role.known:
+            # Earlier releases left this parameter alone. Silence would let a handler write without fencing.
+            logger.warning(
+                "%s() does not receive 'fencing_token', because that parameter has a default; remove it", self.name
+            )
         elif optional:
             pass  # the user's own parameter keeps its default
         elif name == "reason" and self.role.has_object:
@@ -620,8 +628,8 @@ class _SignatureReader:
             return _KNOWN_ELSEWHERE[name]
         import difflib  # rarely needed
 
-        # Require the same first letter: `item` is not a misspelled `term`.
-        candidates = sorted(known for known in self.role.known if known[0] == name[0].lower())
+        # Require the same first letter: `match` is not a misspelled `patch`.
+        candidates = sorted(known for known in self.role.known & ARGUMENTS.keys() if known[0] == name[0].lower())
         close = difflib.get_close_matches(name.lower(), candidates, n=1, cutoff=_ALIKE)
         return f"did you mean {close[0]!r}?" if close else None
 
@@ -654,7 +662,7 @@ class _SignatureReader:
             )
 
     def _known(self) -> str:
-        return f"the available arguments are {' '.join(sorted(self.role.known))}"
+        return f"the available arguments are {' '.join(sorted(self.role.known & ARGUMENTS.keys()))}"
 
     def _problem(self, text: str) -> None:
         self.problems.append(f"{self.name}() {text}")

@@ -52,7 +52,7 @@ from opkit._registry.plan.parts import (
 )
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.problems import Problems
-from opkit._registry.plan.resource_names import group_of
+from opkit._registry.plan.resource_names import group_of, rbac_name
 from opkit._registry.plan.resources import named
 from opkit._registry.plan.shared_queue import find_problems
 from opkit._registry.plan.webhooks import compile_webhooks
@@ -124,12 +124,15 @@ def permission(given: Mapping[str, Any]) -> Permission:
     if len(words) == 1 and isinstance(words[0], type):
         selector = named(words)
         words, group = (selector.name,), group or selector.group
-    resource = _resource(words)
+    resource, named_group = _resource(words)
+    if named_group and group not in ("", named_group):
+        raise ValueError(f"{words[0]!r} is in the group {named_group}, not {group!r}: remove group=")
+    group = named_group or group
     if not isinstance(group, str) or (group and not _GROUP.fullmatch(group)):
         raise TypeError(f'group must be an API group, as in "apps", or "" for the core group, not {group!r}')
     known = group_of(resource.partition("/")[0])
     if not group and known:
-        raise ValueError(f'{resource} are not in the core group: add group="{known}"')
+        raise ValueError(f'{resource} are not in the core group: write "{rbac_name(known, resource)}"')
     verbs = _string_list(given["verbs"], "verbs")
     names = _string_list(given["names"], "names") if given["names"] is not None else ()
     _check_verbs(resource, verbs, names)
@@ -139,12 +142,15 @@ def permission(given: Mapping[str, Any]) -> Permission:
     return Permission(resource, verbs, group, names, namespace)
 
 
-def _resource(words: tuple[Any, ...]) -> str:
-    if len(words) != 1 or not isinstance(words[0], str) or not _RESOURCE.fullmatch(words[0]):
-        given = repr(words[0]) if len(words) == 1 else f"{len(words)} arguments"
-        example = 'opkit.rbac("deployments", group="apps", verbs=["get"])'
-        raise TypeError(f"rbac needs the plural of a resource, as in {example}, not {given}")
-    return words[0]
+def _resource(words: tuple[Any, ...]) -> tuple[str, str | None]:
+    """Return the plural with its subresource, and the API group, of a name such as `deployments.apps/scale`."""
+    if len(words) == 1 and isinstance(words[0], str):
+        name, slash, subresource = words[0].partition("/")
+        if _RESOURCE.fullmatch(resource := name.partition(".")[0] + slash + subresource):
+            return resource, ResourceSelector.parse(name).group if "." in name else None
+    given = repr(words[0]) if len(words) == 1 else f"{len(words)} arguments"
+    example = 'opkit.rbac("deployments.apps", verbs=["get"])'
+    raise TypeError(f"rbac needs the plural of a resource, as in {example}, not {given}")
 
 
 def _check_verbs(resource: str, verbs: tuple[str, ...], names: tuple[str, ...]) -> None:

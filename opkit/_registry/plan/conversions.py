@@ -17,7 +17,7 @@ from opkit._registry.plan.functions import compile_handler
 from opkit._registry.plan.parts import ConversionWebhook, Converter
 from opkit._registry.plan.problems import Problems
 
-_EXAMPLE = '@opkit.convert("example.com", "webapps", from_="v1alpha1", to="v1")'
+_EXAMPLE = '@opkit.convert("webapps.example.com", from_="v1alpha1", to="v1")'
 
 
 def compile_conversions(

@@ -86,8 +86,8 @@ def _named(declaration: ClassDeclaration) -> ResourceSelector:
     named = ResourceSelector.parse(*declaration.resource)
     if not named.group or named.version is None or named.name != named.name.lower():
         raise TypeError(
-            f'{cls.__name__} needs the group, the version and the plural of its resource, as in ("example.com", "v1",'
-            f' "{cls.__name__.lower()}s")'
+            f"{cls.__name__} needs the group, the version and the plural of its resource, as in"
+            f' "{cls.__name__.lower()}s.v1.example.com"'
         )
     return named
 

@@ -83,9 +83,7 @@ def resource(value: Any, what: str) -> ResourceSelector:
     Parse a decorator option that names a resource: a string, a tuple of name parts, or an `opkit.Object` subclass.
     """
     if not isinstance(value, (str, tuple, list, type, Watch)):
-        raise TypeError(
-            f'{what} must be a resource, as in "webapps" or ("example.com", "v1", "webapps"), not {value!r}'
-        )
+        raise TypeError(f'{what} must be a resource, as in "webapps" or ("webapps.v1.example.com"), not {value!r}')
     try:
         return named(value)
     except TypeError as error:
@@ -108,9 +106,7 @@ def watched(value: Any, what: str) -> tuple[Watched, ...]:
     if isinstance(value, (str, type, Watch)):
         value = (value,)
     if not isinstance(value, Iterable):
-        raise TypeError(
-            f'{what} must be a list of resources, as in ["pods", ("apps", "v1", "deployments")], not {value!r}'
-        )
+        raise TypeError(f'{what} must be a list of resources, as in ["pods", "deployments.apps"], not {value!r}')
     found = tuple(Watched(resource(without_watch(item), f"a resource in {what}"), watch(item)) for item in value)
     # Watch a resource only once, even if it is listed twice.
     return tuple(dict.fromkeys(found))

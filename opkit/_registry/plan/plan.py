@@ -18,7 +18,7 @@ class Plan(Parts):
     registry = opkit.Registry()
 
 
-    @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
+    @opkit.reconcile("webapps.v1.example.com", registry=registry)
     def reconcile(spec): ...
 
 

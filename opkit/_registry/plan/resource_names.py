@@ -115,6 +115,14 @@ def group_of(plural: str) -> str | None:
     return next((group for group, kinds in _WELL_KNOWN.items() for one in kinds if one.split()[0] == plural), None)
 
 
+def rbac_name(group: str, resource: str) -> str:
+    """Return the name that `opkit.rbac` takes for a plural, or a plural with its subresource, in an API group."""
+    plural, slash, subresource = resource.partition("/")
+    # Without a version before it, the first label of a group such as v1.example.com would be taken for one.
+    version = "v1" if re.match(r"v\d", group) else None
+    return f"{ResourceSelector(plural, group, version)}{slash}{subresource}"
+
+
 def singular_of(plural: str) -> str:
     """Guess the singular of a plural. A singular is returned unchanged."""
     # Handle only unambiguous endings.

@@ -74,5 +74,5 @@ def excluded_note(webhook: AdmissionWebhook, installed: Requirement) -> str | No
     own = f"{'' if installed.op == 'in' else 'all but '}{', '.join(installed.values)}"
     return (
         f'{webhook.name} {effect}, because namespace_selector="{asked}" only narrows the namespaces of the '
-        f"installation ({own}); list the namespaces after -n, or pass all_namespaces=True"
+        f"installation ({own}); list the namespaces after --watch-namespace, or pass all_namespaces=True"
     )

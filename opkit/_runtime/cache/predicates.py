@@ -13,10 +13,10 @@ from __future__ import annotations
 
 import collections
 import dataclasses
-import logging
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
+from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._registry.plan.parts import Filters, Finalizer
@@ -27,7 +27,7 @@ from opkit._runtime.cache.store import EVERYONE, Change, ChangeType
 if TYPE_CHECKING:
     from opkit._registry.predicates.kopf_state import KopfState
 
-logger = logging.getLogger("opkit.sieve")
+logger = renamed_logger("opkit.filters")
 
 # Minimum seconds between two log lines about the same failing filter.
 _ERROR_LOG_INTERVAL = 60.0

@@ -15,11 +15,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import logging
 import random
 from collections.abc import Callable
 from typing import Literal
 
+from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.protocol import Batch, ClusterApi, Mark, WatchScope
 from opkit._core.config.settings import WatchSettings
 from opkit._core.counters import ResourceCounters
@@ -27,7 +27,7 @@ from opkit._core.timing.backoff import TOO_SHORT, Backoff
 from opkit._core.timing.clock import Clock
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.stream")
+logger = renamed_logger("opkit.watches")
 
 # Relist after this many consecutive watches that end at once without an event. Some servers signal an expired resource
 # version this way instead of with 410.

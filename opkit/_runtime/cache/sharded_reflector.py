@@ -9,10 +9,10 @@ order. Changes in between arrive with the list.
 from __future__ import annotations
 
 import dataclasses
-import logging
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.body import identity
 from opkit._core.api.protocol import Batch, Mark, WatchEvent, WatchScope
 from opkit._runtime.cache.reflector import Reflector
@@ -20,7 +20,7 @@ from opkit._runtime.cache.shard_filter import ShardFilter
 from opkit._runtime.cache.store import Store
 from opkit.errors import ApiError
 
-logger = logging.getLogger("opkit.stream")
+logger = renamed_logger("opkit.watches")
 
 _NOTHING: frozenset[int] = frozenset()
 

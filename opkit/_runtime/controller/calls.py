@@ -247,7 +247,8 @@ def _call_of(handler: Handler, run: Run, uid: str, started: float) -> Call:
 def _report_of(returned: Any, handler: Handler) -> Report:
     if not isinstance(returned, Result):
         error = TypeError(
-            f"{handler.name} returned {type(returned).__name__}; return None, opkit.success(...) or opkit.failure(...)"
+            f"{handler.name} returned {type(returned).__name__}; return None or opkit.success(...), or raise an "
+            "exception"
         )
         return _failed(error, str(error))
     if returned.ok:

@@ -104,7 +104,7 @@ class DeleteQueue:
         )
         self.pending[change.uid] = _PendingCall(reason)
         # Bypass the conflict strategy, which applies only to changes of a running object.
-        request = Request(change.uid, self._now(), _MODIFIED, body=change.body, afresh=True)
+        request = Request(change.uid, self._now(), _MODIFIED, body=change.body, reset_backoff=True)
         # This replica is a standby or is stopping.
         if self._coordinator.add(self._queue, request) is Added.REFUSED:
             self._drop(change.uid)

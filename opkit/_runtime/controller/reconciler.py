@@ -60,7 +60,7 @@ class Reconciler:
         if raw["metadata"].get("deletionTimestamp"):
             return await self._finalizer_calls.finalize_if_ours(raw, request)
         if filters.when is not None and not (result := filters.admits(raw)).accepted:
-            return Report(Outcome.SKIPPED, why=f"filtered out by {result.by}", refused_by=result.by)
+            return Report(Outcome.SKIPPED, why=f"filtered out by {result.by}", filtered_by=result.by)
         if self._attaches:
             attached = await self._attach(raw)
             if isinstance(attached, Report):

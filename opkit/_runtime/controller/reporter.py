@@ -15,7 +15,7 @@ from opkit._runtime.cache.predicates import PredicateResult
 from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType
 from opkit._runtime.observers.decision_log import DecisionLog
 from opkit._runtime.observers.loop_detector import LoopDetector
-from opkit._runtime.observers.observer import Observer, Refusal
+from opkit._runtime.observers.observer import FilteredEvent, Observer
 from opkit._workqueue.requests import Request
 
 logger = logging.getLogger("opkit.objects")
@@ -42,7 +42,7 @@ class Reporter:
         self._observer = observer
         self._decision_log = decision_log
         self._now = now
-        self._reports_refusals = observer.wants("on_refusal")
+        self._reports_filtered = observer.wants("on_filtered")
         self._loops = LoopDetector(now)
 
     def on_event(self, change: Change, result: PredicateResult) -> None:
@@ -55,7 +55,7 @@ class Reporter:
             before, after = change.old["metadata"].get("generation"), change.body["metadata"].get("generation")
             if before != after and before is not None and after is not None:
                 self._decision_log.note_generations(change.uid, before, after)
-        if self._reports_refusals and not result.accepted:
+        if self._reports_filtered and not result.accepted:
             self._refuse(EVENT_TYPES[change.type], result.by, change.uid, change.body)
 
     def check_loop(self, change: Change, last_run: float | None, *, is_running: bool) -> None:
@@ -98,7 +98,7 @@ class Reporter:
         self._loops.forget(uid)
 
     def _refuse(self, type_: str, by: str, uid: str, body: Raw) -> None:
-        self._observer.on_refusal(Refusal(type_, by, self._name, self._resource.current, uid, body))
+        self._observer.on_filtered(FilteredEvent(type_, by, self._name, self._resource.current, uid, body))
 
 
 def _reason_of(request: Request) -> str:

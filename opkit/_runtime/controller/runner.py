@@ -80,8 +80,8 @@ class Runner:
             return None  # the object was deleted meanwhile, which is handled as a separate change
         if uid in self._results.failing and self._selector.paused_by(body):
             self._results.clear_failure(uid)
-        if report.refused_by:
-            self._reporter.on_paused(request, report.refused_by, body)
+        if report.filtered_by:
+            self._reporter.on_paused(request, report.filtered_by, body)
         if not report.is_skipped:
             for poller in self._pollers:
                 poller.note_run(uid)

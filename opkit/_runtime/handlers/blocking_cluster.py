@@ -26,7 +26,7 @@ class BlockingCluster:
     returned one, as a decorated async function does, and raise `RuntimeError` otherwise.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "widgets")
+    @opkit.reconcile("widgets.v1.example.com")
     def reconcile(name: str, cluster: opkit.BlockingCluster, patch: opkit.Patch):
         deployment = cluster.get("deployments", name)
         patch.status["ready"] = deployment.status.get("readyReplicas", 0)

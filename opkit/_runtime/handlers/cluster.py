@@ -45,7 +45,7 @@ T = TypeVar("T")
 
 
 ResourceName = str | Sequence[str] | Resource | Watch
-"""A resource name as in the decorators: `"deployments"` or `("apps", "v1", "deployments")`."""
+"""A resource name as in the decorators, such as `"deployments.apps"`, or a tuple of its parts."""
 AnyResource = ResourceName | type[Object]
 """A resource, given by name or as a subclass of `opkit.Object`."""
 Manifest = Mapping[str, Any] | LibraryObject
@@ -93,7 +93,7 @@ class Cluster:
     name fail. API failures raise `opkit.ApiError` or a subclass.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "widgets", owns=["configmaps"])
+    @opkit.reconcile("widgets.v1.example.com", owns=["configmaps"])
     async def reconcile(name: str, body: opkit.Body, cluster: opkit.Cluster):
         config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"color": "blue"}}
         await cluster.apply(config, owner=body, force=True)

@@ -62,7 +62,7 @@ class RemoteChildren:
         if namespace is not None and None not in self.namespaces and namespace not in self.namespaces:
             message = (
                 f"{child['kind']} {reference(child)} is not written, because the operator does not watch that "
-                "namespace; create it, or add it with -n"
+                "namespace; create it, or add it with --watch-namespace"
             )
             raise ApiError(message, status=400, reason="BadRequest")
 
@@ -164,7 +164,7 @@ class RemoteChildren:
                 raise
         logger.warning(
             "Any %s of %s in the namespace %s are left behind, because the operator may not list them. If that "
-            "namespace was deleted, remove it from -n. Otherwise, delete them by the label %s.",
+            "namespace was deleted, remove it from --watch-namespace. Otherwise, delete them by the label %s.",
             resource.kind_name,
             reference(self.owner),
             namespace,

@@ -16,6 +16,7 @@ import logging
 from collections.abc import Callable, Coroutine, Iterable, Mapping, MutableMapping
 from typing import Any, ClassVar, Protocol, TypeVar
 
+from opkit._aliases.names import HANDLER_ARGUMENTS
 from opkit._core.api.body import Body, Meta, Raw, clone, metadata
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
@@ -249,7 +250,7 @@ class Run(ObjectSource):
     errors: tuple[tuple[str, str], ...]
     """The validation errors, for the `on_invalid` handler."""
     now: datetime.datetime
-    term: int | None
+    fencing_token: int | None
 
     def __init__(
         self,
@@ -313,7 +314,7 @@ class Tools(Protocol):
 
     def now(self) -> datetime.datetime: ...
 
-    def term(self) -> int | None: ...
+    def fencing_token(self) -> int | None: ...
 
 
 class RunLogger(logging.LoggerAdapter[logging.Logger]):
@@ -349,10 +350,10 @@ _MAKERS: Makers = {
     "conditions": lambda run: run.tools.conditions(run),
     "secondary": lambda run: run.tools.secondary(run),
     "now": lambda run: run.tools.now(),
-    "term": lambda run: run.tools.term(),
+    "fencing_token": lambda run: run.tools.fencing_token(),
 }
 
-Run.makers = _MAKERS
+Run.makers = {**_MAKERS, **{old: _MAKERS[new] for old, new in HANDLER_ARGUMENTS.items()}}
 
 # The arguments of every `Run`. `reason` and `errors` are specific to one kind of handler.
 _ALL = tuple(sorted(names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API)))

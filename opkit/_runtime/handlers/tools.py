@@ -70,8 +70,10 @@ class HandlerTools:
         """Return the current time in UTC."""
         return self._runtime.clock.wall()
 
-    def term(self) -> int | None:
-        """Return a handler's `term` argument: a fencing token that increases whenever leadership changes hands."""
+    def fencing_token(self) -> int | None:
+        """
+        Return a handler's `fencing_token` argument: a fencing token that increases whenever leadership changes hands.
+        """
         return self._runtime.leader_state.term
 
     def memo(self, run: Run) -> Memo:

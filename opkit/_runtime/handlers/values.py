@@ -25,7 +25,7 @@ class Memo(dict[str, Any]):
     Each object has its own memo, which starts as a shallow copy of the memo that startup handlers filled.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "widgets")
+    @opkit.reconcile("widgets.v1.example.com")
     def reconcile(memo: opkit.Memo):
         memo.runs = memo.get("runs", 0) + 1
     ```
@@ -79,7 +79,7 @@ class Patch(dict[str, Any]):
     a key.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "widgets")
+    @opkit.reconcile("widgets.v1.example.com")
     def reconcile(patch: opkit.Patch):
         patch.status["phase"] = "Ready"
         patch.metadata.labels["obsolete"] = None
@@ -221,7 +221,7 @@ class UserInfo:
     Identify who sent the request that an admission webhook is called for.
 
     ```python
-    @opkit.validate("example.com", "v1", "widgets", operations=["delete"])
+    @opkit.validate("widgets.v1.example.com", operations=["delete"])
     def only_admins(user: opkit.UserInfo):
         if "widget-admins" not in user.groups:
             raise opkit.Denied(f"{user.username} is not in the group widget-admins")
@@ -241,10 +241,10 @@ class Stopping:
     Synchronous handlers run in threads, which can't be cancelled. Check this flag, or wait on it instead of sleeping.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "widgets")
+    @opkit.reconcile("widgets.v1.example.com")
     def reconcile(stopping: opkit.Stopping):
         if stopping.wait(10):
-            return opkit.failure("interrupted")
+            raise opkit.TemporaryError("interrupted")
     ```
     """
 
@@ -289,7 +289,7 @@ class Requeue(Protocol):
     defaults to that of the handled object.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "widgets")
+    @opkit.reconcile("widgets.v1.example.com")
     def reconcile(spec, requeue: opkit.Requeue):
         requeue(after=5, name=spec["peer"])
     ```
@@ -307,7 +307,7 @@ class Secondary(Protocol):
     instances of it. The result includes the operator's own writes. Raises `NotSynced` until the resource is listed.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "widgets", owns=["jobs"])
+    @opkit.reconcile("widgets.v1.example.com", owns=["jobs"])
     def reconcile(name, secondary: opkit.Secondary, patch):
         patch.status["jobs"] = len(secondary("jobs"))
         patch.status["migrated"] = opkit.is_ready(secondary("jobs", f"{name}-migration"))
@@ -339,7 +339,7 @@ class Event(Protocol):
     `ValueError` for another type, an empty reason or action, or an object without a kind or a name.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "widgets")
+    @opkit.reconcile("widgets.v1.example.com")
     def reconcile(spec, event: opkit.Event):
         if spec.get("replicas") == 0:
             event("ScaledToZero", "No replicas are requested", type="Warning")

@@ -27,8 +27,8 @@ def _mode_error(mode: str) -> StartupError:
 
 def check_modes(settings: Settings) -> None:
     """Raise `StartupError` if the objects are distributed among processes."""
-    if settings.leader_election.mode is LeaderElectionMode.SCOPED:
-        raise _mode_error("sharding (--leader-election scoped or --processes)")
+    if settings.leader_election.mode is LeaderElectionMode.SHARDED:
+        raise _mode_error("sharding (--leader-election sharded or --processes)")
     if settings.queue.is_shared:
         raise _mode_error("a shared queue")
 

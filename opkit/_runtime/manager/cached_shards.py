@@ -41,7 +41,7 @@ class CachedShards:
         if served not in self._shard_filters:
             shards = self._ownership.shards
             shard_filter = self._shard_filters[served] = ShardFilter(
-                shards.slots, self._ownership.shard_of, by_uid=shards.by == "uid"
+                shards.count, self._ownership.shard_of, by_uid=shards.by == "uid"
             )
             self._configure_filter(served, shard_filter)
         selector = WatchOptions.of(scope)
@@ -68,7 +68,7 @@ class CachedShards:
         shard_filter.kinds = frozenset() if shard_filter.is_whole else frozenset(own.union(filter(None, owners)))
         wanted = self._wanted
         shard_filter.wanted = (
-            frozenset(range(shards.slots))
+            frozenset(range(shards.count))
             if shard_filter.is_whole
             else frozenset().union(*(wanted.get(kind, ()) for kind in shard_filter.kinds))
         )

@@ -149,7 +149,7 @@ class Linker:
             "resource": link.secondary.served_as,
             "store": watch.store,
             "scheduler": scheduler,
-            "on_refusal": link.primary.kind.observer.on_refusal,
+            "on_filtered": link.primary.kind.observer.on_filtered,
             # The metadata alone does not show whether anything else has changed too.
             "kopf_state": None if link.options.metadata_only else runtime.kopf_state(),
             "predicates": PredicateChain(

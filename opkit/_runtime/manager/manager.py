@@ -368,7 +368,7 @@ class Manager:
         if self.settings.leader_election.mode is not LeaderElectionMode.NONE:
             self._leader_state.is_elected = True
             self._leader_state.lose()  # until the election is won
-        if self.settings.leader_election.mode is LeaderElectionMode.SCOPED:
+        if self.settings.leader_election.mode is LeaderElectionMode.SHARDED:
             self._set_up_sharding()
         if self.settings.queue.is_shared and self.settings.queue.role is not Role.WATCH:
             self._leader_state.is_elected = True  # claims on queue entries can be lost, like leadership
@@ -416,7 +416,7 @@ class Manager:
         from opkit._runtime.manager.handover import ShardHandover
 
         settings = self.settings.leader_election
-        scope = settings.scope or Shards()
+        scope = settings.sharding or Shards()
         self._leader_state.shares = shares = (
             ShardMapOwnership(scope) if isinstance(scope, Shards) else ScopeOwnership(scope)
         )
@@ -425,7 +425,9 @@ class Manager:
             if self._election is not None:
                 self._election.acknowledge_map(map, busy_shards)
 
-        cached_shards = CachedShards(shares) if isinstance(shares, ShardMapOwnership) and not settings.warm else None
+        cached_shards = (
+            CachedShards(shares) if isinstance(shares, ShardMapOwnership) and not settings.cache_all_shards else None
+        )
         self.leading.sharing = ShardHandover(
             shares, self.clock, settings.handover_grace, acknowledge_map, self._counters.lease, cached_shards
         )
@@ -603,12 +605,12 @@ class Manager:
         from opkit._workqueue.queue_client import QueueClient
 
         settings, rng = self.settings, self._random
-        backlog: Any = settings.queue.strategy
+        backend: Any = settings.queue.strategy
         return QueueClient(
-            backlog,
+            backend,
             clock=self.clock,
             leader_state=self._leader_state,
-            hold=settings.queue.hold,
+            hold=settings.queue.visibility_timeout,
             limit=settings.queue.limit,
             holder=PodIdentity.here().identity(rng),
             delay=lambda failures: settings.retry.delay(failures, rng.random()),

@@ -12,6 +12,7 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
+from opkit._aliases.members import current_name, legacy_keywords, legacy_members, oldest_name
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Call, Report
@@ -21,18 +22,18 @@ logger = logging.getLogger("opkit.operator")
 
 
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
-class Refusal:
+class FilteredEvent:
     """
     Describe a change of an object that an event filter rejected, so that it caused no reconcile. `by` names the filter,
     and `type` is the event type or trigger.
 
     ```python
-    from opkit.observer import Observer, Refusal
+    from opkit.observer import Observer, FilteredEvent
 
 
     class FilterLog(Observer):
-        def on_refusal(self, refusal: Refusal) -> None:
-            print(refusal.type, refusal.uid, "was filtered out by", refusal.by)
+        def on_filtered(self, event: FilteredEvent) -> None:
+            print(event.type, event.uid, "was filtered out by", event.by)
     ```
     """
 
@@ -67,6 +68,7 @@ class Write:
     body: Any
 
 
+@legacy_members
 class Observer:
     """
     Receive notifications of an operator's watch events, reconciles and API writes.
@@ -95,7 +97,8 @@ class Observer:
     def on_event(self, uid: str, type: str, controller: str, accepted: bool, by: str) -> None:
         """Observe whether a controller's filters accepted a change. If they did not, `by` names the filter."""
 
-    def on_refusal(self, refusal: Refusal) -> None:
+    @legacy_keywords
+    def on_filtered(self, event: FilteredEvent) -> None:
         """Observe a change of an object that an event filter rejected."""
 
     def on_ignored(self, uid: str, new: Raw, old: Raw) -> None:
@@ -138,7 +141,7 @@ class Observer:
 
 _DISABLED = Observer()
 
-_METHODS = tuple(name for name in vars(Observer) if name.startswith("on_"))
+_METHODS = {current_name(Observer, name) for name in vars(Observer) if name.startswith("on_")}
 
 
 class GuardedObserver(Observer):
@@ -147,8 +150,9 @@ class GuardedObserver(Observer):
     def __init__(self, member: Observer) -> None:
         self._member = member
         for method in _METHODS:
-            if member.wants(method):
-                setattr(self, method, functools.partial(self._notify, getattr(member, method)))
+            name = oldest_name(Observer, method)
+            if member.wants(name) or member.wants(method):
+                setattr(self, method, functools.partial(self._notify, getattr(member, name)))
 
     def wants(self, method: str) -> bool:
         return method in vars(self)

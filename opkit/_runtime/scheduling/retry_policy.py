@@ -42,7 +42,7 @@ class RetryPolicy:
 
     def after(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
         """Return the request for the retry, requeue or resync that follows a reconcile, or `None`."""
-        if report.refused_by:
+        if report.filtered_by:
             return self._resync(request, now, rng)  # so that `when=` is evaluated again
         if report.outcome in (Outcome.CANCELLED, Outcome.SKIPPED):
             return None
@@ -114,7 +114,7 @@ class RetryPolicy:
         again = _request(request, now + delay, Trigger.RETRY)
         again.attempt = failures if is_throttled(report) else failures + 1
         # Only one event may cut a backoff short. A requested delay does not renew that allowance.
-        again.overtaken = request.retry_due is not None and request.retry_due > now
+        again.backoff_shortened = request.retry_due is not None and request.retry_due > now
         return again
 
     def _give_up(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
@@ -134,7 +134,9 @@ class RetryPolicy:
             return None
         # Jitter spreads out objects that ran together, as all do at startup.
         share = 1 + _RESYNC_JITTER * (2 * rng.random() - 1)
-        return Request(request.key, now + self.resync * share, RESYNC_ONLY, generation=request.generation, listed=True)
+        return Request(
+            request.key, now + self.resync * share, RESYNC_ONLY, generation=request.generation, low_priority=True
+        )
 
 
 def rerun(request: Request, raw: Raw, now: float) -> Request:
@@ -168,7 +170,7 @@ def _after_conflict(request: Request, report: Report, now: float, rng: random.Ra
         return None
     again = _request(request, now + 0.1 + 0.8 * rng.random(), Trigger.RETRY)
     again.attempt, again.conflicts = request.attempt, request.conflicts + 1
-    again.retry_due, again.overtaken = request.retry_due, request.overtaken
+    again.retry_due, again.backoff_shortened = request.retry_due, request.backoff_shortened
     return again
 
 
@@ -193,7 +195,7 @@ def _restore_retry(request: Request, retry_due: float) -> Request:
     too.
     """
     again = _request(request, retry_due, Trigger.RETRY)
-    again.attempt, again.overtaken = request.attempt, True
+    again.attempt, again.backoff_shortened = request.attempt, True
     return again
 
 
@@ -202,4 +204,6 @@ def _postponed(request: Request, due: float) -> Request:
 
 
 def _request(request: Request, due: float, trigger: Trigger) -> Request:
-    return Request(request.key, due, _TRIGGERS[trigger], generation=request.generation, listed=request.low_priority)
+    return Request(
+        request.key, due, _TRIGGERS[trigger], generation=request.generation, low_priority=request.low_priority
+    )

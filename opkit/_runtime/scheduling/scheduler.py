@@ -79,9 +79,9 @@ class Scheduler:
             triggers |= _FINALIZER
             begins_deletion = old is None or not is_deleting(old)
         # Neither a new deletion nor the end of a pause waits for the backoff of earlier failures.
-        afresh = begins_deletion or (old is not None and self._selector.filters.ends_pause(body, old))
+        reset_backoff = begins_deletion or (old is not None and self._selector.filters.ends_pause(body, old))
         generation = body["metadata"].get("generation")
-        request = Request(change.uid, now, triggers, generation=generation, body=body, afresh=afresh)
+        request = Request(change.uid, now, triggers, generation=generation, body=body, reset_backoff=reset_backoff)
         # In the low-priority share, a recreated object could overtake its predecessor's delete handler.
         if not follows_delete:
             if change.is_initial:
@@ -91,10 +91,11 @@ class Scheduler:
         return self._add(request, now)
 
     def schedule(
-        self, uid: str, after: float, trigger: Trigger, *, afresh: bool = False, low: bool | None = None
+        self, uid: str, after: float, trigger: Trigger, *, reset_backoff: bool = False, low: bool | None = None
     ) -> bool:
         """
-        Queue a reconcile of a cached object, and return whether it was queued. `afresh` bypasses the retry backoff.
+        Queue a reconcile of a cached object, and return whether it was queued. `reset_backoff` bypasses the retry
+        backoff.
 
         Unless `low` sets the priority, a manual trigger is high, `ADDED` is treated like an initial list, and any other
         trigger continues the object's work at the same priority. A requeue after the run has ended is high.
@@ -103,7 +104,9 @@ class Scheduler:
         if raw is None or not self._selector.view.matches(raw) or not self._selection.is_ours(raw):
             return False
         generation, now = metadata(raw).get("generation"), self._now()
-        request = Request(uid, now + after, frozenset({trigger}), generation=generation, body=raw, afresh=afresh)
+        request = Request(
+            uid, now + after, frozenset({trigger}), generation=generation, body=raw, reset_backoff=reset_backoff
+        )
         if low is not None:
             request.low_priority = low
         elif trigger is Trigger.ADDED:  # part of a bulk add: a failover or a shard handover
@@ -162,7 +165,7 @@ class Scheduler:
         """Queue the reconciles that wait for a cache sync, regardless of their backoff."""
         waiting, self._unsynced = self._unsynced, {}
         for uid in waiting:
-            self.schedule(uid, 0.0, Trigger.SECONDARY, afresh=True)
+            self.schedule(uid, 0.0, Trigger.SECONDARY, reset_backoff=True)
 
     def raise_new_objects(self) -> None:
         """Give high priority to the queued objects that were never reconciled. Only a complete list reveals them."""

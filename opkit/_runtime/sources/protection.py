@@ -202,7 +202,7 @@ class Protector:
             self._reported.pop(name, None)
         elif is_deleting(raw) or self._wanted(name) != set(self._present(raw)):
             self._due[name] = None
-            self._coordinator.add(self._queue, Request(self._key, self._now(), _FINALIZER, afresh=True))
+            self._coordinator.add(self._queue, Request(self._key, self._now(), _FINALIZER, reset_backoff=True))
 
     async def _serve(self, request: Request) -> Request | None:
         """Check the objects that are due, and return the request for the next check."""

@@ -194,7 +194,7 @@ class SecondaryReader:
             self._has_warned_of_reference = True
             logger.warning(
                 "%s %s refers to a %s in the namespace %s, which is not watched, so secondary() omits it and its "
-                "changes trigger no reconcile. Add the namespace with -n.",
+                "changes trigger no reconcile. Add the namespace with --watch-namespace.",
                 primary.get("kind"),
                 reference(primary),
                 self.resource.kind,
@@ -281,7 +281,7 @@ class SecondaryReader:
             self._unwatched.add(scope)
             logger.warning(
                 "%s %s is in a namespace that is not watched, so secondary() can miss its changes, and won't find it "
-                "after a restart. Add the namespace with -n, or read it with cluster.get().",
+                "after a restart. Add the namespace with --watch-namespace, or read it with cluster.get().",
                 self.resource.kind,
                 reference(response),
             )

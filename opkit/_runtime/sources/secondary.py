@@ -18,7 +18,7 @@ from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.safe_text import safe_repr
 from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType, Origin, Store
-from opkit._runtime.observers.observer import Refusal
+from opkit._runtime.observers.observer import FilteredEvent
 from opkit._runtime.scheduling.scheduler import Scheduler
 
 if TYPE_CHECKING:
@@ -99,7 +99,7 @@ class Dependents:
         scheduler: Scheduler,
         relate: Relate,
         predicates: PredicateChain,
-        on_refusal: Callable[[Refusal], None],
+        on_filtered: Callable[[FilteredEvent], None],
         owner: str | None = None,
         crosses_namespaces: bool = False,
         kopf_state: KopfState | None = None,
@@ -111,7 +111,7 @@ class Dependents:
         self.served_as = resource
         self._store = store
         self._scheduler = scheduler
-        self._on_refusal = on_refusal
+        self._on_filtered = on_filtered
         self._relate = relate
         self._predicates = predicates
         self._kopf_state = kopf_state
@@ -158,7 +158,7 @@ class Dependents:
             by = "kopf-state"
         if by:
             type_ = EVENT_TYPES[change.type]
-            self._on_refusal(Refusal(type_, by, self._scheduler.name, self.resource, change.uid, change.body))
+            self._on_filtered(FilteredEvent(type_, by, self._scheduler.name, self.resource, change.uid, change.body))
             return
         self._trigger(others, name, change)
 

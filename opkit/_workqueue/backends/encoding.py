@@ -13,7 +13,7 @@ import json
 from json.encoder import encode_basestring as quoted
 
 from opkit._core.reconcile.triggers import Trigger
-from opkit._workqueue.backlog import Entry, Place
+from opkit._workqueue.backend import Entry, EntryKey
 from opkit._workqueue.requests import Request
 
 _read = json.JSONDecoder().raw_decode
@@ -46,18 +46,18 @@ def to_text(entry: Entry, now: float) -> str:
         text += f',"c":{request.conflicts:d}'
     if request.retry_due is not None:
         text += f',"r":{now + request.retry_due:.3f}'
-    if entry.returns:
-        text += f',"x":{entry.returns:d}'
-    if request.overtaken:
+    if entry.expirations:
+        text += f',"x":{entry.expirations:d}'
+    if request.backoff_shortened:
         text += ',"o":1'
-    if request.afresh:
+    if request.reset_backoff:
         text += ',"f":1'
     if request.low_priority:
         text += ',"l":1'
     return text + "}"
 
 
-def from_text(text: str, place: Place, due: float, now: float) -> Entry:
+def from_text(text: str, place: EntryKey, due: float, now: float) -> Entry:
     """Decode a shared-queue entry from JSON. `due` and `now` are times on the database server's clock."""
     fields, _ = _read(text)
     get, retry_due = fields.get, fields.get("r")

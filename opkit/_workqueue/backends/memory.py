@@ -1,5 +1,5 @@
 """
-Keep a shared work queue in memory, for tests and as the simplest example of a `Backlog` implementation.
+Keep a shared work queue in memory, for tests and as the simplest example of a `QueueBackend` implementation.
 
 Several clients in one event loop can share the data. The queue uses the loop's clock, so it works in virtual time.
 """
@@ -14,8 +14,19 @@ import uuid
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from opkit._workqueue.backlog import Counts, End, Entry, Hold, Place, Taken, Waiting, merge_entries, moved, returned
-from opkit.errors import BacklogUnavailable
+from opkit._workqueue.backend import (
+    Claim,
+    ClaimResult,
+    Completion,
+    Counts,
+    Entry,
+    EntryKey,
+    Waiting,
+    after_expiry,
+    merge_entries,
+    shift_times,
+)
+from opkit.errors import QueueBackendUnavailable
 
 
 @dataclasses.dataclass(slots=True)
@@ -34,11 +45,11 @@ class Data:
     Store the entries and claims that the clients of an in-memory queue share. Times are on the event loop's clock.
     """
 
-    waiting: dict[Place, Entry] = dataclasses.field(default_factory=dict)
+    waiting: dict[EntryKey, Entry] = dataclasses.field(default_factory=dict)
     held: dict[tuple[str, str], _Claim] = dataclasses.field(default_factory=dict)
     tokens: Iterator[int] = dataclasses.field(default_factory=lambda: itertools.count(1))
     identity: str = dataclasses.field(default_factory=lambda: uuid.uuid4().hex)
-    wakeups: dict[MemoryBacklog, defaultdict[tuple[str, str], asyncio.Event]] = dataclasses.field(default_factory=dict)
+    wakeups: dict[MemoryBackend, defaultdict[tuple[str, str], asyncio.Event]] = dataclasses.field(default_factory=dict)
     """The events that wake each waiting client when work arrives, by resource and controller."""
 
     def empty(self) -> None:
@@ -48,9 +59,10 @@ class Data:
         self.identity = uuid.uuid4().hex
 
 
-class MemoryBacklog:
+class MemoryBackend:
     """
-    Implement the shared work queue protocol, `Backlog`, in memory. Pass another instance's `data` to share its queue.
+    Implement the shared work queue protocol, `QueueBackend`, in memory. Pass another instance's `data` to share its
+    queue.
     """
 
     def __init__(self, data: Data | None = None) -> None:
@@ -59,9 +71,9 @@ class MemoryBacklog:
         """Whether to simulate an outage for this client."""
 
     def _now(self) -> float:
-        """Return the event loop's time. Raises `BacklogUnavailable` during a simulated outage."""
+        """Return the event loop's time. Raises `QueueBackendUnavailable` during a simulated outage."""
         if self.is_cut:
-            raise BacklogUnavailable("the in-memory queue is unavailable")
+            raise QueueBackendUnavailable("the in-memory queue is unavailable")
         return asyncio.get_running_loop().time()
 
     async def open(self) -> None:
@@ -82,9 +94,9 @@ class MemoryBacklog:
 
     def _put(self, entry: Entry, now: float) -> None:
         """Add an entry to the queue, merging it with any queued entry for the same object and controller."""
-        arriving = moved(entry, now)
-        waiting = self.data.waiting.get(entry.place)
-        self.data.waiting[entry.place] = arriving if waiting is None else merge_entries(waiting, arriving)
+        arriving = shift_times(entry, now)
+        waiting = self.data.waiting.get(entry.key)
+        self.data.waiting[entry.key] = arriving if waiting is None else merge_entries(waiting, arriving)
         self._wake(entry.resource, entry.controller)
 
     def _wake(self, resource: str, controller: str) -> None:
@@ -93,7 +105,7 @@ class MemoryBacklog:
 
     async def take(
         self, resource: str, controller: str, limit: int, *, holder: str, hold: float, low_limit: int | None = None
-    ) -> Taken:
+    ) -> ClaimResult:
         now, data = self._now(), self.data
         data.wakeups[self][resource, controller].clear()
         free = [
@@ -108,13 +120,13 @@ class MemoryBacklog:
             chosen = [entry for entry in chosen if not entry.priority] + low[:low_limit]
         holds = []
         for entry in chosen:
-            del data.waiting[entry.place]
+            del data.waiting[entry.key]
             held = data.held[resource, entry.request.key] = _Claim(entry, next(data.tokens), holder, now + hold)
-            holds.append(Hold(moved(entry, -now), held.token))
+            holds.append(Claim(shift_times(entry, -now), held.token))
         if low_limit is None and len(due) > limit:
-            return Taken(holds)
+            return ClaimResult(holds)
         later = min((entry.request.due for entry in free if entry.request.due > now), default=None)
-        return Taken(holds, None if later is None else later - now)
+        return ClaimResult(holds, None if later is None else later - now)
 
     async def wait(self, resource: str, controller: str, timeout: float) -> None:
         self._now()
@@ -123,7 +135,7 @@ class MemoryBacklog:
                 await self.data.wakeups[self][resource, controller].wait()
         self._now()
 
-    async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:
+    async def extend(self, holds: Sequence[Claim], hold: float) -> Sequence[Claim]:
         now, lost = self._now(), []
         for one in holds:
             if (held := self._held(one)) is not None and held.until > now:
@@ -132,19 +144,19 @@ class MemoryBacklog:
                 lost.append(one)
         return lost
 
-    def _held(self, hold: Hold) -> _Claim | None:
+    def _held(self, hold: Claim) -> _Claim | None:
         held = self.data.held.get((hold.entry.resource, hold.entry.request.key))
         return held if held is not None and held.token == hold.token else None
 
-    async def done(self, ends: Sequence[End]) -> Sequence[Hold]:
+    async def done(self, ends: Sequence[Completion]) -> Sequence[Claim]:
         now, lost = self._now(), []
         for end in ends:
-            if self._held(end.hold) is None:
-                lost.append(end.hold)
+            if self._held(end.claim) is None:
+                lost.append(end.claim)
                 continue
-            self._release(end.hold.entry)
-            if end.again is not None:
-                self._put(end.again, now)
+            self._release(end.claim.entry)
+            if end.next_entry is not None:
+                self._put(end.next_entry, now)
         return lost
 
     def _release(self, entry: Entry) -> None:
@@ -159,13 +171,13 @@ class MemoryBacklog:
     async def reclaim(self, delay: Callable[[Entry], float]) -> Sequence[Entry]:
         now, back = self._now(), []
         for held in [held for held in self.data.held.values() if held.until <= now]:
-            entry = returned(moved(held.entry, -now), delay)
+            entry = after_expiry(shift_times(held.entry, -now), delay)
             self._release(entry)
             self._put(entry, now)
             back.append(entry)
         return back
 
-    async def cancel(self, places: Sequence[Place]) -> None:
+    async def cancel(self, places: Sequence[EntryKey]) -> None:
         self._now()
         for place in places:
             self.data.waiting.pop(place, None)
@@ -175,9 +187,10 @@ class MemoryBacklog:
     ) -> Sequence[Waiting]:
         now = self._now()
         held = [
-            Waiting(moved(one.entry, -now), one.holder, max(0.0, one.until - now)) for one in self.data.held.values()
+            Waiting(shift_times(one.entry, -now), one.holder, max(0.0, one.until - now))
+            for one in self.data.held.values()
         ]
-        waiting = [Waiting(moved(entry, -now)) for entry in self.data.waiting.values()]
+        waiting = [Waiting(shift_times(entry, -now)) for entry in self.data.waiting.values()]
         waiting.sort(key=lambda one: one.entry.request.due)
         found = [
             one

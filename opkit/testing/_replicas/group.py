@@ -18,6 +18,7 @@ import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
+from opkit._aliases.members import legacy_members
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks import exchange
@@ -32,7 +33,7 @@ from opkit._registry.decorators import startup
 from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
 from opkit._registry.plan.plan import Plan
 from opkit._registry.registry import Registry
-from opkit._runtime.observers.observer import Observer, Refusal
+from opkit._runtime.observers.observer import FilteredEvent, Observer
 from opkit.errors import OpkitError
 from opkit.testing._failures import REQUEUE_HINT, NotSettled
 from opkit.testing._gates import Gates
@@ -138,9 +139,9 @@ class ReconcileTracker(Observer):
         if report.subject is not None:
             self._note(uid, controller, report.subject.body)
 
-    def on_refusal(self, refusal: Refusal) -> None:
-        if refusal.by not in _CHANGE_FILTERS:
-            self._note(refusal.uid, refusal.controller, refusal.body)
+    def on_filtered(self, event: FilteredEvent) -> None:
+        if event.by not in _CHANGE_FILTERS:
+            self._note(event.uid, event.controller, event.body)
 
     def _note(self, uid: str, controller: str, body: Raw) -> None:
         self._seen[uid, controller] = max(self._seen.get((uid, controller), 0), _generation(body))
@@ -216,13 +217,14 @@ def _with_election(registry: Registry) -> Registry:
     return copied
 
 
+@legacy_members
 class ReplicaGroup(Harness):
     """
     Run `n` replicas of one operator against a simulated API server, in virtual time.
 
     The replicas are named `pod-0`, `pod-1` and so on, and are available as `group[0]`, `group[1]`. Each has its own
     event loop, clock and network connection, which a test can pause, skew or cut. The test fails with `Overlap` if a
-    replica works on an object while another one is allowed to. `Town` is an alias of this class.
+    replica works on an object while another one is allowed to.
 
     The arguments are those of `FakeEventInjector`, with these differences:
 
@@ -387,7 +389,7 @@ class ReplicaGroup(Harness):
     @property
     def leader(self) -> Replica | None:
         """Return the current leader, or `None`."""
-        return next((replica for replica in self._replicas if replica.leads), None)
+        return next((replica for replica in self._replicas if replica.is_leader), None)
 
     def lease(self, name: str, namespace: str = "default") -> Lease:
         """Return a handle for reading, editing or deleting a Lease."""
@@ -442,7 +444,7 @@ class ReplicaGroup(Harness):
             return "the API server is waiting for a webhook"
         if self.api.is_down:
             return "the API server is down"
-        if not any(replica.leads for replica in self._replicas):
+        if not any(replica.is_leader for replica in self._replicas):
             return "there is no leader"
         if self._has_unowned_shards():
             return "some shards are not owned by any replica"
@@ -450,7 +452,7 @@ class ReplicaGroup(Harness):
 
     def _has_unowned_shards(self) -> bool:
         """Return whether any shard has no replica that owns it."""
-        shares = [counts for one in self._replicas if one.leads and (counts := one.operator.slots()) is not None]
+        shares = [counts for one in self._replicas if one.is_leader and (counts := one.operator.slots()) is not None]
         held: collections.Counter[str] = collections.Counter()
         for counts in shares:
             held.update(counts)
@@ -459,8 +461,8 @@ class ReplicaGroup(Harness):
     @property
     def _shard_count(self) -> int:
         """Return the total number of shards."""
-        scope = self._replicas[0].operator.settings.leader_election.scope or Shards()
-        return scope.slots if isinstance(scope, Shards) else 0
+        scope = self._replicas[0].operator.settings.leader_election.sharding or Shards()
+        return scope.count if isinstance(scope, Shards) else 0
 
     def _next(self) -> float:
         """Return the time of the next event in the network or in any replica."""
@@ -491,13 +493,13 @@ class ReplicaGroup(Harness):
             is_off = self[0].operator.settings.leader_election.mode is LeaderElectionMode.NONE
             raise Overlap(f"{overlap}{_NO_ELECTION if is_off else ''}\n{self.timeline(_LAST)}")
 
-    def check_served(self) -> None:
+    def check_reconciled(self) -> None:
         """
         Wait until the replicas are idle, and check that every object was reconciled after its last spec change.
 
         Raises `AssertionError` listing the objects that were not. Objects that your filters exclude are exempt.
         """
-        self._require_reconciles("check_served")
+        self._require_reconciles("check_reconciled")
         self.settle(allow_requeues=True)
         if missing := self._request(lambda: list(self._served.missing(self.store, self._plan))):
             lines = "\n  ".join(missing)
@@ -541,7 +543,3 @@ class ReplicaGroup(Harness):
             replica.invalidate_due()
         with self._guarded():
             yield
-
-
-Town = ReplicaGroup
-"""An alias of `ReplicaGroup`, kept for compatibility."""

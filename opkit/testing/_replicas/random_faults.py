@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
+from opkit._aliases.members import legacy_keywords
 from opkit.testing._replicas.group import ReplicaGroup
 from opkit.testing._replicas.leases import Lease
 from opkit.testing._replicas.replica import Replica
@@ -25,12 +26,13 @@ _MOST_NEW = 2
 _CUT, _PAUSED, _DOWN = 40.0, 60.0, 40.0
 
 
+@legacy_keywords
 def disturb(
-    town: ReplicaGroup,
+    group: ReplicaGroup,
     seconds: float = 120.0,
     *,
     change: Callable[[], object] = lambda: None,
-    most: int | None = None,
+    max_replicas: int | None = None,
 ) -> None:
     """
     Inject random faults into a replica group for `seconds` of virtual time, then repair them all.
@@ -38,8 +40,8 @@ def disturb(
     The faults are network partitions in either direction, pauses, clock drift and jumps, kills, restarts, stops, new
     replicas, API server outages, and edited or deleted Leases. They depend only on the group's seed.
 
-    `change` is called between faults, and should modify objects. Replicas join until there are `most` of them; by
-    default, two more than at the start.
+    `change` is called between faults, and should modify objects. Replicas join until there are `max_replicas` of them;
+    by default, two more than at the start.
 
     ```python
     import pytest
@@ -52,17 +54,17 @@ def disturb(
         group = replicas("handlers.py")
         shop = group.add("webapps", "shop", spec={"replicas": 2})
         disturb(group, 120, change=lambda: group.modify(shop, {"spec": {"replicas": int(group.now) % 5}}))
-        group.check_served()
+        group.check_reconciled()
     ```
     """
     faults = _RandomFaults(
-        town,
-        random.Random(f"{town.seed} faults"),
-        len(town) + _MOST_NEW if most is None else most,
+        group,
+        random.Random(f"{group.seed} faults"),
+        len(group) + _MOST_NEW if max_replicas is None else max_replicas,
     )
-    end = town.now + seconds
-    while town.now < end:
-        town.advance(min(faults.rng.expovariate(1 / _PAUSE), end - town.now))
+    end = group.now + seconds
+    while group.now < end:
+        group.advance(min(faults.rng.expovariate(1 / _PAUSE), end - group.now))
         faults.rng.choice([change, change, *faults.kinds])()
     faults.end()
 

@@ -8,6 +8,7 @@ import functools
 import math
 from collections.abc import Callable, Sequence
 
+from opkit._aliases.members import legacy_members
 from opkit._core.reconcile.report import Call
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.operator import Operator
@@ -20,6 +21,7 @@ from opkit.testing._virtual_time import VirtualLoop
 _RESTART = 1.0
 
 
+@legacy_members
 class Replica:
     """
     Represent one simulated operator replica, and let a test inject faults into it.
@@ -75,7 +77,7 @@ class Replica:
         return not self.process.has_ended
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         """Return whether the replica is currently allowed to reconcile."""
         self.loop.sleep_until(self._now())  # the operator reads its clock for this
         operator = self.operator
@@ -116,7 +118,7 @@ class Replica:
 
     def may_work_on(self, uid: str) -> bool:
         """Return whether the replica currently considers itself allowed to reconcile this object."""
-        if not (self.leads and self.operator.leads):
+        if not (self.is_leader and self.operator.leads):
             return False
         if self.process.kopf is not None:  # kopf handlers rule out sharding
             return True

@@ -206,9 +206,9 @@ class RecordingInjector(TracedInjector):
             yield
 
     @contextlib.contextmanager
-    def hold(self, handler: str) -> Iterator[None]:
-        self.recording.obstacle = "it has a fault of its own: hold()"
-        with super().hold(handler):
+    def pause(self, handler: str) -> Iterator[None]:
+        self.recording.obstacle = "it has a fault of its own: pause()"
+        with super().pause(handler):
             yield
 
     def end_tracing(self) -> None:

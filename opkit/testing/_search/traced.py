@@ -170,7 +170,7 @@ class TracedInjector(FakeEventInjector):
         return self._observe((key, self._count(key)), call)
 
     calls = _observed(FakeEventInjector.calls)
-    refused = _observed(FakeEventInjector.refused)
+    filtered = _observed(FakeEventInjector.filtered)
     writes = _observed(FakeEventInjector.writes)
     skipped_writes = _observed(FakeEventInjector.skipped_writes)
     scheduled = _observed(FakeEventInjector.scheduled)

@@ -11,15 +11,19 @@ import opkit
 from . import endpoints, entry_points, python_api
 
 
-def snapshot(documents):
-    """Describe the installed opkit, starting from the names that `python_api.read_documents` found."""
+def snapshot(documents, released_commands=None):
+    """
+    Describe the installed opkit, starting from the names that `python_api.read_documents` found.
+
+    Those of the `released_commands` and their options that the help omits are included if opkit still accepts them.
+    """
     api = python_api.Api(documents)
     surface = {
         "imports": api.imports,
         "settings": python_api.settings(opkit.Settings()),
         "handler arguments": python_api.handler_arguments(documents["words"].split()),
-        "commands": entry_points.commands(),
-        "environment": entry_points.variables(),
+        "commands": entry_points.with_hidden(entry_points.commands(), released_commands or {}),
+        "environment": entry_points.variables(released_commands or {}),
         "pytest": entry_points.plugin(api),
         "distribution": entry_points.distribution(),
         "metrics": endpoints.metrics(),
@@ -52,7 +56,8 @@ def breaks(released, installed):
                 elif name != "choices":
                     yield f"{where} > {name}: removed"
             if key == "parameters":
-                yield from (f"{where} > {n}: is now required" for n in new if n not in old and "optional" not in new[n])
+                added = (n for n in new if n not in old and new[n].get("replaces") not in old)
+                yield from (f"{where} > {n}: is now required" for n in added if "optional" not in new[n])
             if "choices" in new and "choices" not in old:
                 yield f"{where}: now takes only {new['choices']}"
         elif isinstance(old, list):

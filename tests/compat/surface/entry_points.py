@@ -1,5 +1,7 @@
 """Describe the command line, the pytest plugin and the distribution."""
 
+import contextlib
+import copy
 import functools
 import importlib.metadata
 import importlib.util
@@ -8,6 +10,7 @@ import os
 import re
 import tempfile
 
+import click
 from click.testing import CliRunner
 
 from tests.compat import run_module
@@ -43,17 +46,37 @@ def commands(*words):
     return found
 
 
-def variables():
+def with_hidden(shown, released):
+    """Add the released commands, options and choices that the help omits, but that the parser accepts."""
+    group, found = entry_point("console_scripts").load(), dict(shown)
+    for words, old in released.items():
+        if (command := group.get_command(None, words.partition(" ")[2])) is None:
+            continue
+        facts = found[words] = copy.deepcopy(shown[f"opkit {command.name}"])
+        context = click.Context(command, **command.context_settings)
+        for flag, was in old["options"].items():
+            with contextlib.suppress(click.UsageError):
+                # A flag leaves the other words as arguments.
+                _, _, (option, *_) = command.make_parser(context).parse_args([flag, "x", "y"])
+                now = facts["options"].get(flag) or facts["options"].get(option.opts[-1])
+                facts["options"][flag] = now = dict(now or {"takes a value": not option.is_flag})
+                for choice in was.get("choices", ()):
+                    option.type.convert(choice, option, context)
+                    now["choices"] = [*now["choices"], choice]
+    return found
+
+
+def variables(released_commands):
     """Return the environment variables of `opkit run`, and the named ones of other commands. `--help` omits most."""
     group = entry_point("console_scripts").load()
     prefix, found = group.context_settings.get("auto_envvar_prefix"), {}
-    for command in group.list_commands(None):
+    for command in {*group.list_commands(None), *(words.split()[1] for words in released_commands if " " in words)}:
         for option in group.get_command(None, command).params:
             if option.param_type_name == "option" and not option.hidden:
                 names = [option.envvar] if isinstance(option.envvar, str) else list(option.envvar or ())
                 names += [f"{prefix}_RUN_{option.name.upper()}"] if command == "run" else []
                 found.setdefault(f"opkit {command}", []).extend(names)
-    return {command: sorted(names) for command, names in found.items() if names}
+    return {command: sorted(names) for command, names in sorted(found.items()) if names}
 
 
 @functools.cache

@@ -137,9 +137,27 @@ def parameters(function):
             facts = found[f"#{position}" if one.kind is one.POSITIONAL_ONLY else one.name] = {}
             facts |= {"position": position} if one.kind is not one.KEYWORD_ONLY else {}
             facts |= {"optional": True, "default": shown(one.default)} if one.default is not one.empty else {}
+    for old, new in getattr(
+        function.__init__ if inspect.isclass(function) else function, "legacy_keywords", {}
+    ).items():
+        found[old], found[new] = found[new], found[new] | {"replaces": old}
     for overload in typing.get_overloads(function) if "**kwargs" in found else ():
         found = {name: one for name, one in parameters(overload).items() if "default" in one} | found
     return found
+
+
+def is_legacy(member):
+    return type(member).__name__ == "LegacyAttribute"  # the recorder also runs with releases that lack that class
+
+
+def definition(cls, name):
+    """Return the class and the name that define a member, which differ from the given ones for a legacy name."""
+    if not is_legacy(member := vars(cls).get(name)):
+        return cls, name
+    *path, name = member.current.split(".")
+    for step in path:
+        cls = next(classes_in(attributes(cls)[step], cls.__module__))
+    return cls, name
 
 
 @functools.cache
@@ -192,15 +210,17 @@ class Api:
         facts["bases"] = [self.exported.get(base, base.__name__) for base in bases]
         members = facts["members"] = {}
         for base in filter(is_ours, cls.__mro__):
-            hints = attributes(base)
-            for name in sorted({*vars(base), *hints} - {*members, *facts.get("values", ())}):
+            declared = attributes(base)
+            for name in sorted({*vars(base), *declared} - {*members, *facts.get("values", ())}):
+                owner, current = definition(base, name)
+                hints = declared if owner is base else attributes(owner)
                 is_named = name in self.words or (name.startswith("__") and name.strip("_") in DUNDERS)
-                is_offered = cls in self.exported or name in getattr(cls, "__dataclass_fields__", ())
+                is_offered = cls in self.exported or current in getattr(cls, "__dataclass_fields__", ())
                 if is_named or (is_offered and not name.startswith(("_", "test_"))):
                     follow = is_named and name not in OPAQUE
-                    members[name] = self.describe(vars(base).get(name), f"{path}.{name}", follow)
-                    if follow and name in hints and cls is not opkit.Plan:
-                        members[name] |= self.returned(hints[name], base.__module__, f"{path}.{name}")
+                    members[name] = self.describe(vars(owner).get(current), f"{path}.{name}", follow)
+                    if follow and current in hints and cls is not opkit.Plan:
+                        members[name] |= self.returned(hints[current], owner.__module__, f"{path}.{name}")
         if cls in self.exported and (getattr(cls, "_is_protocol", False) or inspect.isabstract(cls)):
             facts["required"] = sorted(getattr(cls, "__abstractmethods__", ()) or members)
         return path
@@ -208,9 +228,10 @@ class Api:
 
 def settings(group, path="settings"):
     found = {}
-    for field in dataclasses.fields(group):
-        if not field.name.startswith("_"):
-            name, value = f"{path}.{field.name}", getattr(group, field.name)
+    legacy = [name for name, member in vars(type(group)).items() if is_legacy(member)]
+    for field in [*(one.name for one in dataclasses.fields(group)), *legacy]:
+        if not field.startswith("_"):
+            name, value = f"{path}.{field}", getattr(group, field)
             if dataclasses.is_dataclass(value) and is_ours(type(value)):
                 found |= settings(value, name)
             else:

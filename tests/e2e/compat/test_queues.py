@@ -3,12 +3,12 @@
 import asyncio
 
 import pytest
-
 from opkit.backlog import End
+
 from tests.compat import each_release, read_json
 from tests.compat.queues import CONTROLLER, RESOURCE, contents, entries, fill, opened
-from tests.e2e.backlog.postgres_server import postgres_server
-from tests.e2e.backlog.redis_server import redis_server
+from tests.e2e.shared_queue.postgres_server import postgres_server
+from tests.e2e.shared_queue.redis_server import redis_server
 
 pytestmark = each_release
 

@@ -105,7 +105,7 @@ def opened(folder, address="127.0.0.1:0"):
         api = stack.enter_context(contextlib.closing(Api(cluster.url, cluster.token)))
         for namespace in ("production", "staging"):
             api.post("/api/v1/namespaces", {"metadata": {"name": namespace}}).ok(201)
-        log, options = folder / "operator.log", (str(FAULTS), "--all-namespaces", "--page", address)
+        log, options = folder / "operator.log", (str(FAULTS), "--all-namespaces", "--ui", address)
         operator = stack.enter_context(process(SAMPLE / "handlers.py", cluster.kubeconfig, *options, log=log))
         shop = Shop(f"http://{address_of(operator, log)}", operator, cluster, api)
         _fill(shop)

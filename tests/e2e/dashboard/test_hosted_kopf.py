@@ -26,7 +26,7 @@ def test_a_failing_handler_leads_to_its_object(page, embedded_cluster, tmp_path)
     handlers.write_text(HANDLERS)
     with contextlib.closing(Api(embedded_cluster.url, embedded_cluster.token)) as api:
         api.post("/api/v1/namespaces/default/configmaps", {"metadata": {"name": "shop"}}).ok(201)
-    with process(handlers, embedded_cluster.kubeconfig, "-A", "--page", "127.0.0.1:0", log=log) as operator:
+    with process(handlers, embedded_cluster.kubeconfig, "-A", "--ui", "127.0.0.1:0", log=log) as operator:
         page.goto(f"http://{address_of(operator, log)}")
         failing = page.get_by_role("region", name="Failing")
         expect(failing).to_contain_text("no database", timeout=30_000)

@@ -149,7 +149,7 @@ def test_data_is_marked_stale_while_offline(page, shop, complaints, expect):
 
 def test_invalid_token_is_reported_and_valid_token_survives_a_reload(page, complaints, expect, tmp_path):
     (tmp_path / "token").write_text("öffne dich, Сезам", encoding="utf-8")
-    options = ("--embedded", "--page", "127.0.0.1:0", "--page-token", str(tmp_path / "token"))
+    options = ("--embedded", "--ui", "127.0.0.1:0", "--ui-token", str(tmp_path / "token"))
     with process(SAMPLE.parent / "minimal/handlers.py", "", *options, log=tmp_path / "log") as operator:
         page.goto(f"http://{address_of(operator, tmp_path / 'log')}")
         for token in ("wrong", "öffne dich, Сезам"):

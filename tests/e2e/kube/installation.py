@@ -10,7 +10,7 @@ import click.testing
 import yaml
 
 from opkit._cli import main
-from opkit._cli.manifests.workload import HEALTH_PORT, METRICS_PORT, PAGE_PORT
+from opkit._cli.manifests.workload import HEALTH_PORT, METRICS_PORT, UI_PORT
 from opkit.testing._ports import free_port
 from tests.support import ROOT
 
@@ -61,7 +61,7 @@ def at_work(deployment, folder, kubeconfig, log, status=0):
     """Run a Deployment's container as a local process, with local paths and ports in its arguments."""
     (container,) = deployment["spec"]["template"]["spec"]["containers"]
     places = {"/app": str(folder), "*:": "127.0.0.1:"}
-    places |= {f":{port}": f":{free_port()}" for port in (HEALTH_PORT, METRICS_PORT, PAGE_PORT)}
+    places |= {f":{port}": f":{free_port()}" for port in (HEALTH_PORT, METRICS_PORT, UI_PORT)}
     arguments = []
     for word in container["args"]:
         for there, here in places.items():

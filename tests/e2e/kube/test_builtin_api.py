@@ -47,7 +47,7 @@ def test_nothing_that_the_server_serves_is_reported_as_missing(admin, tmp_path):
             for name in (plural, one["kind"], *one.get("shortNames", ())):
                 lines.append(f"opkit.secondary(*{group, version, name}, of='a.b.c')(lambda: None)")
     (tmp_path / "handlers.py").write_text("\n".join([*lines, "opkit.reconcile('a.b.c')(lambda: None)"]))
-    result = click.testing.CliRunner().invoke(main, ["check", str(tmp_path), "--format", "json"])
+    result = click.testing.CliRunner().invoke(main, ["check", str(tmp_path), "-o", "json"])
     assert (result.exit_code, len(lines) > 200) == (0, True), result.output
     assert json.loads(result.stdout)["notes"] == []
 

@@ -213,7 +213,7 @@ def test_sharded_replica_without_its_lease_is_denied(shop, pods):
     for name in pods:
         shop.hold(f"web-{name}", f"{name}_0123456789", **{"opkit/ring": "web"})
     shop.hold("other-web-1", "", **{"opkit/ring": "other"})
-    shop.fence("--mode", "scoped")
+    shop.fence("--leader-election", "sharded")
     shop.hold("web-web-10", "", **{"opkit/ring": "web"})
     eventually(lambda: shop.refuses(pods["web-10"]))
     assert shop.passes(pods["web-1"])
@@ -228,7 +228,7 @@ def test_fence_can_be_changed_and_disabled_in_place(fenced, pods):
     path = f"{PATHS['ValidatingAdmissionPolicyBinding']}/{name}"
     fenced.admin.patch(path, {"spec": {"validationActions": ["Audit"]}}).ok(200)
     eventually(lambda: fenced.passes(pods["web-10"]))
-    fenced.fence("--mode", "scoped")
+    fenced.fence("--leader-election", "sharded")
     fenced.hold("web-web-1", "", **{"opkit/ring": "web"})
     eventually(lambda: fenced.refuses(pods["web-1"]))
     assert fenced.passes(pods["web-10"])

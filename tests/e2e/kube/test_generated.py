@@ -120,7 +120,7 @@ def test_rbac_check_lists_missing_permissions(site, tmp_path):
     ]
 
 
-@pytest.mark.parametrize("mode", ["single", "scoped"])
+@pytest.mark.parametrize("mode", ["single", "sharded"])
 def test_leader_election_works_with_namespaced_rbac(site, mode, tmp_path):
     """Without cluster-wide permissions, the only effect is that new CRDs are noticed later."""
     site.kubectl("create", "namespace", f"shop-{mode}")
@@ -135,7 +135,7 @@ def test_leader_election_works_with_namespaced_rbac(site, mode, tmp_path):
     assert {verb for verb, path in refused(installed.requests) if "customresourcedefinitions" not in path} == set()
 
 
-@pytest.mark.parametrize("options", [(), ("--leader-election", "scoped", "--metrics-tls", "/tls", "-n", "default")])
+@pytest.mark.parametrize("options", [(), ("--leader-election", "sharded", "--metrics-tls", "/tls", "-n", "default")])
 @pytest.mark.smoke
 def test_kubectl_diff_is_empty_after_apply(site, options, tmp_path):
     handlers = shutil.copy(SAMPLES / "minimal" / "handlers.py", tmp_path)
@@ -203,7 +203,7 @@ def test_two_installations_with_cluster_scoped_kinds(kube, tmp_path):
     site.kubectl("wait", "--for=condition=Established", "-f", project / "crd.json")
     for namespace in ("zones-a", "zones-b"):
         site.kubectl("create", "namespace", namespace)
-    first, _ = (Installed(site, project, "-n", name, "--namespace", name) for name in ("zones-a", "zones-b"))
+    first, _ = (Installed(site, project, "-n", name, "--operator-namespace", name) for name in ("zones-a", "zones-b"))
     for api_version, kind in (("zones.test/v1", "Zone"), ("storage.k8s.io/v1", "CSIDriver")):
         body = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "north"}, "spec": {}}
         site.kubectl("apply", "-f", "-", text=json.dumps(body))

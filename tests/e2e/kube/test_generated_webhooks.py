@@ -165,7 +165,7 @@ def test_server_accepts_the_manifests_as_they_are(site, mode, tmp_path):
     project = shutil.copytree(SAMPLE, tmp_path / "project", ignore=shutil.ignore_patterns("manifests", "__pycache__"))
     for file in project.glob("*.py"):
         file.write_text(file.read_text().replace('"example.com"', f'"{mode}.test"'))
-    options = ("--webhook-certs", mode, "--name", "n" * 63, "--namespace", mode, "--leader-election", "single")
+    options = ("--webhook-certs", mode, "--name", "n" * 63, "--operator-namespace", mode, "--leader-election", "single")
     text = generate(project, *options)
     site.kubectl("apply", "-f", "-", text=text)
     site.kubectl("diff", "-f", "-", text=text)

@@ -78,7 +78,7 @@ CHOICES = [
     [
         ([], {}),
         (["--leader-election", "single"], {"replicaCount": 2, "leaderElection": {"mode": "single"}}),
-        (["--leader-election", "scoped"], {"replicaCount": 2, "leaderElection": {"mode": "scoped"}}),
+        (["--leader-election", "sharded"], {"replicaCount": 2, "leaderElection": {"mode": "sharded"}}),
         (
             ["--lease", "a.b", "--lease-namespace", "vault"],
             {"replicaCount": 2, "leaderElection": {"mode": "single", "leaseName": "a.b", "leaseNamespace": "vault"}},
@@ -173,7 +173,7 @@ def test_values_and_the_release_mean_the_same_as_the_options(helm, project):
         options = [word for words, _ in combination for word in words]
         values = {key: value for _, some in combination for key, value in some.items()}
         rendered = helm("template", release, project / "chart", "-n", namespace, values=values)
-        place = ("--name", name, "--namespace", namespace, "--image", "shop-operator:latest")
+        place = ("--name", name, "--operator-namespace", namespace, "--image", "shop-operator:latest")
         assert without_helms_marks(rendered) == generated(project, *place, *options), (release, options)
 
 
@@ -254,7 +254,7 @@ def test_the_schema_rejects_mistakes(helm, project, values, expected):
 
 def test_kopf_handlers_cannot_be_sharded(helm, tmp_path):
     generate("helm", SAMPLES / "from_kopf/half_migrated.py", "--out", tmp_path)
-    assert "single" in helm("template", tmp_path, values={"leaderElection": {"mode": "scoped"}}, status=1)
+    assert "single" in helm("template", tmp_path, values={"leaderElection": {"mode": "sharded"}}, status=1)
 
 
 def test_the_users_values_and_templates_work_in_a_parent_chart(helm, tmp_path):

@@ -1,4 +1,4 @@
-"""Test `--page-token kubernetes` with real TokenReviews and SubjectAccessReviews."""
+"""Test `--ui-token kubernetes` with real TokenReviews and SubjectAccessReviews."""
 
 import asyncio
 

@@ -55,7 +55,12 @@ def replica(server, name, namespace):
     async def secret(): ...
 
     election = settings.leader_election
-    election.mode, election.warm, election.lease_name, election.lease_namespace = "scoped", False, "op", namespace
+    election.mode, election.cache_all_shards, election.lease_name, election.lease_namespace = (
+        "sharded",
+        False,
+        "op",
+        namespace,
+    )
     election.identity = name
     return Running(registry, server.kubeconfig, settings, [namespace])
 

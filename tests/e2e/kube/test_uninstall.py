@@ -55,7 +55,9 @@ def test_the_operator_is_removed_alone_and_then_with_everything(own_server, tmp_
     guide = (ROOT / "docs/operations/deploying.md").read_text().partition("### Removing everything")[2]
     delete, show, release, delete_crds = re.findall(r"`kubectl (\w+ (?:KIND|-f)[^`]*)`", guide)
     (tmp_path / "handlers.py").write_text(HANDLERS)
-    generate(tmp_path / "handlers.py", "--name", "shop", "--namespace", "team-ops", "-n", "team-*", "--out", config)
+    generate(
+        tmp_path / "handlers.py", "--name", "shop", "--operator-namespace", "team-ops", "-n", "team-*", "--out", config
+    )
 
     def run(command, **words):
         return site.kubectl(*shlex.split(re.sub(rf"\b({'|'.join(words)})\b(?!:)", lambda m: words[m[1]], command)))

@@ -14,7 +14,7 @@ from opkit._endpoints.server.address import Address
 def test_default_port_is_used_unless_it_is_taken(monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
-        monkeypatch.setattr(dev, "PAGE_PORT", port)
+        monkeypatch.setattr(dev, "UI_PORT", port)
         assert dev.free_address().port not in (0, port)
     assert dev.free_address() == Address("127.0.0.1", port)
 
@@ -70,14 +70,14 @@ def test_browser_opens_once_the_port_is_listening(monkeypatch):
     [
         ([], "http"),
         (["--browser"], "http"),
-        (["--page-tls", "tls"], "https"),
+        (["--ui-tls", "tls"], "https"),
         (["--no-browser"], None),
-        (["--page", ":8080"], None),
+        (["--ui", ":8080"], None),
     ],
     ids=str,
 )
 def test_options_control_whether_a_browser_opens(opkit_command, monkeypatch, default_page_port, options, scheme):
-    """`--page` suppresses the browser, and browser options are not passed on to the operator."""
+    """`--ui` suppresses the browser, and browser options are not passed on to the operator."""
     urls, commands = [], []
 
     def opened(address, url):
@@ -93,4 +93,4 @@ def test_options_control_whether_a_browser_opens(opkit_command, monkeypatch, def
     monkeypatch.setattr("opkit._cli.dev._run_embedded", embedded)
     assert opkit_command("dev", *options).exit_code == 0
     assert [url.partition("://127.0.0.1:")[0] for url in urls] == ([scheme] if scheme else [])
-    assert "--page" in commands[0] and not {"--browser", "--no-browser"} & set(commands[0])
+    assert "--ui" in commands[0] and not {"--browser", "--no-browser"} & set(commands[0])

@@ -22,7 +22,7 @@ import opkit
 def configure(settings):
     election = settings.leader_election
     election.lease_duration, election.renew_deadline, election.retry_period = 5, 4, 1
-    election.warm = "COLD" not in os.environ
+    election.cache_all_shards = "COLD" not in os.environ
 
 @opkit.reconcile("v1", "configmaps")
 async def reconcile(): ...
@@ -36,7 +36,7 @@ OBJECTS = [
     {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "one"}},
     {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "op"}, "spec": {}},
 ]
-SINGLE, SHARDED = (["--leader-election", mode, "--lease", "op"] for mode in ("single", "scoped"))
+SINGLE, SHARDED = (["--leader-election", mode, "--lease", "op"] for mode in ("single", "sharded"))
 NO_NAMESPACE = ["--lease-namespace", "missing"]
 
 # The options of each replica, and the phase that it reaches.
@@ -73,7 +73,7 @@ def phase_of(address):
 @contextlib.contextmanager
 def replica(folder, environment, options):
     address, log = f"127.0.0.1:{free_port()}", folder / f"log-{free_port()}"
-    listeners = ["--liveness", f"http://{address}/healthz", "--metrics", address, "--page", address]
+    listeners = ["--liveness", f"http://{address}/healthz", "--metrics", address, "--ui", address]
     command = [sys.executable, "-m", "opkit", "run", "-A", *listeners, "--trigger", address, "--trigger-token", "token"]
     with log.open("wb") as file:
         process = subprocess.Popen(

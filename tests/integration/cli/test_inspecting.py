@@ -135,7 +135,7 @@ atexit.register(print, "noise 6")
 """
 
 
-@pytest.mark.parametrize("words", [("check", "--format=json"), ("generate", "--format=json")])
+@pytest.mark.parametrize("words", [("check", "-ojson"), ("generate", "-ojson")])
 def test_what_a_module_prints_goes_to_stderr(opkit, words):
     result = opkit(NOISE, *words)
     assert json.loads(result.stdout) and result.stderr.count("noise") == 6

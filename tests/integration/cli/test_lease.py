@@ -63,7 +63,7 @@ def test_leader_is_shown_as_text_and_json(apply, ask):
     apply(body)
     text = ask("one").stdout
     assert "web-1_0123456789 holds the Lease default/one since" in text and "leader transitions: 3" in text
-    found = json.loads(ask("one", "--json").stdout)
+    found = json.loads(ask("one", "-o", "json").stdout)
     assert 0 <= found.pop("age") < 600
     assert found == {
         "lease": "one",
@@ -97,7 +97,7 @@ def test_lease_namespace_is_resolved_as_in_the_operator(apply, ask, monkeypatch,
     apply(*(lease("here", f"{name}_0", namespace=name) for name in ("default", "kube-system", "kube-public")))
     for name, value in environment.items():
         monkeypatch.setenv(name, value)
-    assert json.loads(ask("here", "--json", *arguments).stdout)["holder"] == f"{namespace}_0"
+    assert json.loads(ask("here", "-o", "json", *arguments).stdout)["holder"] == f"{namespace}_0"
 
 
 def test_ring_lists_shard_counts_and_joining_members(ring, ask):
@@ -112,7 +112,7 @@ def test_ring_lists_shard_counts_and_joining_members(ring, ask):
 def test_owner_option_shows_the_shard_owner_or_the_leader(ring, apply, ask):
     apply(lease("one", "web-1_0123456789"))
     apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "home", "namespace": "default"}})
-    found = json.loads(ask("ring", "--owner", "configmap", "home", "--json").stdout)
+    found = json.loads(ask("ring", "--owner", "configmap", "home", "-o", "json").stdout)
     assert found["slot"] in ring.members[f"ring-{found['owner']}"].shards
     assert ask("ring", "--owner", "cm", "home").stdout == (
         f"configmaps default/home is assigned to {found['owner']} (shard {found['slot']}).\n"

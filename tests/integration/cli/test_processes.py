@@ -141,7 +141,7 @@ def test_processes_share_objects_and_endpoints_and_are_restarted(tmp_path):
     (tmp_path / "token").write_text("t")
     (tmp_path / "objects.yaml").write_text("\n---\n".join(map(json.dumps, manifests(20))))
     endpoints = ["-L", "http://127.0.0.1:0/healthz", "--metrics", ":0", "--trigger", ":0", "--trigger-token", "token"]
-    endpoints += ["--page", ":0"]
+    endpoints += ["--ui", ":0"]
     with running(tmp_path, "nowhere", "--embedded", "--apply", "objects.yaml", *endpoints) as group:
         first, second = group.working()
         eventually(lambda: _are_shared(group.runs()), 30)

@@ -46,7 +46,9 @@ def test_thread_that_outlives_leadership_exits_the_process(site, task):
 
 @pytest.mark.rule("5.11", "11.8")
 def test_the_lease_is_not_released_while_a_function_runs_in_a_thread(site):
-    site.handlers.write_text(site.handlers.read_text().replace("election.stall = 5", "settings.shutdown.grace = 0.2"))
+    site.handlers.write_text(
+        site.handlers.read_text().replace("election.max_loop_block = 5", "settings.shutdown.grace = 0.2")
+    )
     site.ask("a", "threads", 60)
     leader, standby = site.pair()
     site.moment(leader, "a begins")

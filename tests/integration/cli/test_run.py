@@ -113,14 +113,16 @@ def kubeconfig_for(folder, server, token="wrong"):
     ("arguments", "expected"),
     [
         pytest.param(["nofile.py"], "no such file or folder: nofile.py", id="no-such-file"),
-        pytest.param(["handlers.py", "-A", "-n", "x"], "either --namespace or --all-namespaces", id="both-scopes"),
+        pytest.param(
+            ["handlers.py", "-A", "-n", "x"], "either --watch-namespace or --all-namespaces", id="both-scopes"
+        ),
         pytest.param(["handlers.py", "--apply", "x"], "--apply only works with --embedded", id="apply-without"),
         pytest.param(["handlers.py", "--parallel", "0"], "0 is not in the range", id="no-parallel"),
         pytest.param(["handlers.py", "--trigger", ":0"], "--trigger needs --trigger-token FILE", id="no-token"),
         pytest.param(["handlers.py", "--liveness", ":0"], "--liveness needs a URL like http://", id="no-url"),
-        pytest.param(["handlers.py", "--page", "0.0.0.0:0"], "add --page-token FILE", id="open-page"),
-        pytest.param(["handlers.py", "--page-name", "x"], "only work with --page ADDRESS", id="no-page"),
-        pytest.param(["handlers.py", "--page-tls", "x"], "only work with --page ADDRESS", id="tls-of-no-page"),
+        pytest.param(["handlers.py", "--ui", "0.0.0.0:0"], "add --ui-token FILE", id="open-page"),
+        pytest.param(["handlers.py", "--ui-name", "x"], "only work with --ui ADDRESS", id="no-page"),
+        pytest.param(["handlers.py", "--ui-tls", "x"], "only work with --ui ADDRESS", id="tls-of-no-page"),
         pytest.param(
             ["handlers.py", "--queue", "mysql://x"],
             "mysql:// is not a supported queue: use postgresql://",

@@ -45,7 +45,7 @@ IMPORTED_BY_KOPF = {"jsonpatch", "kubernetes", "pykube", "multiprocessing", "pyd
 # Each entry includes its submodules.
 OPTIONAL_MODULES = {
     "opkit._apiserver",
-    "opkit.backlog",
+    "opkit.shared_queue",
     "opkit._cli.summary",
     "opkit._cli.until_idle",
     "opkit._runtime.kopf",
@@ -56,7 +56,7 @@ OPTIONAL_MODULES = {
     "opkit._leaderelection.election",
     "opkit._leaderelection.shard_ownership",
     "opkit._workqueue.shared_queue",
-    "opkit._workqueue.backlog",
+    "opkit._workqueue.backend",
     "opkit._workqueue.queue_client",
     "opkit._cli.manifests",
     "opkit._endpoints.health",

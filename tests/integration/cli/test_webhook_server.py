@@ -69,7 +69,7 @@ def pid_of(replica, ca_file):
 
 @pytest.mark.parametrize(
     ("mode", "handlers", "phase"),
-    [("single", WEBHOOKS + CONTROLLER, "standby"), ("single", WEBHOOKS, "standby"), ("scoped", WEBHOOKS, "ready")],
+    [("single", WEBHOOKS + CONTROLLER, "standby"), ("single", WEBHOOKS, "standby"), ("sharded", WEBHOOKS, "ready")],
     ids=["standby", "only webhooks", "only webhooks, sharded"],
 )
 @pytest.mark.rule("23.14")

@@ -98,7 +98,7 @@ def log_in(**_):
 @pytest.mark.parametrize(
     ("options", "cause"),
     [
-        (("--leader-election", "scoped", "--lease", "shop"), "sharding"),
+        (("--leader-election", "sharded", "--lease", "shop"), "sharding"),
         (("--processes", "2", "--lease", "shop"), "--processes"),
     ],
 )
@@ -176,7 +176,7 @@ def show(memo, **_):
 def test_status_explain_and_the_probe_show_a_failing_kopf_handler(start, tmp_path):
     port, probe = free_port(), free_port()
     source = "@kopf.on.create(*WIDGETS)\ndef created(**_): raise kopf.TemporaryError('no database', delay=600)"
-    start(source, "--page", f"127.0.0.1:{port}", "--liveness", f"http://127.0.0.1:{probe}/healthz").wait("no database")
+    start(source, "--ui", f"127.0.0.1:{port}", "--liveness", f"http://127.0.0.1:{probe}/healthz").wait("no database")
     output = run(tmp_path, "status", "--url", f"http://127.0.0.1:{port}").stdout
     assert "It hosts 1 kopf handler." in output and "kopf (created)" in output and "no database" in output
     output = run(tmp_path, "explain", "widget", "w1", "--url", f"http://127.0.0.1:{port}").stdout

@@ -52,7 +52,7 @@ def test_plan_is_printed_as_text(write, opkit_command):
 
 def test_plan_is_printed_as_json(write, opkit_command):
     write(handlers=GOOD)
-    result = opkit_command("check", "handlers.py", "--format", "json")
+    result = opkit_command("check", "handlers.py", "-o", "json")
     data = json.loads(result.stdout)
     assert (result.exit_code, data["problems"]) == (0, [])
     assert data["plan"]["resources"][0]["controllers"][0]["name"] == "web"
@@ -69,7 +69,7 @@ def test_every_problem_is_printed_with_file_and_line(write, opkit_command):
 
 def test_every_problem_is_printed_as_json(write, opkit_command):
     write(handlers=BAD)
-    result = opkit_command("check", "handlers.py", "--format", "json")
+    result = opkit_command("check", "handlers.py", "-o", "json")
     data = json.loads(result.stdout)
     assert (result.exit_code, data["plan"], len(data["problems"])) == (1, None, 8)
     assert data["problems"][0]["file"] == "handlers.py" and data["problems"][0]["line"] == 4
@@ -87,7 +87,7 @@ def test_paths_inside_a_message_are_shortened(write, opkit_command):
         pytest.param([], 2, "name a file with handlers", id="nothing"),
         pytest.param(["-m", "nosuch"], 2, "no such module: nosuch", id="no-module"),
         pytest.param(["--nope"], 2, "No such option", id="no-option"),
-        pytest.param(["--format", "xml", "empty.py"], 2, "xml", id="no-format"),
+        pytest.param(["-o", "xml", "empty.py"], 2, "xml", id="no-format"),
         pytest.param(["empty.py"], 1, "no handlers in empty.py", id="no-handlers"),
         pytest.param(["broken.py"], 1, "broken.py:1: ZeroDivisionError: division by zero", id="import-fails"),
     ],
@@ -102,7 +102,7 @@ def test_errors_are_one_line(write, opkit_command, args, status, message):
 
 def test_import_failure_is_a_problem_in_json_output(write, opkit_command):
     write(broken="1/0\n")
-    result = opkit_command("check", "broken.py", "--format", "json")
+    result = opkit_command("check", "broken.py", "-o", "json")
     (problem,) = json.loads(result.stdout)["problems"]
     assert (result.exit_code, problem["file"], problem["line"]) == (1, "broken.py", 1)
 
@@ -152,7 +152,7 @@ def test_kopf_handlers_are_listed_beside_opkit_handlers(write, opkit_command):
     assert "kopf's and opkit's handlers for webapps.v1.example.com can run for the same object at once" in result.stderr
     assert re.search(r"create +web \(handlers.py:\d+\) for webapps.v1.example.com", result.stdout)
     assert result.stdout.endswith("; 3 kopf handlers\n")
-    found = json.loads(opkit_command("check", "handlers.py", "--format", "json").stdout)["plan"]["kopf_handlers"]
+    found = json.loads(opkit_command("check", "handlers.py", "-o", "json").stdout)["plan"]["kopf_handlers"]
     assert [(one["kind"], one["id"], one["resource"]) for one in found] == [
         ("startup", "begin", None),
         ("update", "web", "webapps.v1.example.com"),
@@ -178,7 +178,7 @@ def test_every_kind_of_kopf_handler_and_selector_is_listed(write, opkit_command)
         kopf.on.mutate("pods")(one)
     """
     write(handlers=textwrap.dedent(source))
-    found = json.loads(opkit_command("check", "handlers.py", "--format", "json").stdout)["plan"]["kopf_handlers"]
+    found = json.loads(opkit_command("check", "handlers.py", "-o", "json").stdout)["plan"]["kopf_handlers"]
     assert {one["kind"]: one["resource"] for one in found} == {
         "login": None,
         "probe": None,

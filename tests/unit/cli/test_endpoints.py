@@ -28,7 +28,7 @@ def asked(*arguments):
     """Parse the options, and return the web UI's listener and authenticator."""
     found = []
     command = click.command()(endpoint_options(lambda endpoints: found.append(endpoints)))
-    result = click.testing.CliRunner().invoke(command, ["--page", ":0", *map(str, arguments)], catch_exceptions=False)
+    result = click.testing.CliRunner().invoke(command, ["--ui", ":0", *map(str, arguments)], catch_exceptions=False)
     assert result.exit_code == 0, result.output
     shown = Shown()
     (listener,) = found[0].listeners(shown)
@@ -43,18 +43,18 @@ def check_request(guard, token):
 @pytest.mark.parametrize(
     ("file", "expected"), [("kubernetes", (403, "the server says so of t")), ("./kubernetes", None)]
 )
-def test_page_token_kubernetes_delegates_to_the_api_server(tmp_path, monkeypatch, file, expected):
+def test_ui_token_kubernetes_delegates_to_the_api_server(tmp_path, monkeypatch, file, expected):
     """A file with that name can still be given as `./kubernetes`."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "kubernetes").write_text("t\n")
-    assert check_request(asked("--page-token", file)[1], "t") == expected
+    assert check_request(asked("--ui-token", file)[1], "t") == expected
 
 
 @pytest.mark.parametrize("has_tls", [False, True])
-def test_page_tls_sets_the_certificates_and_a_secure_cookie(tmp_path, has_tls):
+def test_ui_tls_sets_the_certificates_and_a_secure_cookie(tmp_path, has_tls):
     (tmp_path / "token").write_text("t")
-    options = ["--page-tls", tmp_path] if has_tls else []
-    listener, guard = asked("--page-token", tmp_path / "token", *options)
+    options = ["--ui-tls", tmp_path] if has_tls else []
+    listener, guard = asked("--ui-token", tmp_path / "token", *options)
     assert listener.certificates == (tmp_path if has_tls else None)
     cookie = guard.cookie({"Host": "localhost", "Authorization": "Bearer t"}, 0.0)
     assert cookie.endswith("; Secure") == has_tls

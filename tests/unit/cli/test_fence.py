@@ -9,7 +9,7 @@ import yaml
     [
         ([], {"name": "web", "namespace": "shop"}),
         (["--lease-namespace", "leases"], {"name": "web", "namespace": "leases"}),
-        (["--mode", "scoped"], {"selector": {"matchLabels": {"opkit/ring": "web"}}, "namespace": "shop"}),
+        (["--leader-election", "sharded"], {"selector": {"matchLabels": {"opkit/ring": "web"}}, "namespace": "shop"}),
     ],
     ids=["single", "elsewhere", "ring"],
 )

@@ -66,18 +66,18 @@ def test_objects_are_printed_in_apply_order(generate, part, expected):
     assert (result.exit_code, kinds(result.stdout)) == (0, expected)
     if part == "all":
         assert generate().stdout == generate("handlers.py").stdout == result.stdout
-        listed = json.loads(generate("--format", "json").stdout)
+        listed = json.loads(generate("-o", "json").stdout)
         assert listed["items"] == list(yaml.safe_load_all(result.stdout))
 
 
 @pytest.mark.parametrize(
     "options",
     [
-        *(["--namespace", name] for name in ("default", "kube-system", "kube-public", "openshift-operators")),
+        *(["--operator-namespace", name] for name in ("default", "kube-system", "kube-public", "openshift-operators")),
         ["--name", "kube"],
-        ["--namespace", "shop", "-n", "shop", "-n", "other"],
+        ["--operator-namespace", "shop", "-n", "shop", "-n", "other"],
         ["-n", "webapp-operator-system"],
-        ["--namespace", "monitoring", "--no-create-namespace"],
+        ["--operator-namespace", "monitoring", "--no-create-namespace"],
     ],
 )
 def test_shared_namespace_is_not_generated(generate, options):
@@ -87,7 +87,12 @@ def test_shared_namespace_is_not_generated(generate, options):
 
 @pytest.mark.parametrize("part", ["all", "operator", "rbac", "monitoring"])
 @pytest.mark.parametrize(
-    "options", [["--namespace", "monitoring"], ["--name", "flux", "--namespace", "flux-system"], ["-n", "*-system"]]
+    "options",
+    [
+        ["--operator-namespace", "monitoring"],
+        ["--name", "flux", "--operator-namespace", "flux-system"],
+        ["-n", "*-system"],
+    ],
 )
 def test_a_namespace_that_others_may_use_gets_no_labels(generate, part, options):
     created = next(yaml.safe_load_all(generate(part, *options).stdout))
@@ -99,7 +104,12 @@ def test_two_installations_share_no_object(generate, write):
     nodes = 'opkit.reconcile("v1", "nodes")(lambda body: None)\n'
     write(handlers=f'{HANDLERS}\n{nodes}opkit.rbac("secrets", verbs=["get"], namespace="vault")')
     seen = set()
-    for options in ([], ["--namespace", "default"], ["--namespace", "a"], ["--namespace", "b"]):
+    for options in (
+        [],
+        ["--operator-namespace", "default"],
+        ["--operator-namespace", "a"],
+        ["--operator-namespace", "b"],
+    ):
         text = generate("--name=shop", "-n", "a", "--leader-election=single", "--monitoring", *options).stdout
         objects = list(yaml.safe_load_all(text))
         keys = {(one["kind"], one["metadata"].get("namespace"), one["metadata"]["name"]) for one in objects}
@@ -405,9 +415,9 @@ class TestObserved:
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        (["-n", "a", "-A"], "either -n or --all-namespaces can be used, not both"),
+        (["-n", "a", "-A"], "either --watch-namespace or --all-namespaces"),
         (["--name", "My operator"], "--name 'My operator' is not a valid name"),
-        (["--format", "json", "--out", "config"], "--format json only works on standard output"),
+        (["-o", "json", "--out", "config"], "-o json only works on standard output"),
         (["--check", "--out", "-"], "--check compares the manifests in --out"),
         (["dockerfile", "--opkit-source", "."], ". is a directory, which an image build cannot read"),
         (["dockerfile", "--opkit-source", "opkit-k8s"], "opkit-k8s is neither a URL nor an existing wheel"),

@@ -6,7 +6,7 @@ GROUP = "rbac.authorization.k8s.io"
 
 
 def rbac(resource, verb, more=""):
-    return f'opkit.rbac("{resource}", group="{GROUP}", verbs=["{verb}"]{more})'
+    return f'opkit.rbac("{resource}.{GROUP}", verbs=["{verb}"]{more})'
 
 
 @pytest.fixture

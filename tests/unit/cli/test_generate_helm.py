@@ -170,7 +170,7 @@ def test_the_charts_crds_can_be_named_for_tests(generate, write, event_injector,
         (["--out", "-"], "a chart needs a directory"),
         (["--out", "config"], "give the chart its own directory"),
         (["--out", "handlers.py"], "--out must be a directory"),
-        (["--out", "chart", "--format", "json"], "files are always YAML"),
+        (["--out", "chart", "-o", "json"], "files are always YAML"),
     ],
 )
 def test_the_chart_needs_its_own_directory(opkit_command, write, options, expected):

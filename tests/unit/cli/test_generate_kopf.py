@@ -106,7 +106,7 @@ def test_a_name_is_required_if_no_handler_names_a_resource(generate):
 
 
 def test_sharding_needs_the_kopf_handlers_to_be_ignored(generate):
-    sharded = ("--leader-election", "scoped")
+    sharded = ("--leader-election", "sharded")
     result = generate(OPKIT + KOPF, *sharded)
     assert (result.exit_code, result.stdout) == (1, "") and len(result.stderr.splitlines()) == 1
     assert "pass --ignore-kopf-handlers" in result.stderr

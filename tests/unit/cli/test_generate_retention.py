@@ -59,9 +59,9 @@ def retained(config):
     "options",
     [
         [],
-        ["--namespace", "shop"],
-        ["--namespace", "team-ops", "-n", "team-*"],
-        ["--namespace", "ops", "-n", "!kube-*"],
+        ["--operator-namespace", "shop"],
+        ["--operator-namespace", "team-ops", "-n", "team-*"],
+        ["--operator-namespace", "ops", "-n", "!kube-*"],
         ["-n", "*-system"],
     ],
 )

@@ -139,7 +139,7 @@ def test_cert_manager_issues_the_mounted_certificate_from_a_lasting_ca(generate)
     assert container["args"][-1] == f"--webhook-certs={mount['mountPath']}"
 
 
-@pytest.mark.parametrize("options", [(), ("--leader-election", "scoped"), ("--lease", "pods")])
+@pytest.mark.parametrize("options", [(), ("--leader-election", "sharded"), ("--lease", "pods")])
 def test_operator_with_only_webhooks_has_two_replicas_and_no_election(generate, options):
     result = generate(MUTATE, *options)
     (deployment,) = objects(result, "Deployment")
@@ -155,7 +155,7 @@ def test_option_has_no_effect_without_webhooks(generate):
 
 @pytest.mark.parametrize("name", ["shop", "s" * 63])
 def test_installations_in_two_namespaces_have_their_own_configurations(generate, name):
-    results = [generate(validate(), "--name", name, "--namespace", one) for one in ("a", "b")]
+    results = [generate(validate(), "--name", name, "--operator-namespace", one) for one in ("a", "b")]
     names = {objects(one, "ValidatingWebhookConfiguration")[0]["metadata"]["name"] for one in results}
     assert names == {objects(one, "Service")[0]["metadata"]["name"] for one in results}
     assert (len(names), max(map(len, names)) <= 63) == (2, True)
@@ -223,7 +223,7 @@ def test_webhooks_apply_in_the_watched_namespaces(generate, options, operator, v
         (validate('"pods", on_failure="ignore"'), (), "stop the cluster", False),
         (CLASSES + validate("Shop"), (), "stop the cluster", False),
         (validate(), (), "unable to start again", False),
-        (validate(), ("--namespace", "a", "-n", "a"), "unable to start again", True),
+        (validate(), ("--operator-namespace", "a", "-n", "a"), "unable to start again", True),
         (validate('"pods", all_namespaces=True'), (), "unable to start again", True),
         (validate('"pods", namespace_selector="!skip"'), (), "unable to start again", False),
         (validate(), (), "narrow it with label_selector= or namespace_selector=,", True),
@@ -261,7 +261,7 @@ def test_conversion_settings_for_a_crd_file_are_printed_until_it_has_them(genera
     )
     crd_file(folder, patch=patch)
     assert generate(CONVERT, *options).stderr == ""
-    assert "add these fields" in generate(CONVERT, *options, "--namespace", "other").stderr
+    assert "add these fields" in generate(CONVERT, *options, "--operator-namespace", "other").stderr
 
 
 def test_removed_webhooks_are_reported_and_their_file_is_deleted(generate, folder):
@@ -341,7 +341,7 @@ WIDE = ", all_namespaces=True"
         (selecting(f"{NAME}!=b,checked"), ("-n", "a"), "all_namespaces", False),
         (selecting("checked"), ("-n", "a"), "on Kubernetes 1.20, the webhooks are not called", True),
         (selecting("checked"), ("-n", "a-*"), "can't select namespaces by a pattern", True),
-        (selecting("checked", '"namespaces"'), ("-n", "a"), "only for the Namespaces after -n", True),
+        (selecting("checked", '"namespaces"'), ("-n", "a"), "only for the Namespaces after", True),
         (selecting("", more=WIDE), (), "also called in kube-system and pod-operator-system, where", True),
         (selecting("checked", more=WIDE), (), "pod-operator-system, if the labels match", True),
         (selecting("", more=WIDE), (), "no Roles", False),

@@ -36,11 +36,11 @@ def run(write, opkit_command, monkeypatch):
 @pytest.mark.parametrize(
     ("variables", "option", "value"),
     [
-        ({"NAMESPACES": "a  b-*,!b-test"}, "namespaces", ("a", "b-*,!b-test")),
-        ({"NAMESPACES": "a", "NAMESPACE": "b"}, "namespaces", ("a", "b")),
-        ({"NAMESPACES": "a", "CLUSTERWIDE": "false"}, "namespaces", ("a",)),
-        ({"NAMESPACES": ""}, "namespaces", ()),
-        ({"CLUSTERWIDE": "1"}, "clusterwide", True),
+        ({"NAMESPACES": "a  b-*,!b-test"}, "watch_namespace", ("a", "b-*,!b-test")),
+        ({"NAMESPACES": "a", "NAMESPACE": "b"}, "watch_namespace", ("a", "b")),
+        ({"NAMESPACES": "a", "CLUSTERWIDE": "false"}, "watch_namespace", ("a",)),
+        ({"NAMESPACES": ""}, "watch_namespace", ()),
+        ({"CLUSTERWIDE": "1"}, "all_namespaces", True),
         ({"STANDALONE": "True", "PEERING": "shop"}, "standalone", True),
         ({"VERBOSE": "yes"}, "verbose", True),
         ({"DEBUG": "on"}, "debug", True),
@@ -49,7 +49,7 @@ def run(write, opkit_command, monkeypatch):
         ({"LOG_PREFIX": "no"}, "log_prefix", False),
         ({"LOG_REFKEY": "k8s"}, "log_refkey", "k8s"),
         ({"LIVENESS_ENDPOINT": "http://127.0.0.1:0/ok"}, "liveness", "http://127.0.0.1:0/ok"),
-        ({"MODULES": "json string"}, "modules", ("json", "string")),
+        ({"MODULES": "json string"}, "module", ("json", "string")),
     ],
 )
 def test_a_variable_sets_its_option(run, variables, option, value):
@@ -59,10 +59,10 @@ def test_a_variable_sets_its_option(run, variables, option, value):
 @pytest.mark.parametrize(
     ("words", "variables", "option", "value"),
     [
-        (["-n", "a"], {"NAMESPACES": "b"}, "namespaces", ("a",)),
-        (["-A"], {"NAMESPACE": "b"}, "namespaces", ()),
-        ([], {"NAMESPACES": "b", "OPKIT_RUN_NAMESPACES": "a"}, "namespaces", ("a",)),
-        (["-n", "a"], {"CLUSTERWIDE": "1"}, "clusterwide", False),
+        (["-n", "a"], {"NAMESPACES": "b"}, "watch_namespace", ("a",)),
+        (["-A"], {"NAMESPACE": "b"}, "watch_namespace", ()),
+        ([], {"NAMESPACES": "b", "OPKIT_RUN_WATCH_NAMESPACE": "a"}, "watch_namespace", ("a",)),
+        (["-n", "a"], {"CLUSTERWIDE": "1"}, "all_namespaces", False),
         (["-q"], {"VERBOSE": "1"}, "verbose", False),
         (["--lease", "a"], {"STANDALONE": "1"}, "standalone", False),
         (["--lease", "a"], {"PEERING": "shop"}, "lease", "a"),

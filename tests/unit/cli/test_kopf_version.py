@@ -53,7 +53,7 @@ def test_a_command_names_the_version_and_the_fix(opkit_command, wrong_kopf, comm
 
 
 def test_check_reports_it_as_json(opkit_command, wrong_kopf):
-    (problem,) = json.loads(opkit_command("check", "--format", "json").stdout)["problems"]
+    (problem,) = json.loads(opkit_command("check", "-o", "json").stdout)["problems"]
     assert wrong_kopf in problem["message"]
 
 

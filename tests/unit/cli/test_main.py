@@ -1,15 +1,23 @@
 """Test the top-level `opkit` command."""
 
+import importlib.metadata
 import subprocess
 import sys
 
 import pytest
 
+import opkit
+
 
 def test_version_lists_opkit_kopf_and_python(opkit_command):
     result = opkit_command("version")
     assert result.exit_code == 0
-    assert result.stdout.startswith("opkit ") and "kopf 1." in result.stdout and "Python 3." in result.stdout
+    assert opkit.__version__ == importlib.metadata.version("opkit-k8s")
+    assert (
+        result.stdout.startswith(f"opkit {opkit.__version__} ")
+        and "kopf 1." in result.stdout
+        and "Python 3." in result.stdout
+    )
 
 
 @pytest.mark.parametrize("option", ["-h", "--help"])

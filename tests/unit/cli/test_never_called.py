@@ -36,7 +36,7 @@ spec:
 def notes(write, opkit_command):
     def notes(declaration):
         write({"crd.yaml": CRD}, handlers=HANDLERS % declaration)
-        result = opkit_command("check", "--format", "json")
+        result = opkit_command("check", "-o", "json")
         assert result.exit_code == 0, result.output
         return json.loads(result.stdout)["notes"]
 

@@ -15,7 +15,8 @@ CORRECTED = {"settings > settings.watch.cached_first_list: was True, is False"}
 @each_release
 def test_nothing_public_was_removed_or_narrowed(release):
     released = read_json(release / "surface.json")
-    if found := [line for line in breaks(released, snapshot(released["documents"])) if line not in CORRECTED]:
+    installed = snapshot(released["documents"], released["surface"]["commands"])
+    if found := [line for line in breaks(released, installed) if line not in CORRECTED]:
         heading = f"These changes break programs written for {release.name}. Keep the old forms working:"
         pytest.fail("\n".join([heading, *found, 'See "Two promises" in CONTRIBUTING.md.']), pytrace=False)
 

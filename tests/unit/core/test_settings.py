@@ -58,15 +58,15 @@ def test_invalid_value_fails_at_startup(event_injector, group, name, value):
         op.drain()
 
 
-@pytest.mark.parametrize(("mode", "scope"), [("single", None), ("scoped", mock.Mock(spec=["run", "owns", "until"]))])
+@pytest.mark.parametrize(("mode", "scope"), [("single", None), ("sharded", mock.Mock(spec=["run", "owns", "until"]))])
 def test_disabling_warm_requires_the_built_in_sharding(mode, scope):
     """A standby needs a cache to take over, and a custom scope can't be turned into a list request."""
     settings = opkit.Settings(name="shop")
     election = settings.leader_election
-    election.mode, election.scope = mode, scope
+    election.mode, election.sharding = mode, scope
     settings.check()
-    election.warm = False
-    with pytest.raises(ValueError, match="warm can be false only in the mode scoped"):
+    election.cache_all_shards = False
+    with pytest.raises(ValueError, match="cache_all_shards can be false only in the mode sharded"):
         settings.check()
 
 

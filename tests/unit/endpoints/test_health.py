@@ -112,7 +112,7 @@ def test_poll_errors_in_healthz_respect_the_messages_setting(registry, messages,
         raise ValueError("the password is 1234")
 
     settings = opkit.Settings()
-    settings.page.messages = messages
+    settings.ui.messages = messages
     with FakeEventInjector(registry, settings) as op:
         op.drain()
         (answer_health, _) = (route.handler for route in health.route_group(op._process.operator).routes)
@@ -221,7 +221,7 @@ def elected(mode, namespace="default"):
 
 
 @pytest.mark.rule("16.3")
-@pytest.mark.parametrize("mode", ["single", "scoped"])
+@pytest.mark.parametrize("mode", ["single", "sharded"])
 def test_a_missing_lease_namespace_fails_readiness_until_it_is_created(registry, replicas, caplog, mode):
     group = replicas(registry, n=1, settings=elected(mode, "not-created"))
     for _ in range(20):
@@ -239,7 +239,7 @@ def test_a_missing_lease_namespace_fails_readiness_until_it_is_created(registry,
 
 @pytest.mark.rule("16.3")
 def test_a_shard_map_in_a_newer_format_fails_readiness_while_its_writers_run(registry, replicas, caplog):
-    group = replicas(registry, n=0, settings=elected("scoped"))
+    group = replicas(registry, n=0, settings=elected("sharded"))
     labels, newer = lease_metadata.labels("op"), {"holderIdentity": "newer", "leaseDurationSeconds": 3600}
     group.add("leases", "op", labels=labels, annotations={SHARD_MAP_ANNOTATION: '{"format": 2}'})
     group.add("leases", "op-newer", labels=labels, spec=newer)

@@ -7,7 +7,7 @@ import pytest
 
 import opkit
 from opkit.testing._virtual_time import VirtualLoop
-from tests.unit.leaderelection.operators.test_ring import scoped
+from tests.unit.leaderelection.operators.test_ring import sharded
 from tests.unit.workqueue.backends.group import Group
 
 
@@ -73,7 +73,7 @@ def start(request, event_injector, replicas):
             if request.param == "alone":
                 return event_injector(registry)
             if request.param == "cold shards":
-                group = replicas(registry, n=2, settings=scoped(warm=False))
+                group = replicas(registry, n=2, settings=sharded(cache_all_shards=False))
             else:
                 group = stack.enter_context(Group(registry))
                 group.start("worker")

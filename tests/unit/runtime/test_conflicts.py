@@ -33,7 +33,7 @@ def start(event_injector, registry, strategy):
 
 
 def change_during_a_run(op, web):
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         op.modify(web, {"spec": {"n": 1}})
         op.drain()
         op.modify(web, {"spec": {"n": 2}})
@@ -168,7 +168,7 @@ def test_discarded_add_is_reconciled_on_the_next_event(event_injector, registry)
     op = event_injector(registry, settings)
     web = op.add("webs", "a", spec={"n": 0}, labels={"on": "yes"})
     op.settle()
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         op.trigger(web)
         op.drain()
         op.modify(web, {"metadata": {"labels": {"on": "no"}}, "spec": {"n": 1}})
@@ -199,7 +199,7 @@ def test_start_of_a_deletion_is_never_discarded(event_injector, registry, strate
     op = event_injector(registry, settings)
     web = op.add("webs", "a")
     op.settle()
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         op.trigger(web)
         op.drain()
         op.delete(web)

@@ -15,7 +15,7 @@ def registry():
 def replaced_during_its_run(op, handler="reconcile", **body):
     """Delete and recreate an object during its reconcile, while the watch is paused."""
     op.drain()
-    with op.hold(handler):
+    with op.pause(handler):
         first = op.add("webs", "a", **body)
         op.drain()
         op.watch("webs").hold()
@@ -71,7 +71,7 @@ def test_apply_does_not_recreate_the_deleted_reconciled_object(event_injector, r
 
     op = event_injector(registry)
     op.drain()
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         web = op.add("webs", "a")
         op.drain()
         op.delete(web)
@@ -113,7 +113,7 @@ def test_status_patch_is_resent_after_a_concurrent_write(event_injector, registr
 
     op = event_injector(registry)
     op.drain()
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         web = op.add("webs", "a", spec={"n": 1})
         op.drain()
         op.watch("webs").hold()
@@ -149,7 +149,7 @@ def test_status_conflict_without_get_permission_retries_the_reconcile(event_inje
     op = event_injector(registry)
     op.fail("get", "webs").times(100, status=403)
     op.drain()
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         web = op.add("webs", "a", spec={"n": 1})
         op.drain()
         op.watch("webs").hold()
@@ -175,7 +175,7 @@ def test_finalizer_removal_does_not_affect_a_recreated_object(event_injector, re
     op = event_injector(registry)
     first = op.add("webs", "a")
     op.settle()
-    with op.hold("clean"):
+    with op.pause("clean"):
         op.delete(first)
         op.drain()
         op.watch("webs").hold()

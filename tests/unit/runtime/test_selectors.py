@@ -264,13 +264,13 @@ def test_write_by_one_controller_triggers_the_other(event_injector, registry, st
     op = event_injector(registry, settings_for(strategy))
     web = op.add("widgets", "x", labels={"a": "", "b": ""}, spec={})
     op.settle()
-    with op.hold("writer"):  # let the reader process the change before the writer writes
+    with op.pause("writer"):  # let the reader process the change before the writer writes
         op.modify(web, {"spec": {"write": True}})
         op.drain()
     op.settle()
     assert len(op.calls("writer")) == 2
     assert "MODIFIED" in op.calls("reader")[-1].trigger
-    assert op.refused(web)[-1].controller == "writer"
+    assert op.filtered(web)[-1].controller == "writer"
 
 
 def cleaning(registry, calls):
@@ -335,7 +335,7 @@ def test_selector_exit_during_a_reconcile_removes_the_finalizer(event_injector, 
         strategy, finalizers__on_leave=OnLeave(policy), parallel__conflict=ConflictStrategy(conflict)
     )
     op = event_injector(registry, settings)
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         a = op.add("widgets", "a", labels={"on": "yes"})
         op.drain()
         op.modify(a, {"metadata": {"labels": {"on": "no"}}})

@@ -62,7 +62,7 @@ def test_false_condition_blocks_every_trigger(op, calls, reason):
     REASONS[reason](op, web)
     op.drain()
     assert calls == []
-    assert "is_paused" in op.refused(web)[-1].by
+    assert "is_paused" in op.filtered(web)[-1].by
     assert any("is_paused" in str(one) for one in op.explain(web)[-2:])
 
 
@@ -205,7 +205,7 @@ def test_unchanged_condition_does_not_bypass_the_default_filters(op, calls, chan
     else:
         op.modify(web, {"metadata": {"labels": {"a": "b"}}})
     op.settle()
-    assert calls == ([] if paused else [1]) and op.refused(web)[-1].by == "default"
+    assert calls == ([] if paused else [1]) and op.filtered(web)[-1].by == "default"
 
 
 @pytest.mark.rule("2.17")
@@ -213,7 +213,7 @@ def test_filtered_out_request_records_its_trigger(op, calls):
     web = op.add("webs", "a", spec={"n": 1})
     op.drain()
     op.trigger(web)
-    assert calls == [1, 1] and not op.refused()
+    assert calls == [1, 1] and not op.filtered()
     op.modify(web, {"spec": {"paused": True}})
     op.drain()
     op.trigger(web)
@@ -222,7 +222,7 @@ def test_filtered_out_request_records_its_trigger(op, calls):
     op.drain()
     op.add("webs", "b", spec={"paused": True})
     op.drain()
-    assert [one.type for one in op.refused()] == ["MODIFIED", "MANUAL", "MODIFIED", "ADDED"]
+    assert [one.type for one in op.filtered()] == ["MODIFIED", "MANUAL", "MODIFIED", "ADDED"]
 
 
 def test_skipped_reconcile_causes_no_extra_poll(event_injector, registry, calls):
@@ -290,7 +290,7 @@ def test_a_pause_ends_the_failure_and_its_backoff(event_injector, registry, erro
     web = op.add("webs", "a", spec={})
     op.advance(600)
     assert op.metric("opkit_objects_failing") == 1
-    with op.hold("reconcile") if during_a_run else contextlib.nullcontext():
+    with op.pause("reconcile") if during_a_run else contextlib.nullcontext():
         if during_a_run:
             op.trigger(web)
             op.advance(0.1)

@@ -272,7 +272,7 @@ def test_filtered_events_writes_and_decisions_can_be_inspected(event_injector):
     op.settle()
     op.modify(web, {"metadata": {"labels": {"a": "b"}}})
     op.trigger(web)
-    assert [(one.type, one.by) for one in op.refused(web)] == [("MODIFIED", "write-echo"), ("MODIFIED", "default")]
+    assert [(one.type, one.by) for one in op.filtered(web)] == [("MODIFIED", "write-echo"), ("MODIFIED", "default")]
     assert [(one.verb, one.name, one.subresource) for one in op.writes(web)] == [("patch", "shop", "status")]
     assert len(op.skipped_writes(web)) == 1
     assert {one["what"] for one in op.explain(web)} == {"event", "request", "run", "write", "next"}
@@ -302,7 +302,7 @@ def test_burst_delays_events_until_the_block_ends(op):
 
 
 def test_hold_pauses_only_the_next_run_until_the_block_ends(op):
-    with op.hold("noop"):
+    with op.pause("noop"):
         op.add("webapps", "a")
         op.drain()
         op.add("webapps", "b")

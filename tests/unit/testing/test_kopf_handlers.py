@@ -324,7 +324,7 @@ def test_hold_and_calls_take_the_function_name_of_a_field_handler(start, notes):
         def resized(new, **_):
             notes.append(new)
     """)
-    with op.hold("resized"):
+    with op.pause("resized"):
         with pytest.raises(NotSettled, match=r"kopf is handling default/a; call resized/spec\.n"):
             op.settle(within=5)
         assert not notes
@@ -530,7 +530,7 @@ def test_replicas_survive_random_faults(replicas, source):
     group.settle()
     disturb(group, 300)
     group.modify(a, {"spec": {"n": 2}})
-    group.check_served()
+    group.check_reconciled()
     assert group.get(a)["status"]["n"] == 2
 
 
@@ -543,7 +543,7 @@ def test_replicas_without_an_election_overlap(replicas, source):
 
 def test_check_served_rejects_an_operator_with_only_kopf_handlers(replicas, source):
     with pytest.raises(ValueError, match="only kopf handlers"):
-        replicas(source(LIFECYCLE), n=2).check_served()
+        replicas(source(LIFECYCLE), n=2).check_reconciled()
 
 
 @pytest.mark.rule("22.12")

@@ -65,7 +65,7 @@ def test_the_checks_pass(event_injector, interval):
 def test_check_served_passes(replicas):
     group = replicas(periodic(100), n=2)
     key = group.add("keys", "a", spec={"length": 8})
-    group.check_served()
+    group.check_reconciled()
     assert group.get(key).status == {"length": 8}
 
 

@@ -29,7 +29,7 @@ def test_one_replica_survives_random_faults(replicas):
         change=lambda: replica_group.modify(("webapps", chance.choice(names)), {"spec": {"n": replica_group.now}}),
         most=1,
     )
-    replica_group.check_served()
+    replica_group.check_reconciled()
     for name in names:
         assert replica_group.get("configmaps", name)["data"]["n"] == str(replica_group.get("webapps", name).spec["n"])
 
@@ -38,7 +38,7 @@ def test_disturb_injects_each_fault_and_restores_the_replicas(replicas):
     registry = opkit.Registry()
     opkit.reconcile("example.com", "v1", "webapps", registry=registry)(lambda: None)
     replica_group = replicas(registry, n=1, seed=3)
-    disturb(replica_group, 300, most=1)
+    disturb(replica_group, 300, max_replicas=1)
     assert replica_group[0].is_running and not replica_group[0].is_stuck and not replica_group.api.is_down
     assert {"cut off", "paused", "killed", "restarted"} <= {
         word for moment in replica_group._recorder.moments for word in [str(moment.what).partition(":")[0]]

@@ -130,7 +130,7 @@ def test_any_replica_may_write_leases(replicas):
 
 
 def test_unreconciled_generation_is_detected(replica_group):
-    replica_group.check_served()
+    replica_group.check_reconciled()
     replica_group[0].operator.lose_lead()
     replica_group.modify(SHOP, {"spec": {"n": 2}})
     replica_group.advance(10)
@@ -138,7 +138,7 @@ def test_unreconciled_generation_is_detected(replica_group):
         "webapps default/shop is at generation 2, but controller copies last reconciled the object at generation 1"
     ]
     replica_group[1].operator.gain_lead()
-    replica_group.check_served()
+    replica_group.check_reconciled()
 
 
 # Faults of one replica.
@@ -312,7 +312,7 @@ def test_settle_waits_for_a_watch_request_that_got_no_response(replica_group):
     replica_group[0].heal()
     replica_group[0].resume()
     replica_group.modify(SHOP, {"spec": {"n": 2}})
-    replica_group.check_served()
+    replica_group.check_reconciled()
     assert copied(replica_group) == "2"
 
 

@@ -464,7 +464,7 @@ def test_replicas_converge_through_random_faults(on, replicas):
     group = replicas(on.registry)
     shop = group.add(V1, "shop", spec={"replicas": 1})
     disturb(group, 120, change=change)
-    group.check_served()
+    group.check_reconciled()
     assert group.get(shop).status["size"] == group.get(shop).spec["replicas"] <= 5
 
 

@@ -272,7 +272,10 @@ def test_deletion_and_urgent_requests_are_kept_under_every_conflict_strategy(wor
     controller, urgent = shop.controller("a"), shop.controller("urgent", urgent=True)
     shop.add(controller, "x")
     shop.loop.run_until(0.5)
-    assert shop.coordinator.add(controller, Request("x", shop.loop.time(), MODIFIED, afresh=True)) is Added.SCHEDULED
+    assert (
+        shop.coordinator.add(controller, Request("x", shop.loop.time(), MODIFIED, reset_backoff=True))
+        is Added.SCHEDULED
+    )
     assert shop.add(urgent, "x") is Added.SCHEDULED
     shop.loop.run_until(20)
     assert [(at, name) for at, name, _ in shop.started] == [(0, "a"), (1, "urgent"), (2, "a")]

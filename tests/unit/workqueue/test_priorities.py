@@ -11,10 +11,10 @@ import opkit
 from opkit._cli.explain import _controller_state
 from opkit._endpoints.status.controllers import snapshots
 from opkit._endpoints.status.objects import row
-from opkit._workqueue.backends.memory import MemoryBacklog
+from opkit._workqueue.backends.memory import MemoryBackend
 from opkit.queue import InMemoryQueue
 from tests.support.sizes import IS_FULL
-from tests.unit.leaderelection.operators.test_ring import scoped
+from tests.unit.leaderelection.operators.test_ring import sharded
 from tests.unit.workqueue.backends.group import Group, settings
 
 WEBAPPS = ("example.com", "v1", "webapps")
@@ -459,7 +459,7 @@ def test_failover_starts_outstanding_work_and_changes_first(app, replicas, mode)
     async def clean(name):
         await app.run(name)
 
-    chosen = scoped(mode="single") if mode == "single" else scoped(warm=mode == "warm shards")
+    chosen = sharded(mode="single") if mode == "single" else sharded(cache_all_shards=mode == "warm shards")
     chosen.parallel.limit = 1
     group = replicas(app.registry, n=2, settings=chosen)
     old = populate(group, owned=["configmaps"], status={"observedGeneration": 1})
@@ -497,7 +497,7 @@ def test_subclass_of_the_default_queue_inherits_the_priorities(app, event_inject
     class Counting(InMemoryQueue):
         def take(self, now):
             if (request := super().take(now)) is not None:
-                taken.append(request.listed)
+                taken.append(request.low_priority)
             return request
 
     app.handle()
@@ -512,7 +512,7 @@ def test_subclass_of_the_default_queue_inherits_the_priorities(app, event_inject
 
 @pytest.mark.rule("19.10")
 def test_backend_without_low_limit_serves_both_priorities(app, event_injector):
-    class Custom(MemoryBacklog):
+    class Custom(MemoryBackend):
         async def take(self, resource, controller, limit, *, holder, hold):
             return await super().take(resource, controller, limit, holder=holder, hold=hold)
 

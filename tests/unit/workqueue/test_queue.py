@@ -190,6 +190,6 @@ def test_held_key_does_not_block_the_others():
 def test_merge_can_postpone_a_queued_request():
     queue = InMemoryQueue()
     queue.add(request("a"))
-    queue.add(request("a", 30.0, Trigger.RETRY, attempt=2, overtaken=True, retry_due=30.0))
+    queue.add(request("a", 30.0, Trigger.RETRY, attempt=2, backoff_shortened=True, retry_due=30.0))
     assert queue.next_due() == 30.0 and queue.take(0.0) is None
     assert queue.take(30.0).key == "a" and len(queue) == 0

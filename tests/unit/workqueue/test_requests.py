@@ -93,13 +93,13 @@ def test_event_advances_a_retry_once():
     for left in both_ways(
         lambda: request(100, RETRY, attempt=2, generation=1), lambda: request(5, MODIFIED, generation=1)
     ):
-        assert (left.due, left.attempt, left.retry_due, left.overtaken) == (5, 2, 100, True)
+        assert (left.due, left.attempt, left.retry_due, left.backoff_shortened) == (5, 2, 100, True)
 
 
 @pytest.mark.rule("6.4")
 def test_further_events_wait_for_the_retry():
     for left in both_ways(
-        lambda: request(100, RETRY, attempt=2, generation=1, overtaken=True),
+        lambda: request(100, RETRY, attempt=2, generation=1, backoff_shortened=True),
         lambda: request(5, MODIFIED, generation=1),
     ):
         assert (left.due, left.attempt) == (100, 2)
@@ -108,13 +108,13 @@ def test_further_events_wait_for_the_retry():
 @pytest.mark.rule("6.4")
 @pytest.mark.parametrize("wish", [REQUEUE, MANUAL])
 def test_requeue_and_manual_trigger_always_advance_a_retry(wish):
-    left = merged(request(100, RETRY, attempt=2, overtaken=True), request(5, wish))[0]
+    left = merged(request(100, RETRY, attempt=2, backoff_shortened=True), request(5, wish))[0]
     assert (left.due, left.attempt) == (5, 2)
 
 
 def test_an_event_after_the_retry_is_due_changes_nothing():
     left = merged(request(100, RETRY, attempt=2, generation=1), request(120, MODIFIED, generation=1))[0]
-    assert (left.due, left.overtaken) == (100, False)
+    assert (left.due, left.backoff_shortened) == (100, False)
 
 
 def test_manual_trigger_resets_exhausted_attempts():
@@ -163,7 +163,7 @@ def test_earliest_due_time_wins_except_for_events_during_backoff(several):
         merge(waiting, arriving)
         if not event_in_backoff:
             assert waiting.due == before
-        waiting.overtaken = waiting.overtaken and waiting.in_backoff
+        waiting.backoff_shortened = waiting.backoff_shortened and waiting.in_backoff
 
 
 @given(requests, requests)
@@ -192,28 +192,28 @@ def test_any_different_generation_resets_the_attempts(generation):
 @pytest.mark.rule("6.5")
 def test_start_of_a_deletion_skips_the_backoff():
     for left in both_ways(
-        lambda: request(300, RETRY, attempt=4, overtaken=True, retry_due=300.0),
-        lambda: request(0, MODIFIED, Trigger.FINALIZER, afresh=True),
+        lambda: request(300, RETRY, attempt=4, backoff_shortened=True, retry_due=300.0),
+        lambda: request(0, MODIFIED, Trigger.FINALIZER, reset_backoff=True),
     ):
-        assert (left.attempt, left.due, left.overtaken, left.retry_due) == (1, 0, False, None)
+        assert (left.attempt, left.due, left.backoff_shortened, left.retry_due) == (1, 0, False, None)
 
 
 def test_throttling_backoff_is_also_advanced_only_once():
     for left in both_ways(
-        lambda: request(60, RETRY, overtaken=True, generation=1), lambda: request(1, MODIFIED, generation=1)
+        lambda: request(60, RETRY, backoff_shortened=True, generation=1), lambda: request(1, MODIFIED, generation=1)
     ):
         assert left.due == 60
 
 
 def test_new_generation_skips_a_throttling_backoff():
     for left in both_ways(
-        lambda: request(60, RETRY, overtaken=True, generation=1), lambda: request(1, MODIFIED, generation=2)
+        lambda: request(60, RETRY, backoff_shortened=True, generation=1), lambda: request(1, MODIFIED, generation=2)
     ):
-        assert (left.due, left.overtaken, left.retry_due) == (1, False, None)
+        assert (left.due, left.backoff_shortened, left.retry_due) == (1, False, None)
 
 
 def test_deletion_still_resets_attempts_after_later_changes():
-    for changes in both_ways(lambda: request(0, MODIFIED, afresh=True), lambda: request(0, MODIFIED)):
+    for changes in both_ways(lambda: request(0, MODIFIED, reset_backoff=True), lambda: request(0, MODIFIED)):
         left, _ = merged(changes, request(300, RETRY, attempt=4))
         assert (left.attempt, left.due) == (1, 0)
 
@@ -227,7 +227,7 @@ def test_conflict_count_survives_a_merge():
 
 def test_manual_trigger_does_not_use_up_the_early_run():
     for left in both_ways(lambda: request(100, RETRY, attempt=3), lambda: request(10, MANUAL)):
-        assert (left.due, left.retry_due, left.overtaken) == (10, 100, False)
+        assert (left.due, left.retry_due, left.backoff_shortened) == (10, 100, False)
 
 
 @pytest.mark.parametrize("generations", [(2, None), (None, 2)], ids=["change-has-none", "failed-has-none"])
@@ -236,7 +236,7 @@ def test_missing_generation_does_not_count_as_a_new_one(generations):
     for left in both_ways(
         lambda: request(100, RETRY, attempt=3, generation=failed), lambda: request(0, MODIFIED, generation=change)
     ):
-        assert (left.attempt, left.retry_due, left.overtaken) == (3, 100, True)
+        assert (left.attempt, left.retry_due, left.backoff_shortened) == (3, 100, True)
 
 
 def test_retry_due_time_survives_repeated_merges():

@@ -57,7 +57,8 @@ class Chart:
         self._installation, self._monitored = installation, monitored
         own = {name: _read_map(target / name) for name in (_METADATA, _VALUES) if self._is_users(name)}
         self._values = own.get(_VALUES)
-        schema = values.schema(election_modes(plan, installation), needs_election=not installation.has_only_webhooks)
+        modes = [mode.word for mode in election_modes(plan, installation)]
+        schema = values.schema(modes, needs_election=not installation.has_only_webhooks)
         values.allow(schema, dict.fromkeys(_dependencies(own.get(_METADATA, {}))))
         self._added_values = values.allow(schema, self._values)
         texts = {

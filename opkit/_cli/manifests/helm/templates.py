@@ -67,7 +67,7 @@ class _Release(Installation):
 
 def election_modes(plan: Plan, installation: Installation) -> list[LeaderElectionMode]:
     """Return the leader election modes with which an operator can run."""
-    modes = [LeaderElectionMode.NONE, LeaderElectionMode.SINGLE, LeaderElectionMode.SCOPED]
+    modes = [LeaderElectionMode.NONE, LeaderElectionMode.SINGLE, LeaderElectionMode.SHARDED]
     return modes[:1] if installation.has_only_webhooks else modes[:2] if plan.kopf_handlers else modes
 
 
@@ -91,7 +91,7 @@ def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _R
     """Yield an installation for each combination of the values that change the structure of the manifests."""
     choices: dict[str, list[Any]] = {
         "$watchScope": ["all", "names", "patterns"],
-        "$.Values.leaderElection.mode": election_modes(plan, installation),
+        "$.Values.leaderElection.mode": [mode.word for mode in election_modes(plan, installation)],
         "$leaseNamespace": [False, True],
         "$.Values.webhooks.certificates": list(Certificates) if plan.has_webhooks else [None],
         "$.Values.monitoring.tls": [False, True],
@@ -105,7 +105,7 @@ def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _R
             handlers=installation.handlers,
             served=() if scope == "all" else (_WATCHED,),
             watch_scope=scope,
-            election=election,
+            election=LeaderElectionMode(election),
             lease=variable("lease"),
             lease_namespace=variable("leaseNamespace") if has_lease_namespace else None,
             metrics_tls=(installation.metrics_tls or "/etc/metrics-tls") if has_tls else None,
@@ -113,6 +113,7 @@ def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _R
             create_namespace=False,
             webhook_certs=certificates,
             has_only_webhooks=installation.has_only_webhooks,
+            has_legacy_image=installation.has_legacy_image,
         )
         yield tuple(zip(choices, values, strict=True)), release
 

@@ -31,7 +31,7 @@ def from_options(installation: Installation, *, monitored: bool) -> Raw:
         "image.tag": tag,
         "image.digest": digest,
         "watchNamespaces": list(installation.served),
-        "leaderElection.mode": installation.election.value,
+        "leaderElection.mode": installation.election.word,
         "leaderElection.leaseName": installation.lease or "",
         "leaderElection.leaseNamespace": installation.lease_namespace or "",
         "webhooks.certificates": (installation.webhook_certs or Certificates.AUTO).value,

@@ -20,7 +20,7 @@ fullnameOverride: ""
 watchNamespaces: $watchNamespaces
 
 leaderElection:
-  # none, single (one leader), or scoped (the replicas shard the objects).
+  # none, single (one leader), or sharded (the replicas shard the objects).
   # Before you change it for a running release, upgrade to replicaCount: 0, so that no two pods reconcile one object.
   mode: $leaderElection_mode
   # Empty for the Deployment's name and namespace.

@@ -59,6 +59,6 @@ function now(row, found) {
   if (row.state === "scheduled") return ["Next run ", h("b", null, until(row)), attempt, because, "."];
   if ("handler" in row) return row.handler ? "Will not be retried." : "No handler is running or waiting for a retry.";
   if (found.deleted && found.undeclared_finalizers.length) return "The deletion waits for an undeclared finalizer.";
-  if (found.shared_queue) return "This controller uses a shared queue; run opkit backlog to see its next run.";
+  if (found.shared_queue) return "This controller uses a shared queue; run opkit queue to see its next run.";
   return "Idle until the object changes.";
 }

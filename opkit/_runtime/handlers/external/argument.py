@@ -102,7 +102,7 @@ class External:
     a UUID that depends only on the object's UID and the field.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "widgets")
+    @opkit.reconcile("widgets.v1.example.com")
     async def reconcile(name: str, external: opkit.External, memo: opkit.Memo):
         await external.create_once("id", lambda token: memo.api.create(name, tag=token), find=memo.api.find_by_tag)
     ```
@@ -154,7 +154,7 @@ class BlockingExternal:
     Create resources outside the cluster from a synchronous handler, with blocking methods like `External`'s.
 
     ```python
-    @opkit.reconcile("example.com", "v1", "widgets")
+    @opkit.reconcile("widgets.v1.example.com")
     def reconcile(name: str, external: opkit.BlockingExternal, memo: opkit.Memo):
         external.create_once("id", lambda token: memo.api.create(name, tag=token), find=memo.api.find_by_tag)
     ```

@@ -1,5 +1,5 @@
 """
-Implement the shared work queue protocol, `Backlog`, on PostgreSQL.
+Implement the shared work queue protocol, `QueueBackend`, on PostgreSQL.
 
 Two queue entries for the same object are merged in Python, with optimistic concurrency: a statement writes the merged
 entry only if the row is unchanged, and otherwise returns the current row.
@@ -16,10 +16,20 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar
 
+from opkit._workqueue.backend import (
+    Claim,
+    ClaimResult,
+    Completion,
+    Counts,
+    Entry,
+    EntryKey,
+    Waiting,
+    after_expiry,
+    merge_entries,
+)
 from opkit._workqueue.backends.encoding import from_text, to_text
 from opkit._workqueue.backends.postgres import statements as sql
-from opkit._workqueue.backlog import Counts, End, Entry, Hold, Place, Taken, Waiting, merge_entries, returned
-from opkit.errors import BacklogError
+from opkit.errors import QueueBackendError
 
 T = TypeVar("T")
 
@@ -44,9 +54,9 @@ class _Draft(NamedTuple):
     """The version (ctid and xmin) of the stored row that `entry` was merged with, or `None` to insert a new row."""
 
 
-class PostgresBacklog:
+class PostgresBackend:
     """
-    Store a shared work queue in the PostgreSQL schema `name`. Raises `BacklogError` if asyncpg is not installed.
+    Store a shared work queue in the PostgreSQL schema `name`. Raises `QueueBackendError` if asyncpg is not installed.
 
     The role needs permission to create that schema, or all privileges on it if it exists. PgBouncer's transaction mode
     is unsupported, because LISTEN and settings need a session. With asynchronous replication, a failover can lose the
@@ -57,9 +67,9 @@ class PostgresBacklog:
         try:
             from opkit._workqueue.backends.postgres.connections import PostgresConnections
         except ModuleNotFoundError:
-            raise BacklogError("a queue in PostgreSQL needs asyncpg: pip install asyncpg") from None
+            raise QueueBackendError("a queue in PostgreSQL needs asyncpg: pip install asyncpg") from None
         if not 0 < len(name.encode()) < 64:
-            raise BacklogError(f"the name of a queue in PostgreSQL must have 1 to 63 bytes, not {name!r}")
+            raise QueueBackendError(f"the name of a queue in PostgreSQL must have 1 to 63 bytes, not {name!r}")
         self._connections = PostgresConnections(url, name, self._on_notification)
         self._wakeups: defaultdict[tuple[str, str], _PostgresWakeup] = defaultdict(_PostgresWakeup)
 
@@ -81,7 +91,7 @@ class PostgresBacklog:
 
     async def take(
         self, resource: str, controller: str, limit: int, *, holder: str, hold: float, low_limit: int | None = None
-    ) -> Taken:
+    ) -> ClaimResult:
         wakeup = self._wakeups[resource, controller]
         fetch_number = wakeup.begin()
         arguments = (resource, controller, limit, holder, hold)
@@ -89,12 +99,12 @@ class PostgresBacklog:
             *rows, others = await self._connections.fetch(sql.TAKE, *arguments)
         else:
             *rows, others = await self._connections.fetch(sql.TAKE_SPLIT, *arguments, low_limit)
-        holds = [Hold(_entry(row, resource, controller), row["token"]) for row in rows]
+        holds = [Claim(_entry(row, resource, controller), row["token"]) for row in rows]
         last = 2 if low_limit is None else 1
         holds.sort(key=lambda hold: (min(hold.entry.priority, last), hold.entry.request.due))
         if len(holds) < limit + (low_limit or 0):
             wakeup.end(fetch_number, others["rest"], others["is_stuck"])
-        return Taken(holds, others["rest"])
+        return ClaimResult(holds, others["rest"])
 
     async def wait(self, resource: str, controller: str, timeout: float) -> None:
         wakeup, until = self._wakeups[resource, controller], time.monotonic() + timeout
@@ -120,26 +130,26 @@ class PostgresBacklog:
             if place[0] == resource:
                 wakeup.notify(due if place[1] == controller else math.inf, is_over)
 
-    async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:
+    async def extend(self, holds: Sequence[Claim], hold: float) -> Sequence[Claim]:
         given = [(one.entry.request.key, one.entry.resource, one.token) for one in holds]
         columns = [list(column) for column in zip(*sorted(given), strict=True)] or [[], [], []]
         kept = {tuple(row) for row in await self._connections.fetch(sql.EXTEND, *columns, hold)}
         return [one for one, key in zip(holds, given, strict=True) if key not in kept]
 
-    async def done(self, ends: Sequence[End]) -> Sequence[Hold]:
+    async def done(self, ends: Sequence[Completion]) -> Sequence[Claim]:
         return await self._end(ends, is_overdue=False)
 
-    async def _end(self, ends: Sequence[End], *, is_overdue: bool) -> list[Hold]:
+    async def _end(self, ends: Sequence[Completion], *, is_overdue: bool) -> list[Claim]:
         """
         Release workers' claims on queue entries, and return the claims that no longer existed.
 
         With `is_overdue`, release only the expired claims, and also return those that have not expired.
         """
         lost = []
-        for queue, batch in _batches(ends, lambda end: (end.hold.entry.resource, end.hold.entry.controller)):
-            holds = {(end.hold.entry.request.key, end.hold.token): end for end in batch}
-            agains = {key: end.again for key, end in holds.items()}
-            lost += [holds[key].hold for key in await self._write(sql.END, queue, agains, is_overdue)]
+        for queue, batch in _batches(ends, lambda end: (end.claim.entry.resource, end.claim.entry.controller)):
+            holds = {(end.claim.entry.request.key, end.claim.token): end for end in batch}
+            agains = {key: end.next_entry for key, end in holds.items()}
+            lost += [holds[key].claim for key in await self._write(sql.END, queue, agains, is_overdue)]
         return lost
 
     async def _write(
@@ -168,12 +178,12 @@ class PostgresBacklog:
         ends = []
         for row in await self._connections.fetch(sql.OVERDUE):
             entry = _entry(row, row["resource"], row["controller"])
-            ends.append(End(Hold(entry, row["token"]), returned(entry, delay)))
+            ends.append(Completion(Claim(entry, row["token"]), after_expiry(entry, delay)))
         # Concurrent clients find the same rows, and only one of them requeues each.
         lost = {id(hold) for hold in await self._end(ends, is_overdue=True)}
-        return [end.hold.entry for end in ends if id(end.hold) not in lost]
+        return [end.claim.entry for end in ends if id(end.claim) not in lost]
 
-    async def cancel(self, places: Sequence[Place]) -> None:
+    async def cancel(self, places: Sequence[EntryKey]) -> None:
         for queue, batch in _batches(places, lambda place: place[:2]):
             await self._connections.fetch(sql.CANCEL, *queue, [place.uid for place in batch])
 
@@ -258,7 +268,7 @@ def _row(key: _Key, draft: _Draft) -> dict[str, object]:
 
 
 def _entry(row: Any, resource: str, controller: str) -> Entry:
-    return from_text(row["entry"], Place(resource, controller, row["uid"]), 0.0, -row["rest"])
+    return from_text(row["entry"], EntryKey(resource, controller, row["uid"]), 0.0, -row["rest"])
 
 
 def _draft(row: Any, queue: tuple[str, str], entries: Mapping[_Key, Entry | None]) -> _Draft:

@@ -1,7 +1,7 @@
 """
 Manage a small pool of PostgreSQL connections, and one connection that listens for notifications.
 
-Every failure becomes a one-line `BacklogError` without the password.
+Every failure becomes a one-line `QueueBackendError` without the password.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from typing import Any
 
 import asyncpg
 
+from opkit._workqueue.backend import WritesRejectedError
 from opkit._workqueue.backends.postgres import session
 from opkit._workqueue.backends.postgres import statements as sql
 from opkit._workqueue.backends.postgres import url as postgres_url
-from opkit._workqueue.backlog import WritesRejectedError
-from opkit.errors import BacklogError, BacklogUnavailable
+from opkit.errors import QueueBackendError, QueueBackendUnavailable
 
 TIMEOUT = 10.0
 """The seconds after which a server that does not respond counts as unavailable."""
@@ -81,7 +81,7 @@ class PostgresConnections:
             except (asyncpg.UndefinedTableError, asyncpg.InvalidSchemaNameError):
                 version = await self._create_tables(connection)
         if version > sql.LAYOUT:
-            raise BacklogError(
+            raise QueueBackendError(
                 f"the queue {self._name!r} at {self._where} was created by a newer opkit: upgrade opkit, "
                 "or use another queue name"
             )
@@ -168,13 +168,13 @@ class PostgresConnections:
 
     @contextlib.asynccontextmanager
     async def _mapped_errors(self) -> AsyncIterator[None]:
-        """Apply the timeout, and convert driver errors to `BacklogError`."""
+        """Apply the timeout, and convert driver errors to `QueueBackendError`."""
         try:
             async with asyncio.timeout(TIMEOUT):
                 yield
         except TimeoutError:
             self._drop_idle()
-            raise BacklogUnavailable(f"{self._where} did not respond within {TIMEOUT:g} s") from None
+            raise QueueBackendUnavailable(f"{self._where} did not respond within {TIMEOUT:g} s") from None
         except (asyncpg.ReadOnlySQLTransactionError, asyncpg.TargetServerAttributeNotMatched) as error:
             # New connections may reach another server.
             self._drop_idle()
@@ -185,9 +185,9 @@ class PostgresConnections:
             advice = _advice(error)
             if advice is None and isinstance(error, _TRANSIENT):
                 self._drop_idle()
-                raise BacklogUnavailable(f"{self._where} can't be reached: {_line(error)}") from error
+                raise QueueBackendUnavailable(f"{self._where} can't be reached: {_line(error)}") from error
             message = f"{self._where} returned an error: {_line(error)}"
-            raise BacklogError(message if advice is None else f"{message}; {advice}") from error
+            raise QueueBackendError(message if advice is None else f"{message}; {advice}") from error
 
     def _drop_idle(self) -> None:
         """Close the idle connections, because whatever broke one connection has probably broken them too."""

@@ -11,7 +11,7 @@ from typing import Any
 import asyncpg
 
 from opkit._workqueue.backends.postgres.url import PostgresTarget, unreadable
-from opkit.errors import BacklogError
+from opkit.errors import QueueBackendError
 
 _NEXT_HOST = (OSError, asyncpg.CannotConnectNowError, asyncpg.TargetServerAttributeNotMatched)
 _CONFIGURE = "SELECT set_config(name, value, false) FROM unnest($1::text[], $2::text[]) AS setting (name, value)"
@@ -23,7 +23,7 @@ async def connect(target: PostgresTarget, timeout: float, settings: Mapping[str,
     connection = await _first_host(target, timeout)
     try:
         if (version := connection.get_server_version()).major < 13:
-            raise BacklogError(f"{target.name} is PostgreSQL {version.major}: the queue needs 13 or newer")
+            raise QueueBackendError(f"{target.name} is PostgreSQL {version.major}: the queue needs 13 or newer")
         _set_socket_options(connection, target)
         # PgBouncer rejects these as startup parameters.
         await connection.execute(_CONFIGURE, list(settings), list(settings.values()))
@@ -35,7 +35,7 @@ async def connect(target: PostgresTarget, timeout: float, settings: Mapping[str,
 
 async def check_pooler(target: PostgresTarget, timeout: float) -> None:
     """
-    Raise `BacklogError` if a connection pooler, such as PgBouncer, shares server sessions among its clients.
+    Raise `QueueBackendError` if a connection pooler, such as PgBouncer, shares server sessions among its clients.
 
     Such a pooler loses notifications, and leaks the queue's session settings to other applications.
     """
@@ -56,7 +56,7 @@ async def check_pooler(target: PostgresTarget, timeout: float) -> None:
                 await second.close()
                 await first.close()
                 return
-    raise BacklogError(
+    raise QueueBackendError(
         f"{target.name} is a pooler in transaction or statement mode, but the queue needs sessions of its own; set "
         "pool_mode = session in PgBouncer, or connect to PostgreSQL directly"
     )
@@ -76,17 +76,17 @@ async def _first_host(target: PostgresTarget, timeout: float, **options: object)
             errors.append(ConnectionError(f"no response within {each:g} s"))
         except _NEXT_HOST as error:
             if isinstance(error, FileNotFoundError) and host and not host.startswith("/"):
-                raise BacklogError(
+                raise QueueBackendError(
                     "a TLS file of the queue does not exist; correct sslrootcert, sslcert, sslkey or sslcrl in its URL"
                 ) from None
             errors.append(error)
         except ValueError as error:
             if str(error).startswith("root certificate file"):
-                raise BacklogError(
+                raise QueueBackendError(
                     "the queue's sslmode needs a CA; add sslrootcert=FILE or sslrootcert=system to its URL"
                 ) from None
             if isinstance(error, asyncpg.ClientConfigurationError):  # about a TLS or GSS parameter
-                raise BacklogError(f"the queue's URL is invalid: {str(error).splitlines()[0]}") from None
+                raise QueueBackendError(f"the queue's URL is invalid: {str(error).splitlines()[0]}") from None
             raise unreadable() from None
     raise max(errors, key=lambda error: isinstance(error, asyncpg.TargetServerAttributeNotMatched))
 

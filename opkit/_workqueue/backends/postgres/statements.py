@@ -1,5 +1,5 @@
 """
-Define the SQL statements of `PostgresBacklog`.
+Define the SQL statements of `PostgresBackend`.
 
 Their plans must be good without statistics, which a new table lacks, and at any table size, because plans are cached.
 Each statement therefore has only one access path: the primary key, the ctid, or the index of due times, which no

@@ -17,7 +17,7 @@ from pathlib import Path
 from urllib.parse import quote, unquote, urlencode
 
 from opkit._files import reader
-from opkit.errors import BacklogError
+from opkit.errors import QueueBackendError
 
 _URL = re.compile(
     # As in libpq, a password may contain ? and #.
@@ -93,7 +93,7 @@ class PostgresTarget:
 
 
 def parse(url: str) -> PostgresTarget:
-    """Parse a URL, with defaults from the service file and the environment. Raises `BacklogError`."""
+    """Parse a URL, with defaults from the service file and the environment. Raises `QueueBackendError`."""
     if (parts := _URL.fullmatch(url.strip())) is None:
         raise unreadable()
     given = _parameters(parts)
@@ -111,7 +111,7 @@ def parse(url: str) -> PostgresTarget:
     # Other names are server settings, such as `timezone`.
     startup = {name: value for name, value in values.items() if name not in (*_WITHOUT_EFFECT, *_UNSUPPORTED)}
     if any(name.startswith(("ssl", "gss", "oauth_", "scram_")) for name in startup):
-        raise BacklogError(
+        raise QueueBackendError(
             "the queue's URL has an unknown or unsupported ssl, gss, oauth or scram parameter; correct or remove it"
         )
     shown = ",".join(f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in addresses if host)
@@ -128,9 +128,9 @@ def parse(url: str) -> PostgresTarget:
     )
 
 
-def unreadable() -> BacklogError:
+def unreadable() -> QueueBackendError:
     """Return the error for a malformed URL."""
-    return BacklogError(
+    return QueueBackendError(
         "the queue's URL can't be read: use postgresql://user:password@host:5432/database, with %40 for "
         "an @ and %2F for a / in the password"
     )
@@ -177,7 +177,7 @@ def _service(name: str | None) -> dict[str, str]:
         services.read_string(reader.read_text(path))
         return {key: value for key, value in services.items(name) if value}
     except (OSError, reader.FileError, configparser.Error):
-        raise BacklogError(
+        raise QueueBackendError(
             f"the queue's PostgreSQL service can't be read from {path}; define it there, or set PGSERVICEFILE"
         ) from None
 
@@ -186,19 +186,19 @@ def _check(values: dict[str, str]) -> None:
     for name, (harmless, alternative) in _UNSUPPORTED.items():
         if name in values and values[name] not in harmless:
             fix = f"set it to {harmless[0]}" if harmless else "remove it"
-            raise BacklogError(f"the queue's driver, asyncpg, can't enforce this {name}; {fix}, and {alternative}")
+            raise QueueBackendError(f"the queue's driver, asyncpg, can't enforce this {name}; {fix}, and {alternative}")
     for name, choices in _CHOICES.items():
         if values.get(name, choices[0]).replace("_", "-") not in choices:
-            raise BacklogError(f"{name} in the queue's URL must be one of {', '.join(choices)}")
+            raise QueueBackendError(f"{name} in the queue's URL must be one of {', '.join(choices)}")
 
 
 def _use_system_roots(values: dict[str, str]) -> None:
     if values.get("sslrootcert") != "system":
         return
     if values.setdefault("sslmode", "verify-full") != "verify-full":
-        raise BacklogError("sslrootcert=system in the queue's URL needs sslmode=verify-full")
+        raise QueueBackendError("sslrootcert=system in the queue's URL needs sslmode=verify-full")
     if not (file := ssl.get_default_verify_paths().cafile):
-        raise BacklogError("sslrootcert=system finds no CA bundle; set SSL_CERT_FILE, or use sslrootcert=FILE")
+        raise QueueBackendError("sslrootcert=system finds no CA bundle; set SSL_CERT_FILE, or use sslrootcert=FILE")
     values["sslrootcert"] = file
 
 
@@ -209,7 +209,7 @@ def _addresses(values: dict[str, str]) -> list[tuple[str | None, int]]:
     hosts, numeric = (names * count if names == [""] else names for names in (hosts, numeric))
     ports = ports * count if len(ports) == 1 else ports
     if not len(hosts) == len(numeric) == len(ports):
-        raise BacklogError(
+        raise QueueBackendError(
             "the queue's URL has different numbers of hosts and ports; specify one port, or one per host"
         )
     addresses = []
@@ -217,7 +217,9 @@ def _addresses(values: dict[str, str]) -> list[tuple[str | None, int]]:
         if port and not (re.fullmatch("[0-9]{1,5}", port) and 0 < int(port) < 2**16):
             raise unreadable()
         if address and host not in ("", address) and values.get("sslmode", "").endswith("full"):
-            raise BacklogError("the queue's driver, asyncpg, can't verify a host name with hostaddr; remove hostaddr")
+            raise QueueBackendError(
+                "the queue's driver, asyncpg, can't verify a host name with hostaddr; remove hostaddr"
+            )
         addresses.append((address or host or None, int(port or 5432)))
     return addresses
 
@@ -237,5 +239,5 @@ def _integer(values: dict[str, str], name: str, default: int) -> int:
     """Remove a parameter from `values` and return it as an integer. As in libpq, a negative number counts as 0."""
     text = values.pop(name, str(default)).strip()
     if not re.fullmatch("[-+]?[0-9]{1,9}", text):
-        raise BacklogError(f"{name} in the queue's URL must be an integer")
+        raise QueueBackendError(f"{name} in the queue's URL must be an integer")
     return max(0, int(text))

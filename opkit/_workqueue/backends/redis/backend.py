@@ -1,5 +1,5 @@
 """
-Implement the shared work queue protocol, `Backlog`, on Redis 6.2 or newer, or on Valkey.
+Implement the shared work queue protocol, `QueueBackend`, on Redis 6.2 or newer, or on Valkey.
 
 A Lua script orders the queue entries and assigns them to workers. Two entries for the same object are merged in Python,
 and the result is stored only if the queued entry is still unchanged.
@@ -15,9 +15,19 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
+from opkit._workqueue.backend import (
+    Claim,
+    ClaimResult,
+    Completion,
+    Counts,
+    Entry,
+    EntryKey,
+    Waiting,
+    after_expiry,
+    merge_entries,
+)
 from opkit._workqueue.backends.encoding import from_text, to_text
-from opkit._workqueue.backlog import Counts, End, Entry, Hold, Place, Taken, Waiting, merge_entries, returned
-from opkit.errors import BacklogError
+from opkit.errors import QueueBackendError
 
 _BATCH = 500
 """The maximum number of queue updates per Lua script call, because a running script blocks all other Redis clients."""
@@ -30,7 +40,7 @@ _MAX_SECONDS = 1e9
 class _Change:
     """Describe one atomic queue update: releasing a worker's claim on an object, storing an entry, or both."""
 
-    hold: Hold | None
+    hold: Claim | None
     entry: Entry | None
     waiting: str = ""
     """
@@ -48,9 +58,9 @@ class _Change:
         if entry is None:
             return [held, None]
         if self.waiting:
-            entry = merge_entries(_read(entry.place, self.waiting, self.since), entry)
+            entry = merge_entries(_read(entry.key, self.waiting, self.since), entry)
         rest = _microseconds(entry.request.due)
-        return [held, [*entry.place, self.waiting, self.since, rest, entry.priority, to_text(entry, 0.0)]]
+        return [held, [*entry.key, self.waiting, self.since, rest, entry.priority, to_text(entry, 0.0)]]
 
 
 @dataclasses.dataclass(slots=True)
@@ -68,11 +78,11 @@ def _microseconds(seconds: float) -> int:
     return round(min(max(seconds, -_MAX_SECONDS), _MAX_SECONDS) * 1e6)
 
 
-def _held(hold: Hold) -> list[object]:
+def _held(hold: Claim) -> list[object]:
     return [hold.entry.resource, hold.entry.request.key, str(hold.token)]
 
 
-def _read(place: Place, stored: str, now: int) -> Entry:
+def _read(place: EntryKey, stored: str, now: int) -> Entry:
     """Decode a queue entry that was stored in Redis, and make its times relative to the server time `now`."""
     _, since, due, text = stored.split(" ", 3)
     return from_text(text, place, (int(due) - int(since)) / 1e6, (now - int(since)) / 1e6)
@@ -83,21 +93,22 @@ def _read_hold(resource: str, uid: str, stored: str, now: int) -> Waiting:
     _, until, names, entry = stored.split("\n", 3)
     controller, holder = json.loads(names)
     left = max(0.0, (int(until) - now) / 1e6)
-    return Waiting(_read(Place(resource, controller, uid), entry, now), holder, left)
+    return Waiting(_read(EntryKey(resource, controller, uid), entry, now), holder, left)
 
 
-class RedisBacklog:
+class RedisBackend:
     """
-    Store the shared work queue called `name` in Redis or Valkey. Raises `BacklogError` if redis-py is not installed.
+    Store the shared work queue called `name` in Redis or Valkey. Raises `QueueBackendError` if redis-py is not
+    installed.
     """
 
     def __init__(self, url: str, *, name: str = "opkit") -> None:
         try:
             from opkit._workqueue.backends.redis.connections import RedisConnections
         except ImportError:
-            raise BacklogError("a queue in Redis needs redis-py: pip install redis") from None
+            raise QueueBackendError("a queue in Redis needs redis-py: pip install redis") from None
         if not name or "}" in name:
-            raise BacklogError(f"the name of a queue in Redis must be non-empty and without braces, not {name!r}")
+            raise QueueBackendError(f"the name of a queue in Redis must be non-empty and without braces, not {name!r}")
         self._connections = RedisConnections(url, name, self._on_notification)
         self._wakeups: defaultdict[tuple[str, str], _RedisWakeup] = defaultdict(_RedisWakeup)
 
@@ -113,8 +124,8 @@ class RedisBacklog:
     async def put(self, entries: Sequence[Entry]) -> None:
         await self._change([_Change(None, entry) for entry in entries])
 
-    async def done(self, ends: Sequence[End]) -> Sequence[Hold]:
-        lost = await self._change([_Change(end.hold, end.again) for end in ends])
+    async def done(self, ends: Sequence[Completion]) -> Sequence[Claim]:
+        lost = await self._change([_Change(end.claim, end.next_entry) for end in ends])
         return [change.hold for change in lost if change.hold is not None]
 
     async def _change(self, changes: Sequence[_Change]) -> list[_Change]:
@@ -135,18 +146,20 @@ class RedisBacklog:
 
     async def take(
         self, resource: str, controller: str, limit: int, *, holder: str, hold: float, low_limit: int | None = None
-    ) -> Taken:
+    ) -> ClaimResult:
         wakeup = self._wakeups[resource, controller]
         wakeup.event.clear()
         wakeup.next_due = math.inf
         now, found, next_due = await self._connections.run(
             "take", resource, controller, limit, holder, _microseconds(hold), low_limit
         )
-        holds = [Hold(_read(Place(resource, controller, uid), stored, now), int(token)) for uid, token, stored in found]
+        holds = [
+            Claim(_read(EntryKey(resource, controller, uid), stored, now), int(token)) for uid, token, stored in found
+        ]
         if next_due is None:
-            return Taken(holds)
+            return ClaimResult(holds)
         wakeup.next_due = int(next_due)
-        return Taken(holds, (int(next_due) - now) / 1e6)
+        return ClaimResult(holds, (int(next_due) - now) / 1e6)
 
     def _on_notification(self, message: str | None) -> None:
         """
@@ -169,7 +182,7 @@ class RedisBacklog:
             async with asyncio.timeout(timeout):
                 await self._wakeups[resource, controller].event.wait()
 
-    async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:
+    async def extend(self, holds: Sequence[Claim], hold: float) -> Sequence[Claim]:
         _, lost = await self._connections.run("extend", [_held(one) for one in holds], _microseconds(hold))
         return [holds[number - 1] for number in lost]
 
@@ -178,12 +191,12 @@ class RedisBacklog:
         changes = []
         for resource, uid, stored in found:
             entry = _read_hold(resource, uid, stored, now).entry
-            changes.append(_Change(Hold(entry, int(stored.partition("\n")[0])), returned(entry, delay)))
+            changes.append(_Change(Claim(entry, int(stored.partition("\n")[0])), after_expiry(entry, delay)))
         # Another client may have reclaimed some first.
         lost = {id(change) for change in await self._change(changes)}
         return [change.hold.entry for change in changes if change.hold is not None and id(change) not in lost]
 
-    async def cancel(self, places: Sequence[Place]) -> None:
+    async def cancel(self, places: Sequence[EntryKey]) -> None:
         await self._connections.run("cancel", places)
 
     async def waiting(
@@ -191,7 +204,7 @@ class RedisBacklog:
     ) -> Sequence[Waiting]:
         now, held, entries = await self._connections.run("waiting", resource, uid, limit)
         found = [_read_hold(resource, uid, stored, now) for resource, uid, stored in held]
-        found += [Waiting(_read(Place(*place), stored, now)) for *place, stored in entries]
+        found += [Waiting(_read(EntryKey(*place), stored, now)) for *place, stored in entries]
         return found[:limit]
 
     async def counts(self) -> Mapping[tuple[str, str], Counts]:

@@ -1,5 +1,5 @@
 """
-Manage the Redis connections for commands and for notifications, and convert their errors to `BacklogError`.
+Manage the Redis connections for commands and for notifications, and convert their errors to `QueueBackendError`.
 
 This is the only module that imports the driver.
 """
@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import logging
 import re
 import uuid
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -30,12 +29,13 @@ from redis.exceptions import (
     TryAgainError,
 )
 
+from opkit._aliases.loggers import renamed_logger
+from opkit._workqueue.backend import WritesRejectedError
 from opkit._workqueue.backends.redis import url as redis_url
 from opkit._workqueue.backends.redis.scripts import FORMAT, SCRIPT, UNKNOWN_FORMAT
-from opkit._workqueue.backlog import WritesRejectedError
-from opkit.errors import BacklogError, BacklogUnavailable
+from opkit.errors import QueueBackendError, QueueBackendUnavailable
 
-logger = logging.getLogger("opkit.backlog")
+logger = renamed_logger("opkit.shared_queue")
 
 TIMEOUT = 10.0
 """The seconds after which a server that does not respond counts as unavailable."""
@@ -91,7 +91,7 @@ class RedisConnections:
         try:
             self._clients = [_client(reading) for reading in redis_url.interpretations(url)]
         except (TypeError, ValueError):  # the message may contain part of the password
-            raise BacklogError(
+            raise QueueBackendError(
                 "the queue's URL can't be read: use redis://user:password@host:6379/0, with %40 for an @ "
                 "in the password, rediss:// for TLS, and only redis-py's options in the query"
             ) from None
@@ -223,22 +223,22 @@ class RedisConnections:
 
     @contextlib.asynccontextmanager
     async def _mapped_errors(self) -> AsyncIterator[None]:
-        """Apply the timeout, and convert driver errors to `BacklogError`."""
+        """Apply the timeout, and convert driver errors to `QueueBackendError`."""
         try:
             async with asyncio.timeout(TIMEOUT):
                 with _cancellable():
                     yield
         except TimeoutError:
-            raise BacklogUnavailable(f"{self._where} did not respond within {TIMEOUT:g} s") from None
+            raise QueueBackendUnavailable(f"{self._where} did not respond within {TIMEOUT:g} s") from None
         except (AuthenticationError, NoPermissionError) as error:
-            raise BacklogError(
+            raise QueueBackendError(
                 f"{self._where} returned an error: {_text(error)}; put an authorized user in the URL, as "
                 "in redis://user:password@host"
             ) from error
         except (RedisError, OSError) as error:
             text = _text(error)
             if text.startswith(UNKNOWN_FORMAT):
-                raise BacklogError(
+                raise QueueBackendError(
                     f"the queue {self._name[1:-1]!r} in {self._where} has format version {text.partition(' ')[2]}, "
                     f"but this opkit supports only version {FORMAT}: upgrade to the newer opkit that wrote it, or use "
                     "another queue name"
@@ -246,13 +246,13 @@ class RedisConnections:
             fix = next((fix for (kind, code), fix in _NO_WRITES.items() if isinstance(error, kind) or code in text), "")
             is_temporary = fix or isinstance(error, (ClusterDownError, TryAgainError)) or "BUSY" in text
             if isinstance(error, ResponseError) and not is_temporary:
-                raise BacklogError(f"{self._where} returned an error: {text}") from None
+                raise QueueBackendError(f"{self._where} returned an error: {text}") from None
             # After a failover, the name may lead to another server. A full server would only briefly gain memory.
             if "maxmemory" not in text:
                 await self._client.connection_pool.disconnect(inuse_connections=False)
             if fix:
                 raise WritesRejectedError(f"{self._where} rejects writes: {text}; {fix}") from error
-            raise BacklogUnavailable(f"{self._where} can't be used now: {text}") from error
+            raise QueueBackendUnavailable(f"{self._where} can't be used now: {text}") from error
 
     async def _check_server(self) -> None:
         """Reject a server that is too old, and warn if its settings can lose entries."""
@@ -262,7 +262,9 @@ class RedisConnections:
             return  # INFO is denied or renamed; any other problem also fails the next command
         version = str(facts.get("redis_version", "6.2"))
         if tuple(int(part) for part in version.split(".")[:2]) < (6, 2):
-            raise BacklogError(f"{self._where} is version {version}: the queue needs Redis 6.2 or newer, or Valkey")
+            raise QueueBackendError(
+                f"{self._where} is version {version}: the queue needs Redis 6.2 or newer, or Valkey"
+            )
         policy = str(facts.get("maxmemory_policy", ""))
         if facts.get("maxmemory") and policy.startswith("allkeys"):
             logger.warning(

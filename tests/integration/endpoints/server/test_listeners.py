@@ -162,7 +162,7 @@ def serving(handler):
 
 
 def errors(caplog):
-    return [record for record in caplog.records if record.name == "opkit.doors" and record.levelno >= logging.ERROR]
+    return [record for record in caplog.records if record.name == "opkit.http" and record.levelno >= logging.ERROR]
 
 
 @pytest.mark.parametrize(

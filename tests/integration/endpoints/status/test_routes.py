@@ -55,7 +55,7 @@ async def served(routes=route_group, **options):
         store.create(secrets, {"metadata": meta, "data": {"k": SECRET}}, "shop")
     operator = opkit.Operator(registry=registry, cluster=SimulatedCluster(store))
     shown = routes(OperatorStatus(operator), Authenticator(**options))
-    async with opened(group_by_address([HttpEndpoint("--page", Address("127.0.0.1", 0), shown)])) as (address,):
+    async with opened(group_by_address([HttpEndpoint("--ui", Address("127.0.0.1", 0), shown)])) as (address,):
         running = asyncio.create_task(operator.run())
         async with aiohttp.ClientSession() as session:
             async with asyncio.timeout(10):

@@ -20,7 +20,7 @@ CASES = {
     "typed": [GOLDEN / "typed"],
     "with-options": [
         ROOT / "samples/webapp/handlers.py",
-        *("-n", "stage", "-n", "shop", "--name", "shop", "--namespace", "operators", "--lease", "shop"),
+        *("-n", "stage", "-n", "shop", "--name", "shop", "--operator-namespace", "operators", "--lease", "shop"),
         *("--image", "registry.example.com:5000/shop:1.2", "--metrics-tls", "/tls", "--monitoring"),
     ],
 }

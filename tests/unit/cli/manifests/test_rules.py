@@ -54,7 +54,7 @@ def test_rules_cover_primary_owned_secondary_and_declared_resources(registry, ru
         ({"served": ("b", "a")}, {"a", "b"}),
         ({"served": ("team-*", "a")}, {None}),
         ({"served": ("a",), "election": LeaderElectionMode.SINGLE}, {"a", "shop-system"}),
-        ({"served": ("a",), "election": LeaderElectionMode.SCOPED, "lease_namespace": "b"}, {"a", "b"}),
+        ({"served": ("a",), "election": LeaderElectionMode.SHARDED, "lease_namespace": "b"}, {"a", "b"}),
     ],
     ids=["all namespaces", "some", "patterns", "an election", "its Lease elsewhere"],
 )
@@ -70,7 +70,7 @@ def test_namespace_patterns_need_list_and_watch_on_namespaces(registry, rules):
 
 
 @pytest.mark.parametrize(
-    ("mode", "verbs"), [("single", "create get list update watch"), ("scoped", "create delete get list update watch")]
+    ("mode", "verbs"), [("single", "create get list update watch"), ("sharded", "create delete get list update watch")]
 )
 def test_replicas_need_leases(registry, rules, mode, verbs):
     opkit.reconcile(*WEBAPPS, registry=registry)(handler)
@@ -145,7 +145,7 @@ class TestObserved:
             "the tests use delete and get on secrets, which no RBAC rule allows: "
             'add opkit.rbac("secrets", verbs=["delete", "get"])',
             "the tests use list on deployments, which no RBAC rule allows: "
-            'add opkit.rbac("deployments", verbs=["list"], group="apps")',
+            'add opkit.rbac("deployments.apps", verbs=["list"])',
         ]
 
 

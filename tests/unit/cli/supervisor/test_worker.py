@@ -39,14 +39,14 @@ def test_configured_identity_gets_the_worker_number():
     assert settings.leader_election.identity == "me-2"
 
 
-@pytest.mark.parametrize("mode", [mode for mode in LeaderElectionMode if mode is not LeaderElectionMode.SCOPED])
-def test_workers_require_scoped_leader_election(mode):
+@pytest.mark.parametrize("mode", [mode for mode in LeaderElectionMode if mode is not LeaderElectionMode.SHARDED])
+def test_workers_require_sharded_leader_election(mode):
     """In other modes, either all workers would reconcile every object or only one would work."""
     settings = MEMBER.settings()
     settings.leader_election.lease_name = "shop"
     settings.check()
     settings.leader_election.mode = mode
-    with pytest.raises(ValueError, match="must be scoped with --processes"):
+    with pytest.raises(ValueError, match="must be sharded with --processes"):
         settings.check()
 
 

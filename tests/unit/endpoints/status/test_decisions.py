@@ -38,7 +38,7 @@ def test_trigger_before_the_next_resync_is_shown_as_scheduled(seen):
 
 def test_triggers_during_a_run_are_shown_as_merged_with_a_count(seen):
     look = seen()
-    with look.op.hold("reconcile"):
+    with look.op.pause("reconcile"):
         look.op.add("widgets", "a")
         look.op.advance(1)
         for _ in range(4):

@@ -83,7 +83,7 @@ def test_messages_are_truncated_and_can_be_hidden(seen):
     assert len(message) == 300 and message.startswith("ValueError: xxx")
 
     settings = opkit.Settings()
-    settings.page.messages = False
+    settings.ui.messages = False
     look = seen(settings=settings)
     look.op.add("widgets", "a", spec={"fail": "s3cret"})
     look.op.drain()

@@ -176,7 +176,7 @@ def test_unknown_and_ambiguous_names_are_explained(start):
 
 
 def test_messages_can_be_hidden(start):
-    it = start(CREATE, "@opkit.startup()\ndef hide(settings): settings.page.messages = False", fail="later")
+    it = start(CREATE, "@opkit.startup()\ndef hide(settings): settings.ui.messages = False", fail="later")
     assert "database" not in explain(it) + "".join(status(it)) and "(hidden)" in explain(it)
 
 

@@ -19,7 +19,7 @@ def test_objects_can_be_filtered_by_state_name_and_controller(seen):
     look.op.add("widgets", "bad", spec={"fail": "no such thing"})
     look.op.add("widgets", "leaving", finalizers=["others/hold"])
     look.op.drain()
-    with look.op.hold("reconcile"):
+    with look.op.pause("reconcile"):
         look.op.add("widgets", "slow")
         look.op.advance(0.01)
         assert names(look, state="running") == ["slow"]
@@ -99,7 +99,7 @@ def test_running_delete_handler_is_listed(seen, registry):
     look = seen()
     look.op.add("widgets", "a")
     look.op.drain()
-    with look.op.hold("gone"):
+    with look.op.pause("gone"):
         look.op.delete(("widgets", "a"))
         look.op.advance(1)
         (row,) = look.ask("objects", Query.parse({"state": "running"}))["objects"]

@@ -18,7 +18,7 @@ def test_each_object_is_either_running_due_or_scheduled(seen):
     settings = opkit.Settings()
     settings.parallel.limit = 2
     look = seen(settings=settings)
-    with look.op.hold("reconcile"):
+    with look.op.pause("reconcile"):
         look.op.add("widgets", "a")
         look.op.advance(1)
         look.op.modify(("widgets", "a"), {"spec": {"n": 2}})

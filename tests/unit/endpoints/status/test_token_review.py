@@ -76,7 +76,7 @@ def test_malformed_token_is_rejected_without_a_review(token):
 
 def test_unreachable_server_is_logged_once_per_outage(caplog):
     """The response reveals nothing about the cluster."""
-    caplog.set_level(logging.WARNING, "opkit.doors")
+    caplog.set_level(logging.WARNING, "opkit.http")
     server = Server(error=Unreachable("no response from 10.1.2.3"))
     review = asker(server)
 
@@ -98,7 +98,7 @@ def test_missing_review_api_is_logged_with_an_alternative(caplog):
     assert ask(SimulatedCluster(store), "any")[0] == 500
     (record,) = caplog.records
     assert record.getMessage().endswith(
-        "the API server has no TokenReview or SubjectAccessReview API; use --page-token FILE instead"
+        "the API server has no TokenReview or SubjectAccessReview API; use --ui-token FILE instead"
     )
 
 

@@ -1,4 +1,4 @@
-"""Test sharded replicas that cache only their own objects (`warm=False`)."""
+"""Test sharded replicas that cache only their own objects (`cache_all_shards=False`)."""
 
 import asyncio
 import itertools
@@ -13,7 +13,16 @@ from opkit._endpoints.status.explain import UnknownObject, explain_object
 from opkit.testing._replicas.random_faults import disturb
 from tests.support.sizes import cases
 from tests.unit.leaderelection.operators.test_randomized import copy_of, operator
-from tests.unit.leaderelection.operators.test_ring import calls, is_whole, owners, parts, registry, scoped, touch, until
+from tests.unit.leaderelection.operators.test_ring import (
+    calls,
+    is_whole,
+    owners,
+    parts,
+    registry,
+    sharded,
+    touch,
+    until,
+)
 from tests.unit.leaderelection.operators.test_single import WEBAPPS
 
 CONFIGMAPS = ("", "v1", "configmaps")
@@ -22,7 +31,7 @@ COUNT = 48
 
 def cold(**options):
     """Return sharding settings with partial caches."""
-    return scoped(warm=False, **options)
+    return sharded(cache_all_shards=False, **options)
 
 
 def kept(replica, resource="webapps"):
@@ -149,7 +158,7 @@ def test_changes_during_handover_are_not_missed(ring):
             replica_group.advance(0.02)
         replica_group.add("webapps", f"late-{epoch}", spec={"n": 1})
     replica_group.delete(("webapps", "web-0"))
-    replica_group.check_served()
+    replica_group.check_reconciled()
     assert {one.name: one.spec["n"] for one in replica_group.list("webapps")} == {
         name: n for name, n in specs.items() if name != "web-0"
     }
@@ -253,7 +262,7 @@ def test_mapped_secondaries_are_cached_on_every_replica(ring):
 
 
 def test_server_side_sharding_is_requested_and_reported(ring, request, caplog):
-    with caplog.at_level(logging.INFO, "opkit.stream"):
+    with caplog.at_level(logging.INFO, "opkit.watches"):
         replica_group = ring()
     streams = [stream for replica in replica_group for stream in replica.operator.streams()]
     does = "server" if replica_group.store.sharding is Sharding.ON else "client"
@@ -327,7 +336,7 @@ def test_no_overlap_and_no_missed_change(replicas):
             replica_group.modify(webs[number % len(webs)], {"spec": {"n": number}})
 
     disturb(replica_group, 120, change=change)
-    replica_group.check_served()
+    replica_group.check_reconciled()
     wanted = {one.name: str(one.spec["n"]) for one in replica_group.list("webapps")}
     copies = {one.name: one["data"]["n"] for one in replica_group.list("configmaps")}
     suffixes = ("", "-slow", "-thread", "-own")

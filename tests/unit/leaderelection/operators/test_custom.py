@@ -77,11 +77,11 @@ def test_leadership_expires_at_its_deadline(elected):
 
     replica_group, _, seen = elected(forgets)
     replica_group.advance(13)
-    assert replica_group[0].leads
+    assert replica_group[0].is_leader
     replica_group.advance(2)
     replica_group.modify(("webapps", "shop"), {"spec": {"n": 2}})
     replica_group.advance(100)
-    assert len(seen) == 1 and not replica_group[0].leads
+    assert len(seen) == 1 and not replica_group[0].is_leader
 
 
 def test_elector_that_ends_loses_leadership_and_is_restarted(elected, caplog):

@@ -65,7 +65,7 @@ def test_no_overlap_and_no_missed_change(replicas):
 @pytest.mark.opkit_interleavings(cases(3))
 def test_no_overlap_with_sharding(replicas):
     """Check the same for sharded replicas."""
-    play(replicas, "scoped")
+    play(replicas, "sharded")
 
 
 def play(replicas, mode):
@@ -84,7 +84,7 @@ def play(replicas, mode):
             replica_group.modify(webs[number % len(webs)], {"spec": {"n": number}})
 
     disturb(replica_group, 120, change=change)
-    replica_group.check_served()
+    replica_group.check_reconciled()
     wanted = {one.name: str(one.spec["n"]) for one in replica_group.list("webapps")}
     copies = {one.name: one["data"]["n"] for one in replica_group.list("configmaps")}
     assert len(wanted) == len(webs)

@@ -13,11 +13,11 @@ from tests.unit.leaderelection.operators.test_single import WEBAPPS, other, unti
 COUNT = 48
 
 
-def scoped(**options):
+def sharded(**options):
     """Return sharding settings with the Lease name `op`."""
     settings = opkit.Settings()
     election = settings.leader_election
-    election.mode, election.lease_name = "scoped", "op"
+    election.mode, election.lease_name = "sharded", "op"
     for name, value in options.items():
         setattr(election, name, value)
     return settings
@@ -39,8 +39,8 @@ def ring(replicas, request):
     """Return a factory for a settled group of sharded replicas, with full or partial caches."""
 
     def make(handlers=None, n=3, settings=None, count=COUNT):
-        settings = settings or scoped()
-        settings.leader_election.warm = request.param
+        settings = settings or sharded()
+        settings.leader_election.cache_all_shards = request.param
         replica_group = replicas(handlers or registry(), n=n, settings=settings)
         replica_group.add("leases", "op")
         for number in range(count):
@@ -95,7 +95,7 @@ def touch(replica_group, name, n=2):
 def test_each_object_has_one_owner_and_shards_are_balanced(ring):
     replica_group = ring()
     assert is_whole(replica_group) and set(map(len, calls(replica_group).values())) == {1}
-    slots = [replica.operator.leadership().slots for replica in replica_group]
+    slots = [replica.operator.leadership().owned_shards for replica in replica_group]
     assert sum(slots) == 128 and max(slots) - min(slots) <= 1
 
 
@@ -107,7 +107,7 @@ def test_new_replica_takes_only_its_share(ring):
     assert until(replica_group, lambda: is_whole(replica_group) and parts(replica_group)[new.name]) < 2.5
     replica_group.settle()
     moved = {uid for uid, found in owners(replica_group).items() if found != before[uid]}
-    assert moved and new.operator.leadership().slots == 128 // 4
+    assert moved and new.operator.leadership().owned_shards == 128 // 4
     assert all(owners(replica_group)[uid] == [new] for uid in moved)
     assert sum(map(len, calls(replica_group).values())) == COUNT + len(moved)
 
@@ -132,7 +132,7 @@ def test_shards_of_a_killed_replica_move_after_its_lease_expires(ring):
     replica_group.advance(1)
     assert len(calls(replica_group)[theirs]) == 2 and len(calls(replica_group)[orphan]) == 1
     assert 13 < until(replica_group, lambda: is_whole(replica_group), step=0.25) < 20
-    replica_group.check_served()
+    replica_group.check_reconciled()
 
 
 def test_new_replica_takes_over_after_all_are_killed(ring):
@@ -172,7 +172,7 @@ def test_shard_is_not_handed_over_during_a_reconcile(ring):
     until(replica_group, lambda: parts(replica_group)[new.name] > 0)
     assert busy and all(owners(replica_group)[uid] == [only] for uid in busy)
     replica_group.advance(10)
-    replica_group.check_served()
+    replica_group.check_reconciled()
     assert ended.is_set()
 
 
@@ -186,14 +186,14 @@ def test_long_reconcile_is_cancelled_and_restarted_by_the_next_owner(ring, caplo
         if spec["n"] == 2 and len([one for one in attempts if one[0] == 2]) == 1:
             await asyncio.sleep(10_000)
 
-    settings = scoped(handover_grace=5)
+    settings = sharded(handover_grace=5)
     replica_group = ring(registry(webs), n=2, settings=settings, count=1)
     (owner,) = next(iter(owners(replica_group).values()))
     touch(replica_group, "web-0")
     replica_group.advance(0.1)
     owner.operator.stop()  # its shards move as soon as they are idle
     replica_group.advance(60)
-    replica_group.check_served()
+    replica_group.check_reconciled()
     assert attempts[-1] == (2, 1, None)
 
 
@@ -212,7 +212,7 @@ def test_handover_with_a_sync_handler_reconciles_the_moved_objects(ring):
 
 
 def test_sharding_by_namespace_keeps_a_namespace_on_one_replica(ring):
-    replica_group = ring(settings=scoped(scope=opkit.Shards(by="namespace")), count=0)
+    replica_group = ring(settings=sharded(sharding=opkit.Shards(by="namespace")), count=0)
     for number in range(24):
         replica_group.add("webapps", f"web-{number % 3}", namespace=f"team-{number // 3}")
     replica_group.settle()
@@ -227,7 +227,7 @@ def test_sharding_by_function_keeps_equal_keys_on_one_replica(ring):
     def by(namespace, name, uid):
         return name.split("-")[0]
 
-    replica_group = ring(settings=scoped(scope=opkit.Shards(by=by, slots=16)), count=0)
+    replica_group = ring(settings=sharded(sharding=opkit.Shards(by=by, count=16)), count=0)
     for number in range(12):
         replica_group.add("webapps", f"{'abcdef'[number % 6]}-{number}")
     replica_group.settle()
@@ -258,7 +258,7 @@ class ByLabel:
 def test_custom_scope_decides_which_objects_are_reconciled(event_injector):
     scope = ByLabel({"us"})
     settings = opkit.Settings()
-    settings.leader_election.mode, settings.leader_election.scope = "scoped", scope
+    settings.leader_election.mode, settings.leader_election.sharding = "sharded", scope
     op = event_injector(registry(), settings=settings)
     for name, who in (("a", "us"), ("b", "them"), ("c", "us")):
         op.add("webapps", name, labels={"who": who}, spec={"n": 1})
@@ -284,7 +284,7 @@ def test_trigger_is_rejected_by_a_replica_that_does_not_own_the_object(ring):
 
 
 def test_every_replica_knows_the_owner_of_an_object(replicas):
-    replica_group = replicas(registry(), settings=scoped())
+    replica_group = replicas(registry(), settings=sharded())
     replica_group.add("leases", "op")
     replica_group.add("webapps", "shop")
     replica_group.settle()
@@ -330,14 +330,14 @@ def test_partitioned_replica_loses_its_shards_and_rejoins(ring):
     orphan, theirs = web_of(replica_group, lost), web_of(replica_group, replica_group[1])
     lost.cut(40)
     replica_group.advance(11)
-    assert not lost.leads
+    assert not lost.is_leader
     touch(replica_group, theirs)
     touch(replica_group, orphan)
     replica_group.advance(0.5)
     assert len(calls(replica_group)[theirs]) == 2 and len(calls(replica_group)[orphan]) == 1
     until(replica_group, lambda: is_whole(replica_group), step=0.5)
     replica_group.advance(40)
-    replica_group.check_served()
+    replica_group.check_reconciled()
     assert is_whole(replica_group) and parts(replica_group)[lost.name]
 
 
@@ -360,7 +360,7 @@ def test_paused_replica_rejoins_with_a_new_identity(ring):
     replica_group.advance(59)
     assert is_whole(replica_group)
     replica_group.advance(10)
-    replica_group.check_served()
+    replica_group.check_reconciled()
     assert is_whole(replica_group) and parts(replica_group)[replica_group[0].name]
     assert replica_group[0].operator.leadership().identity != name
 
@@ -379,7 +379,7 @@ def test_thread_resumed_after_a_pause_cannot_write(ring):
     replica_group.advance(0.03)
     replica_group[0].pause(20)
     replica_group.advance(40)
-    replica_group.check_served()
+    replica_group.check_reconciled()
     assert len(calls(replica_group)[name]) >= 3
 
 
@@ -392,7 +392,7 @@ def test_deleted_leases_are_recreated(ring, which):
     for name in names:
         replica_group.lease(name).delete()
     replica_group.advance(40)
-    replica_group.check_served()
+    replica_group.check_reconciled()
     assert is_whole(replica_group) and len(parts(replica_group)) == 3
 
 
@@ -401,7 +401,7 @@ def test_replica_rejoins_after_its_lease_holder_is_edited(ring):
     replica_group = ring()
     replica_group.lease("op-pod-0").edit(holderIdentity="somebody")
     replica_group.advance(60)
-    replica_group.check_served()
+    replica_group.check_reconciled()
     assert is_whole(replica_group) and len(parts(replica_group)) == 3
 
 
@@ -417,14 +417,14 @@ def test_edited_shard_map_is_rewritten(ring):
 
 @pytest.mark.rule("11.18")
 def test_replica_with_a_different_shard_layout_waits_for_the_old_ones(replicas):
-    replica_group = replicas(registry(), n=2, settings=scoped())
+    replica_group = replicas(registry(), n=2, settings=sharded())
     replica_group.add("leases", "op")
     replica_group.add("webapps", "web")
     replica_group.settle()
-    replica_group._settings = scoped(scope=opkit.Shards(slots=16))
+    replica_group._settings = sharded(sharding=opkit.Shards(count=16))
     new = replica_group.join()
     replica_group.advance(30)
-    assert new.operator.leadership().slots in (0, None) and parts(replica_group)[new.name] == 0
+    assert new.operator.leadership().owned_shards in (0, None) and parts(replica_group)[new.name] == 0
     for replica in (replica_group[0], replica_group[1]):
         replica.stop()
     until(replica_group, lambda: parts(replica_group)[new.name] == 1, step=0.5)
@@ -432,7 +432,7 @@ def test_replica_with_a_different_shard_layout_waits_for_the_old_ones(replicas):
 
 @pytest.mark.rule("11.18")
 def test_new_replicas_handle_resources_unknown_to_old_replicas(replicas):
-    replica_group = replicas(registry(), n=2, settings=scoped())
+    replica_group = replicas(registry(), n=2, settings=sharded())
     replica_group.add("leases", "op")
     for number in range(12):
         replica_group.add("webapps", f"web-{number}")
@@ -460,4 +460,4 @@ def test_changes_during_handover_are_not_lost(ring):
         for one in replica_group.list("webapps"):
             touch(replica_group, one.name, n=number + 10)
         replica_group.advance(0.7)
-    replica_group.check_served()
+    replica_group.check_reconciled()

@@ -103,7 +103,7 @@ def test_lease_records_a_unique_identity_and_an_increasing_term(led):
         part, lease = leader.operator.leadership(), replica_group.get("leases", "op").spec
         assert part.identity == lease["holderIdentity"] and part.identity.startswith(f"{leader.name}_")
         assert lease["leaseTransitions"] == (number + 1 if number < 2 else 1)
-        terms.append(part.term)
+        terms.append(part.fencing_token)
         names.append(part.identity)
         leader.stop()
         until(replica_group, lambda leader=leader: not leader.is_running)
@@ -200,7 +200,7 @@ def test_leader_releases_the_lease_only_after_its_handlers_finish(led):
     replica_group = led(registry)
     leader = replica_group.leader
     leader.stop()
-    until(replica_group, lambda: other(replica_group, leader).leads)
+    until(replica_group, lambda: other(replica_group, leader).is_leader)
     ended, last = moments
     assert copied(replica_group) == "7" and ended > 20 and last == pytest.approx(ended + 2)
     assert last < replica_group.now < last + 0.3
@@ -255,7 +255,7 @@ def test_lease_timings_are_configurable(led, duration, deadline, period):
     assert replica_group.get("leases", "op").spec["leaseDurationSeconds"] == duration
     leader = replica_group.leader
     leader.cut()
-    assert deadline - 1.3 * period < until(replica_group, lambda: not leader.leads) < deadline + 0.1
+    assert deadline - 1.3 * period < until(replica_group, lambda: not leader.is_leader) < deadline + 0.1
     assert until(replica_group, lambda: replica_group.leader) < duration - deadline + 1
 
 
@@ -269,7 +269,7 @@ def test_partitioned_leader_stops_at_the_renew_deadline(led):
     leader = replica_group.leader
     leader.cut()
     begin = replica_group.now
-    until(replica_group, lambda: not leader.leads)
+    until(replica_group, lambda: not leader.is_leader)
     assert replica_group.now - begin < DEADLINE + 0.1 and replica_group.leader is None
     until(replica_group, lambda: replica_group.leader)
     assert DURATION - 3 < replica_group.now - begin < DURATION + 0.6
@@ -298,10 +298,10 @@ def test_lost_renewal_responses_do_not_end_leadership(led):
     replica_group = led()
     replica_group.advance(30)
     leader = replica_group.leader
-    term = leader.operator.leadership().term
+    term = leader.operator.leadership().fencing_token
     leader.cut(8, requests=False)
     replica_group.advance(60)
-    assert leader.operator.leadership().term == term and runs(replica_group)[leader.name] == 1
+    assert leader.operator.leadership().fencing_token == term and runs(replica_group)[leader.name] == 1
 
 
 @pytest.mark.rule("11.7")
@@ -313,12 +313,12 @@ def test_api_outage_restarts_no_process_and_repeats_no_reconcile(led, seconds):
     leader, process, term = (
         replica_group.leader,
         replica_group.leader.process,
-        replica_group.leader.operator.leadership().term,
+        replica_group.leader.operator.leadership().fencing_token,
     )
     before = runs(replica_group)
     replica_group.api.down(seconds)
     replica_group.advance(seconds + 10)
-    assert (replica_group.leader, leader.process, leader.operator.leadership().term) == (leader, process, term)
+    assert (replica_group.leader, leader.process, leader.operator.leadership().fencing_token) == (leader, process, term)
     assert runs(replica_group) == before
     change(replica_group, 2)
     replica_group.settle()
@@ -338,10 +338,10 @@ def test_leader_is_elected_after_every_outage(led):
 def test_slow_renewal_does_not_end_leadership(led):
     replica_group = led()
     leader = replica_group.leader
-    term = leader.operator.leadership().term
+    term = leader.operator.leadership().fencing_token
     replica_group.fail("update", "leases").delay(3)
     replica_group.advance(120)
-    assert replica_group.leader is leader and leader.operator.leadership().term == term
+    assert replica_group.leader is leader and leader.operator.leadership().fencing_token == term
 
 
 # Suspended leadership.
@@ -550,12 +550,12 @@ def test_resumed_former_leader_calls_no_handler(led):
     until(replica_group, lambda: replica_group.get(*SHOP).metadata.get("finalizers"), step=0.002)
     calls = len(first.calls())
     first.pause()
-    until(replica_group, lambda: other(replica_group, first).leads)
+    until(replica_group, lambda: other(replica_group, first).is_leader)
     replica_group.settle()
     first.resume()
     replica_group.advance(1)
     assert len(first.calls()) == calls
-    replica_group.check_served()
+    replica_group.check_reconciled()
 
 
 def test_resumed_former_leader_does_not_poll(led):
@@ -568,7 +568,7 @@ def test_resumed_former_leader_does_not_poll(led):
     replica_group = led(registry)
     first = replica_group.leader
     first.pause()
-    until(replica_group, lambda: other(replica_group, first).leads)
+    until(replica_group, lambda: other(replica_group, first).is_leader)
     replica_group.advance(31)
     count = len(get_requests)
     first.resume()
@@ -612,12 +612,12 @@ def test_clock_drift_causes_no_overlap(led):
 def test_deleted_lease_is_recreated_by_its_holder(led):
     replica_group = led(n=3)
     replica_group.settle()
-    leader, term = replica_group.leader, replica_group.leader.operator.leadership().term
+    leader, term = replica_group.leader, replica_group.leader.operator.leadership().fencing_token
     replica_group.lease("op").delete()
     assert until(replica_group, lambda: replica_group.exists("leases", "op"), step=0.01) < 0.1
-    assert until(replica_group, lambda: leader.leads, step=0.01) < 0.1
+    assert until(replica_group, lambda: leader.is_leader, step=0.01) < 0.1
     replica_group.advance(60)
-    assert leader.operator.leadership().term == term and sum(runs(replica_group).values()) == 1
+    assert leader.operator.leadership().fencing_token == term and sum(runs(replica_group).values()) == 1
 
 
 def test_lease_deleted_during_a_partition_is_not_acquired_early(led):
@@ -635,7 +635,7 @@ def test_manually_set_holder_is_respected(led):
     replica_group = led()
     leader = replica_group.leader
     replica_group.lease("op").edit(holderIdentity="me")
-    assert until(replica_group, lambda: not leader.leads, step=0.01) < 0.05
+    assert until(replica_group, lambda: not leader.is_leader, step=0.01) < 0.05
     assert until(replica_group, lambda: replica_group.leader) == pytest.approx(DURATION, abs=0.7)
 
 
@@ -652,12 +652,15 @@ def test_edited_lease_duration_ends_leadership_and_is_respected(led):
 
 def test_added_labels_and_annotations_are_preserved(led):
     replica_group = led()
-    leader, term = replica_group.leader, replica_group.leader.operator.leadership().term
+    leader, term = replica_group.leader, replica_group.leader.operator.leadership().fencing_token
     for number in range(5):
         replica_group.modify(("leases", "op"), {"metadata": {"labels": {"a": str(number)}, "annotations": {"b": "c"}}})
         replica_group.advance(3)
     meta = replica_group.get("leases", "op").metadata
-    assert leader.operator.leadership().term == term and (meta["labels"], meta["annotations"]["b"]) == ({"a": "4"}, "c")
+    assert leader.operator.leadership().fencing_token == term and (meta["labels"], meta["annotations"]["b"]) == (
+        {"a": "4"},
+        "c",
+    )
 
 
 def test_foreign_holder_keeps_the_lease_while_it_renews(replicas, caplog):
@@ -711,9 +714,9 @@ def test_missing_rbac_permissions_abort_startup_with_the_rule_to_add(replicas, r
 
 def test_revoked_rbac_permission_suspends_leadership(led, caplog):
     replica_group = led()
-    leader, term = replica_group.leader, replica_group.leader.operator.leadership().term
+    leader, term = replica_group.leader, replica_group.leader.operator.leadership().fencing_token
     replica_group.fail("update", "leases").times(5, status=403)
-    assert until(replica_group, lambda: not leader.leads) < DEADLINE + 0.1
-    assert until(replica_group, lambda: leader.leads) < 5
-    assert leader.operator.leadership().term == term
+    assert until(replica_group, lambda: not leader.is_leader) < DEADLINE + 0.1
+    assert until(replica_group, lambda: leader.is_leader) < 5
+    assert leader.operator.leadership().fencing_token == term
     assert caplog.text.count("rejects writes of the Lease default/op: 403") == 1

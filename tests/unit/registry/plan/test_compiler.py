@@ -246,7 +246,7 @@ BAD_OPTIONS = [
     ),
     pytest.param({"owns": 5}, "owns must be a list of resources", id="owns-number"),
     pytest.param({"owns": [5]}, "a resource in owns must be a resource, as in", id="owns-numbers"),
-    pytest.param({"owns": ("apps/v1", "deployments")}, "pass group/version and name as two arguments", id="owns-words"),
+    pytest.param({"owns": ("apps/v1", "deployments")}, "write the name as in kubectl", id="owns-words"),
     pytest.param({"on_update": 5}, "on_update must be a filter or a function, not 5", id="no-filter"),
     pytest.param(
         {"on_add": opkit.filter.update(lambda new, old: True)},

@@ -6,6 +6,7 @@ import pytest
 
 import opkit
 from opkit._registry.plan.parts import Permission
+from opkit._registry.plan.resource_names import rbac_name
 
 
 def handler(webapp): ...
@@ -16,6 +17,22 @@ def registry():
     registry = opkit.Registry()
     opkit.reconcile("example.com", "v1", "webapps", registry=registry)(handler)
     return registry
+
+
+@pytest.mark.parametrize(
+    ("name", "group", "resource"),
+    [
+        ("deployments.apps", "apps", "deployments"),
+        ("deployments.apps/scale", "apps", "deployments/scale"),
+        ("webapps.v1.example.com/status", "example.com", "webapps/status"),
+        ("pods.v1/log", "", "pods/log"),
+        (rbac_name("v1.example.com", "webapps/status"), "v1.example.com", "webapps/status"),
+    ],
+)
+def test_a_name_includes_its_group(registry, name, group, resource):
+    opkit.rbac(name, verbs=["get"], registry=registry)
+    opkit.rbac(resource, group=group, verbs=["get"], registry=registry)
+    assert registry.compile().permissions == (Permission(resource, ("get",), group),)
 
 
 def test_permissions_are_deduplicated_into_the_plan(registry):
@@ -35,9 +52,11 @@ def test_permissions_are_deduplicated_into_the_plan(registry):
     ("words", "options", "message"),
     [
         ((), {"verbs": ["get"]}, "rbac needs the plural of a resource"),
-        (("apps", "deployments"), {"verbs": ["get"]}, 'as in opkit.rbac("deployments", group="apps", verbs=["get"])'),
+        (("apps", "deployments"), {"verbs": ["get"]}, 'as in opkit.rbac("deployments.apps", verbs=["get"])'),
         (("Secret",), {"verbs": ["get"]}, "not 'Secret'"),
-        (("deployments",), {"verbs": ["get"]}, 'deployments are not in the core group: add group="apps"'),
+        (("deployments",), {"verbs": ["get"]}, 'deployments are not in the core group: write "deployments.apps"'),
+        (("deployments.apps",), {"verbs": ["get"], "group": "batch"}, "is in the group apps, not 'batch'"),
+        (("deployments.Apps",), {"verbs": ["get"]}, "'Apps' is not a valid API group"),
         (("secrets",), {"verbs": ["get"], "group": "v1/x"}, 'group must be an API group, as in "apps"'),
         (("secrets",), {}, "verbs must be a list of strings, not ()"),
         (("secrets",), {"verbs": "get"}, "verbs must be a list of strings, not 'get'"),

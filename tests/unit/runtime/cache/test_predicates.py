@@ -43,7 +43,7 @@ def test_strategy_determines_which_changes_trigger_a_reconcile(webapps, strategy
     CHANGES[change](op, web)
     op.settle()
     assert len(op.calls()) == 1 + runs
-    assert [one.by for one in op.refused()] == ["default"] * (1 - runs)
+    assert [one.by for one in op.filtered()] == ["default"] * (1 - runs)
 
 
 @pytest.mark.parametrize("strategy", [BY_GENERATION, BY_VERSION])
@@ -53,7 +53,7 @@ def test_no_op_write_causes_no_event(webapps, strategy):
     op.settle()
     op.modify(web, {"spec": {"n": 1}})
     op.settle()
-    assert len(op.calls()) == 1 and not op.refused()
+    assert len(op.calls()) == 1 and not op.filtered()
 
 
 @pytest.mark.rule("2.5")
@@ -77,7 +77,7 @@ def test_decreased_generation_is_accepted(webapps):
     old = op.get(web)
     old["metadata"].update(resourceVersion="1", generation=1)
     op.inject("MODIFIED", old)
-    assert len(op.calls()) == 3 and not op.refused()
+    assert len(op.calls()) == 3 and not op.filtered()
 
 
 @pytest.mark.rule("2.6")
@@ -130,7 +130,7 @@ def test_status_writes_on_a_terminating_object_are_filtered_out(webapps):
     op.drain()
     op.modify_status(web, {"phase": "Terminating"})
     op.drain()
-    assert len(op.calls("cleanup")) == 1 and op.refused()[-1].by == "default"
+    assert len(op.calls("cleanup")) == 1 and op.filtered()[-1].by == "default"
 
 
 @pytest.mark.rule("2.7")
@@ -222,7 +222,7 @@ def test_first_rejecting_filter_ends_evaluation(webapps, refusing, asked_then):
     op.modify(web, {"spec": {"n": 2}})
     op.settle()
     assert [kind for kind, _ in asked] == asked_then
-    assert "ask" in op.refused()[-1].by
+    assert "ask" in op.filtered()[-1].by
 
 
 @pytest.mark.rule("2.1")
@@ -295,7 +295,7 @@ def test_user_filters_cannot_override_default_filters(webapps):
     op.settle()
     op.modify_status(web, {"phase": "Ready"})
     op.settle()
-    assert len(op.calls()) == 1 and op.refused()[0].by == "default"
+    assert len(op.calls()) == 1 and op.filtered()[0].by == "default"
 
 
 @pytest.mark.rule("2.12")
@@ -310,7 +310,7 @@ def test_resource_level_filter_applies_to_its_controllers(webapps, registry):
         op.add("webapps", name, spec={"public": is_public})
     op.settle()
     assert [call.name for call in op.calls()] == ["a"]
-    assert "public" in op.refused(("webapps", "b"))[0].by
+    assert "public" in op.filtered(("webapps", "b"))[0].by
 
 
 @pytest.mark.rule("2.11")
@@ -322,7 +322,7 @@ def test_raising_filter_accepts_and_is_logged_once_a_minute(webapps, caplog):
     )
     config = op.add("configmaps", "shop")
     op.settle()
-    with caplog.at_level(logging.ERROR, "opkit.sieve"):
+    with caplog.at_level(logging.ERROR, "opkit.filters"):
         for number in range(5):
             op.modify(config, {"metadata": {"labels": {"n": str(number)}}})
             op.drain()
@@ -557,7 +557,7 @@ def test_deletion_without_our_finalizer_is_filtered_normally(webapps):
     op.settle()
     op.delete(web)
     op.settle()
-    assert op.exists(web) and op.refused()[-1].by != "default"
+    assert op.exists(web) and op.filtered()[-1].by != "default"
 
 
 @pytest.mark.rule("2.16")
@@ -713,8 +713,8 @@ def test_conditional_finalizer_is_not_missing_on_a_terminating_object(registry, 
     op.settle()
     op.delete(web)
     op.settle()
-    before = len(op.refused())
+    before = len(op.filtered())
     op.modify_status(web, {"phase": "x"})
     op.settle()
-    assert [one.by for one in op.refused()[before:]] == ["default"]
+    assert [one.by for one in op.filtered()[before:]] == ["default"]
     assert op.get(web)["metadata"]["finalizers"] == ["other.io/keep"]

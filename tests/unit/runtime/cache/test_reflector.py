@@ -289,14 +289,14 @@ def test_watch_does_not_resume_from_the_version_of_a_list_item(play):
 @pytest.mark.rule("1.10")
 @pytest.mark.parametrize("status, advice", [(401, "credentials"), (403, "permission"), (404, "CustomResource")])
 def test_persistent_error_is_logged_once_with_advice(play, caplog, status, advice):
-    with caplog.at_level(logging.INFO, "opkit.stream"):
+    with caplog.at_level(logging.INFO, "opkit.watches"):
         cluster = play([ApiError.of(status)], until=3600)
     assert len(cluster.connections) > 50
     assert [record.levelname for record in caplog.records] == ["WARNING"] and advice in caplog.text
 
 
 def test_different_error_is_logged_again(play, caplog):
-    with caplog.at_level(logging.INFO, "opkit.stream"):
+    with caplog.at_level(logging.INFO, "opkit.watches"):
         play([ApiError.of(403)], [ApiError.of(403)], [ApiError.of(404)], until=600)
     assert len(caplog.records) == 2
 
@@ -304,20 +304,20 @@ def test_different_error_is_logged_again(play, caplog):
 @pytest.mark.rule("1.10")
 def test_recovery_is_logged(play, caplog):
     lives = [*listing("5"), happening("MODIFIED", "6"), happening("MODIFIED", "7")]
-    with caplog.at_level(logging.INFO, "opkit.stream"):
+    with caplog.at_level(logging.INFO, "opkit.watches"):
         play([ApiError.of(403)], [*lives, ApiError.of(403)], [*lives, FOR_EVER])
     assert ["has recovered" in message.split(": ")[0] for message in caplog.messages] == [False, True] * 2
 
 
 def test_successful_list_alone_is_not_logged_as_recovery(play, caplog):
-    with caplog.at_level(logging.INFO, "opkit.stream"):
+    with caplog.at_level(logging.INFO, "opkit.watches"):
         play([ApiError.of(403)], [*listing("5", "a"), FOR_EVER])
     assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
 @pytest.mark.rule("1.10")
 def test_single_interruption_is_not_logged(play, caplog):
-    with caplog.at_level(logging.INFO, "opkit.stream"):
+    with caplog.at_level(logging.INFO, "opkit.watches"):
         play([*listing("5"), Lasts(100), REFUSED], [FOR_EVER])
     assert not caplog.records
 
@@ -332,13 +332,13 @@ def test_single_interruption_is_not_logged(play, caplog):
     ],
 )
 def test_repeated_or_persistent_errors_are_logged_after_a_healthy_watch(play, caplog, troubles, warnings):
-    with caplog.at_level(logging.INFO, "opkit.stream"):
+    with caplog.at_level(logging.INFO, "opkit.watches"):
         play([*listing("5"), Lasts(100), troubles[0]], *[[trouble] for trouble in troubles[1:]], [FOR_EVER])
     assert [record.levelname for record in caplog.records] == ["WARNING"] * warnings
 
 
 def test_failure_of_the_first_connection_is_logged_immediately(play, caplog):
-    with caplog.at_level(logging.INFO, "opkit.stream"):
+    with caplog.at_level(logging.INFO, "opkit.watches"):
         play([REFUSED], [FOR_EVER])
     assert ": 0 Unreachable: connection refused. Retrying." in caplog.text
 

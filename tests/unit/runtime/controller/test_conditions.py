@@ -99,7 +99,7 @@ def test_observed_generation_is_the_reconciled_generation(webapps):
     op = webapps(reconcile)
     web = op.add("webapps", "shop")
     seen = []
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         op.drain()
         op.modify(web, {"spec": {"n": 1}})
         op.drain()

@@ -49,7 +49,7 @@ def test_filtered_out_event_does_not_cancel_a_pending_reconcile(webapps):
         patch.status["n"] = spec["n"]
 
     op = webapps(reconcile)
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         web = op.add("webapps", "shop", spec={"n": 1})
         op.drain()
         op.modify(web, {"spec": {"n": 2}})
@@ -71,7 +71,7 @@ def test_reconcile_gets_the_latest_cached_body_without_a_get(webapps):
     settings.parallel.limit = 1
     op = webapps(reconcile, settings=settings)
     op.fail("get").times(1000, status=500)
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         op.add("webapps", "first", spec={"n": 0})
         op.drain()
         web = op.add("webapps", "shop", spec={"n": 1})
@@ -185,7 +185,7 @@ def test_deletion_clears_dropped_change_and_loop_tracking(webapps):
     op.settle()
     (served,) = op._process.operator._watches
     handler = served.controllers[0].event_handler
-    with op.hold("nothing"):
+    with op.pause("nothing"):
         op.trigger(web)
         op.modify(web, {"spec": {"n": 2}})
         op.drain()

@@ -7,7 +7,7 @@ import pytest
 
 import opkit
 from opkit._core.config.settings import Role
-from tests.unit.leaderelection.operators.test_ring import scoped
+from tests.unit.leaderelection.operators.test_ring import sharded
 from tests.unit.workqueue.backends.group import Group
 
 BUCKETS = ("example.com", "v1", "buckets")
@@ -85,7 +85,7 @@ def test_a_new_leader_does_not_clean_up_what_the_old_one_deleted(event_injector,
 @pytest.mark.rule("11.4")
 @pytest.mark.parametrize("warm", [True, False])
 def test_a_new_shard_owner_sees_what_the_old_one_stored(replicas, registry, made, warm):
-    group = replicas(registry, n=2, settings=scoped(warm=warm))
+    group = replicas(registry, n=2, settings=sharded(cache_all_shards=warm))
     group.settle()
     buckets = [group.add("buckets", f"b{number}", spec={}) for number in range(8)]
     group.fail("patch", "buckets", "status").delay(1, 8)
@@ -158,7 +158,7 @@ def test_a_run_sees_the_previous_runs_own_write_although_the_watch_lags(event_in
     op.add("buckets", "b", spec={})
     if client == "lost response":
         op.fail("patch", "buckets", "status").reply_lost()
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         op.watch("buckets").silence()
     op.advance(20)
     assert made == ["b0"] and len(op.calls()) == 2

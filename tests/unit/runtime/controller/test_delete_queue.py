@@ -64,7 +64,7 @@ def story(event_injector, registry):
 def test_leaving_again_during_the_delete_handler_calls_it_again(story, strategy, rounds):
     one = story(strategy)
     web = one.add()
-    with one.op.hold("bye"):
+    with one.op.pause("bye"):
         one.label(web, "no")
         for _ in range(rounds):
             one.label(web, "yes")
@@ -91,7 +91,7 @@ def test_return_cancels_a_pending_delete_handler(story, strategy):
     one = story(strategy)
     web = one.add(other="yes")
     one.handled.clear()
-    with one.op.hold("beside"):
+    with one.op.pause("beside"):
         one.op.trigger(web, controller="beside")
         one.label(web, "no")
         one.label(web, "yes")
@@ -192,7 +192,7 @@ def test_standby_does_not_call_the_delete_handler_after_becoming_leader(story, s
 def test_losing_leadership_during_the_delete_handler_leaves_no_state(story):
     one = story()
     web = one.add()
-    with one.op.hold("bye"):
+    with one.op.pause("bye"):
         one.label(web, "no")
         one.op.lose_leadership()
     one.op.gain_leadership()
@@ -224,7 +224,7 @@ def test_losing_leadership_cancels_delete_handler_retries(story):
 def test_no_conflict_strategy_drops_a_delete_handler_call(story, conflict):
     one = story(conflict=conflict)
     web = one.add(other="yes")
-    with one.op.hold("beside"):
+    with one.op.pause("beside"):
         one.op.trigger(web, controller="beside")
         one.op.drain()
         one.op.delete(web)

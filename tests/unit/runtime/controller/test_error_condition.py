@@ -282,7 +282,7 @@ def test_error_that_the_cache_has_not_seen_is_cleared(webapps):
             raise RuntimeError("boom")
 
     op = webapps(reconcile, error_condition="Ready", retry=EXACT)
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         web = op.add("webapps", "shop")
         op.drain()
         op.watch("webapps").hold()

@@ -43,7 +43,7 @@ def declare(registry):
 
 def selectors(group, plural="webapps"):
     """Return the selector of each watch of a resource, or an empty string for a watch without one."""
-    scopes = [watch.scope for watch in group[0].operator.statistics().streams if watch.scope.resource.plural == plural]
+    scopes = [watch.scope for watch in group[0].operator.statistics().watches if watch.scope.resource.plural == plural]
     return sorted(",".join(filter(None, [scope.label_selector, scope.field_selector])) for scope in scopes)
 
 
@@ -124,7 +124,7 @@ def test_event_reaches_only_the_consumers_of_its_watch(event_injector, registry,
         ("c1", "b"),
     ]
     assert [call.trigger for call in op.calls("gadget")] == [{Trigger.ADDED}, {Trigger.SECONDARY}]
-    assert not op.refused()
+    assert not op.filtered()
 
 
 @pytest.mark.rule("2.15")
@@ -132,7 +132,7 @@ def test_discarded_change_is_reconciled_once_the_relist_succeeds(event_injector,
     settings = declare(ALL)
     settings.parallel.conflict = "discard"
     op = event_injector(registry, settings)
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         web = op.add("webapps", "a", spec={"n": 1})
         op.drain()
         op.modify(web, {"spec": {"n": 2}})

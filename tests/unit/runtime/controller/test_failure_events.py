@@ -189,7 +189,7 @@ def test_cancelled_reconcile_records_no_event(webapps):
         raise ValueError("never reached")
 
     op = webapps(reconcile)
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         op.add("webapps", "shop")
         op.drain()
         op.lose_leadership()

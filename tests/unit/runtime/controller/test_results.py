@@ -479,7 +479,7 @@ def test_patch_of_a_deleted_object_is_not_a_failure(webapps):
         patch.status["phase"] = "Ready"
 
     op = webapps(reconcile, settings=settings())
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         web = op.add("webapps", "shop")
         op.drain()
         op.delete(web)
@@ -512,7 +512,7 @@ def test_late_patch_does_not_apply_to_a_recreated_object(webapps, part):
             patch.setdefault(part, {})["stamp"] = "of the first"
 
     op = webapps(reconcile, settings=settings())
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         web = op.add("webapps", "shop", spec={"first": True})
         op.drain()
         op.delete(web)

@@ -154,7 +154,7 @@ def test_a_subresource_write_spares_a_recreated_object(webapps, resource, spec, 
             call(cluster)
 
     op = webapps(reconcile, resource=(resource,))
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         old = op.add(resource, "web", labels={"write": "yes"}, spec=spec)
         op.drain()
         op.delete(old)

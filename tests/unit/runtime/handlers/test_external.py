@@ -8,7 +8,7 @@ import pydantic
 import pytest
 
 import opkit
-from tests.unit.leaderelection.operators.test_ring import scoped
+from tests.unit.leaderelection.operators.test_ring import sharded
 from tests.unit.workqueue.backends.group import Group
 
 APPS = ("example.com", "v1", "apps")
@@ -388,7 +388,7 @@ def test_another_process_finds_what_a_killed_one_created(replicas, registry, ser
     async def reconcile(external):
         await external.create_once("id", lambda token: asyncio.sleep(2, service.create(token)), find=service.find)
 
-    with replicas(registry, n=2, settings=scoped()) if mode == "shards" else Group(registry) as group:
+    with replicas(registry, n=2, settings=sharded()) if mode == "shards" else Group(registry) as group:
         first, _ = (group[0], group[1]) if mode == "shards" else map(group.start, "ab")
         group.advance(30)
         for number in range(8):

@@ -156,7 +156,7 @@ def test_the_eviction_of_the_handled_pod_spares_a_recreated_one(webapps):
             cluster.create(EVICTION)
 
     op = webapps(reconcile, resource=("v1", "pods"))
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         old = op.add("pods", "web", labels={"evict": "yes"}, spec=POD)
         op.drain()
         op.delete(old)

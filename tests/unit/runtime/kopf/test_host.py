@@ -5,7 +5,7 @@ import logging
 import pytest
 
 import opkit
-import opkit.backlog
+import opkit.shared_queue
 from opkit._endpoints import health
 
 CREATE = """
@@ -394,7 +394,7 @@ def test_any_other_failure_of_kopf_ends_the_operator(event_injector, write):
 @pytest.mark.rule("22.8")
 def test_a_shared_queue_is_rejected_unless_kopf_handlers_are_ignored(event_injector, write, notes):
     settings = opkit.Settings()
-    settings.queue.strategy = opkit.backlog.memory()
+    settings.queue.strategy = opkit.shared_queue.memory()
     with pytest.raises(opkit.StartupError, match=r"a shared queue.*--ignore-kopf-handlers"):
         event_injector(write(CREATE, RECONCILE), settings).drain()
     op = event_injector(

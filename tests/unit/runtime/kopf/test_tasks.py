@@ -102,4 +102,4 @@ def test_a_replica_that_exits_for_its_tasks_is_restarted(replicas, write):
     first = replica.operator
     replica.cut(30)
     group.advance(120)
-    assert replica.leads and replica.operator is not first
+    assert replica.is_leader and replica.operator is not first

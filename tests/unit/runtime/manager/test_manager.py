@@ -331,7 +331,7 @@ def test_operator_is_not_ready_before_discovery(registry):
         running = asyncio.create_task(operator.run())
         for _ in range(50):
             await asyncio.sleep(0)
-        ready, listed = operator.is_ready, operator.statistics().listed
+        ready, listed = operator.is_ready, operator.statistics().synced
         operator.stop()
         await running
         return ready, listed

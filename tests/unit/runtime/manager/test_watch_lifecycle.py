@@ -71,7 +71,7 @@ def install(op, plural, spec):
 
 def watches(group):
     """Return the resource, version and namespace of each watch, in the order in which they started."""
-    scopes = [watch.scope for watch in group[0].operator.statistics().streams]
+    scopes = [watch.scope for watch in group[0].operator.statistics().watches]
     return [(scope.resource.plural, scope.resource.version, scope.namespace) for scope in scopes]
 
 
@@ -175,10 +175,10 @@ def test_operator_is_ready_once_every_watch_has_listed(replicas, registry):
     group.fail("list", "webapps").delay(10)
     group.advance(5)
     operator = group[0].operator
-    assert sorted(watch.listed for watch in operator.statistics().streams) == [False, True]
-    assert not operator.is_ready and not operator.statistics().listed
+    assert sorted(watch.listed for watch in operator.statistics().watches) == [False, True]
+    assert not operator.is_ready and not operator.statistics().synced
     group.advance(10)
-    assert operator.is_ready and operator.statistics().listed
+    assert operator.is_ready and operator.statistics().synced
 
 
 def test_watch_or_poll_that_ends_unexpectedly_is_reported_as_dead(replicas, registry, polled):

@@ -448,7 +448,7 @@ def test_remaining_finalizers_are_skipped_once_the_object_is_gone(webapps):
     web = op.add("webapps", "shop")
     op.settle()
     op.delete(web)
-    with op.hold("one"):
+    with op.pause("one"):
         op.drain()
         op.watch("webapps").hold()
         op.modify(web, {"metadata": {"finalizers": ["example.com/one"]}})
@@ -724,7 +724,7 @@ def test_deletion_during_backoff_runs_the_finalizer_immediately(event_injector, 
     op = event_injector(registry)
     config = op.add("configmaps", "a", data={"n": "1"})
     op.advance(10)
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         op.modify(config, {"data": {"n": "2"}})
         op.drain()
         op.delete(config)
@@ -773,7 +773,7 @@ def test_manual_attach_skips_an_unselected_object(event_injector, registry):
     settings.finalizers.auto_attach = False
     op = event_injector(registry, settings)
     op.drain()
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         web = op.add("webapps", "shop", labels={"on": "yes"})
         op.drain()
         op.watch("webapps").hold()
@@ -804,7 +804,7 @@ def test_manual_attach_skips_a_terminating_object(webapps, outcomes):
         await cluster.attach_finalizer(OURS)
 
     op = webapps(reconcile, finalizers=[cleanup], settings=manual(auto_attach=False))
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         web = op.add("webapps", "shop", finalizers=["other.io/keep"])
         op.drain()
         op.delete(web)

@@ -108,7 +108,7 @@ def test_memo_is_kept_for_a_pending_delete_handler(operator, registry, connectio
 
     op = operator(second)
     web = add(op)
-    with op.hold("gone"):
+    with op.pause("gone"):
         op.delete(web)
         op.drain()
         assert len(connections) == 1 and events(op, web).count("DELETED") == 2

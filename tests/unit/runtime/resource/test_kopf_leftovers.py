@@ -9,7 +9,7 @@ import opkit
 from opkit import Settings
 from opkit._apiserver.writes.options import Options
 from opkit._core.reconcile.retry import Retry
-from tests.unit.leaderelection.operators.test_ring import scoped
+from tests.unit.leaderelection.operators.test_ring import sharded
 
 WEBAPPS = ("example.com", "v1", "webapps")
 KOPF = "kopf.zalando.org/KopfFinalizerMarker"
@@ -311,7 +311,7 @@ def test_sharded_replicas_clean_up_and_report_each_object_once(registry, replica
         cleaned.append(name)
 
     opkit.reconcile(*WEBAPPS, registry=registry)(second)
-    group = replicas(registry, n=2, settings=scoped())
+    group = replicas(registry, n=2, settings=sharded())
     names = [f"web-{number}" for number in range(8)]
     for name in names:
         group.delete(group.add("webapps", name, finalizers=[KOPF]))

@@ -80,7 +80,7 @@ def settle(results, report, **fields):
         (succeeded(finalizing=True, result=opkit.success(requeue_after=7)), {}, (7, REQUEUE, 1)),
         (Report(Outcome.SKIPPED), {}, None),
         (Report(Outcome.CANCELLED), {}, None),
-        (Report(Outcome.SKIPPED, refused_by="paused"), {}, (1000, RESYNC, 1)),
+        (Report(Outcome.SKIPPED, filtered_by="paused"), {}, (1000, RESYNC, 1)),
         (failed(), {}, (10, RETRY, 2)),
         (failed(), {"attempt": 2}, (20, RETRY, 3)),
         (failed(), {"attempt": 3}, (30, RETRY, 4)),
@@ -119,21 +119,21 @@ def test_outcome_determines_the_next_request(results, report, fields, expected):
 
 def test_event_can_advance_a_retry_only_once(results):
 
-    def overtaken(report, **fields):
-        return asyncio.run(results.settle(request(**fields), report)).overtaken
+    def backoff_shortened(report, **fields):
+        return asyncio.run(results.settle(request(**fields), report)).backoff_shortened
 
     temporary = failed(opkit.TemporaryError("", delay=7))
-    assert not overtaken(failed())
-    assert overtaken(failed(), retry_due=NOW + 3)
-    assert overtaken(temporary, retry_due=NOW + 3)
-    assert not overtaken(temporary, retry_due=NOW)
-    assert not overtaken(temporary)
+    assert not backoff_shortened(failed())
+    assert backoff_shortened(failed(), retry_due=NOW + 3)
+    assert backoff_shortened(temporary, retry_due=NOW + 3)
+    assert not backoff_shortened(temporary, retry_due=NOW)
+    assert not backoff_shortened(temporary)
 
 
 def test_conflict_preserves_the_current_backoff(results):
     conflict = failed(ApiError(status=409))
-    again = asyncio.run(results.settle(request(retry_due=NOW + 50, overtaken=True, conflicts=1), conflict))
-    assert (again.retry_due, again.overtaken, again.conflicts) == (NOW + 50, True, 2)
+    again = asyncio.run(results.settle(request(retry_due=NOW + 50, backoff_shortened=True, conflicts=1), conflict))
+    assert (again.retry_due, again.backoff_shortened, again.conflicts) == (NOW + 50, True, 2)
     assert asyncio.run(results.settle(request(conflicts=2), conflict)).conflicts == 0
 
 
@@ -184,7 +184,7 @@ def test_only_unexpected_errors_are_logged_with_a_traceback(results, caplog, rep
 @pytest.mark.rule("6.12")
 def test_nothing_is_scheduled_without_resync_or_retries():
     results = with_resync(None)
-    for report in (failed(opkit.PermanentError()), succeeded(), Report(Outcome.SKIPPED, refused_by="paused")):
+    for report in (failed(opkit.PermanentError()), succeeded(), Report(Outcome.SKIPPED, filtered_by="paused")):
         assert settle(results, report) is None
 
 

@@ -7,7 +7,7 @@ import math
 import pytest
 
 import opkit
-from tests.unit.leaderelection.operators.test_ring import scoped
+from tests.unit.leaderelection.operators.test_ring import sharded
 from tests.unit.workqueue.backends.group import Group
 
 APPS = ("example.com", "v1", "apps")
@@ -85,7 +85,7 @@ def test_calls_settle_near_the_limit_and_other_keys_do_not_wait(event_injector, 
 def test_each_process_throttles_itself(replicas, registry, mode):
     service = TokenBucket(retry_after=1)
     declare(registry, {None: service})
-    with replicas(registry, n=2, settings=scoped()) if mode == "shards" else Group(registry) as group:
+    with replicas(registry, n=2, settings=sharded()) if mode == "shards" else Group(registry) as group:
         for name in "ab" if mode == "workers" else ():
             group.start(name)
         group.advance(30)

@@ -7,7 +7,7 @@ import pytest
 
 import opkit
 from tests.support.sizes import seeds
-from tests.unit.leaderelection.operators.test_ring import scoped
+from tests.unit.leaderelection.operators.test_ring import sharded
 from tests.unit.workqueue.backends.group import Group
 
 APPS = ("example.com", "v1", "apps")
@@ -172,7 +172,7 @@ def test_a_reference_in_the_status_counts_before_its_event(event_injector, regis
 
     op = event_injector(registry)
     op.add("apps", "a")
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         op.drain()
         op.watch("apps").hold()
     assert triggered_by(op, lambda: op.add("secrets", "x")) == ["a"]
@@ -271,7 +271,7 @@ def test_shards_keep_references_and_children_through_a_handover(replicas, regist
         child = f"{name}-{secondary('secrets', 'x').labels['n']}"
         await cluster.sync([{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": child}}])
 
-    group = replicas(registry, n=2, settings=scoped(warm=warm))
+    group = replicas(registry, n=2, settings=sharded(cache_all_shards=warm))
     group.add("secrets", "x", labels={"n": "0"})
     apps = [group.add("apps", f"a{number}").name for number in range(8)]
     for n, change in enumerate([lambda: None, group.join, group[0].kill], 1):

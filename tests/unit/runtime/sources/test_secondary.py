@@ -82,7 +82,7 @@ def test_own_writes_to_children_trigger_no_reconcile(event_injector, registry, o
     op.modify(web, {"spec": {"replicas": 3}})
     op.settle()
     assert len(op.calls()) == 2
-    assert {one.by for one in op.refused()} == {"write-echo"}
+    assert {one.by for one in op.filtered()} == {"write-echo"}
 
 
 @pytest.mark.rule("13.3")
@@ -400,7 +400,7 @@ def widgets(store, asked):
         resource=TrackedResource(Resource("example.com", "v1", "widgets", kind="Widget")),
         store=store,
         scheduler=scheduler,
-        on_refusal=asked.append,
+        on_filtered=asked.append,
         relate=lambda raw: [raw["owner"]] if raw["owner"] else [],
         predicates=PredicateChain(
             FilterEvaluator("c", float),

@@ -275,7 +275,7 @@ def test_a_child_in_an_unwatched_namespace_is_reported_and_not_duplicated(event_
     op.add("apps", "a")
     op.advance(5)
     assert verbs(op) == ["create"]
-    assert caplog.text.count("Add the namespace with -n") == 1
+    assert caplog.text.count("Add the namespace with --watch-namespace") == 1
 
 
 def test_a_mapper_of_a_cluster_scoped_kind_needs_a_namespace(event_injector, registry, caplog):

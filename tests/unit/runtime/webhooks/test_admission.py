@@ -309,7 +309,7 @@ def test_new_rule_cannot_block_the_removal_of_a_finalizer(start):
     web = op.add("webapps", "a")
     op.settle()
     rules.append("deny everything")
-    with op.hold("clean_up"):
+    with op.pause("clean_up"):
         op.delete(web)
         op.drain()
         for change in ({"spec": {"n": 1}}, {"spec": {"n": 1}, "metadata": {"finalizers": []}}):

@@ -95,7 +95,7 @@ def test_a_recreated_owner_keeps_the_child_from_a_late_run_of_its_predecessor(ev
     op = event_injector(registry)
     old = op.add("apps", "a", spec={"v": "old"})
     op.drain()
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         op.trigger(old)
         op.delete(old)
         op.add("apps", "a", spec={"v": "new"})

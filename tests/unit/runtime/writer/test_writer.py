@@ -22,7 +22,7 @@ def test_own_status_write_triggers_no_reconcile(webapps, strategy):
     op.modify(web, {"spec": {"n": 2}})
     op.settle()
     assert len(op.calls()) == 2 and op.get(web).status == {"n": 2}
-    assert {one.by for one in op.refused()} == {"write-echo"}
+    assert {one.by for one in op.filtered()} == {"write-echo"}
 
 
 @pytest.mark.rule("7.6")
@@ -140,7 +140,7 @@ def test_external_write_hidden_by_a_relist_still_triggers_a_reconcile(webapps, s
         patch.status["n"] = spec["n"]
 
     op = webapps(reconcile, strategy=strategy)
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         web = op.add("webapps", "shop", spec={"n": 1})
         op.drain()
         op.watch("webapps").hold()
@@ -161,7 +161,7 @@ def test_no_op_write_does_not_suppress_an_external_event(webapps):
 
     op = webapps(reconcile, resource=("v1", "configmaps"))
     op.fail("patch", "configmaps").delay(5)
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         config = op.add("configmaps", "shop", data={"n": "1"})
         op.drain()
     op.advance(1)
@@ -262,7 +262,7 @@ def test_no_op_patch_with_a_current_version_does_not_suppress_an_external_event(
 
     op = webapps(reconcile, strategy=ReconcileStrategy.BY_RESOURCE_VERSION)
     op.drain()
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         web = op.add("webapps", "shop")
         op.drain()
         op.watch("webapps").hold()
@@ -286,7 +286,7 @@ def test_no_op_apply_does_not_suppress_an_external_event(webapps):
     op = webapps(reconcile, strategy=ReconcileStrategy.BY_RESOURCE_VERSION)
     web = op.add("webapps", "shop")
     op.settle()
-    with op.hold("reconcile"):
+    with op.pause("reconcile"):
         op.modify(web, {"metadata": {"annotations": {"by": "somebody"}}})
         op.drain()
         op.watch("webapps").hold()

@@ -8,7 +8,7 @@ import weakref
 
 from opkit import Settings
 from opkit._core.config.settings import Role
-from opkit._workqueue.backends.memory import Data, MemoryBacklog
+from opkit._workqueue.backends.memory import Data, MemoryBackend
 from opkit.testing import FakeEventInjector
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._gates import Gates
@@ -51,7 +51,7 @@ class Group(FakeEventInjector):
 
     def _settings_of(self, role, settings):
         settings = copy.deepcopy(settings or Settings())
-        settings.queue.strategy, settings.queue.role = MemoryBacklog(self.data), role
+        settings.queue.strategy, settings.queue.role = MemoryBackend(self.data), role
         return settings
 
     def _make(self, settings, seed, gates):
@@ -124,7 +124,7 @@ class Runs:
 
 
 def settings(**options):
-    """Return settings with these values; `queue__hold=3.0` sets `settings.queue.hold`."""
+    """Return settings with these values; `queue__hold=3.0` sets `settings.queue.visibility_timeout`."""
     made = Settings()
     for name, value in options.items():
         branch, _, field = name.rpartition("__")

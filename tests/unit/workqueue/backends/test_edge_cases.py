@@ -9,9 +9,9 @@ from opkit import Registry
 from opkit._core.config.settings import Role
 from opkit._core.timing.clock import LoopClock
 from opkit._workqueue.outbox import CompletionBuffer
-from opkit.backlog import End, Hold
-from opkit.errors import BacklogError, BacklogUnavailable
-from opkit.testing._conformance.backlogs import entry
+from opkit.errors import QueueBackendError, QueueBackendUnavailable
+from opkit.shared_queue import Claim, Completion
+from opkit.testing._conformance.backends import entry
 from tests.unit.workqueue.backends.group import Group, add, settings
 
 
@@ -65,7 +65,9 @@ def test_lagging_standby_removes_nothing_from_the_queue():
         assert group.waiting() == ["one"]
 
 
-@pytest.mark.parametrize("error", [BacklogError("the database does not exist"), ValueError("no engine should do that")])
+@pytest.mark.parametrize(
+    "error", [QueueBackendError("the database does not exist"), ValueError("no engine should do that")]
+)
 @pytest.mark.parametrize("method", ["put", "take", "done", "extend"])
 def test_any_backend_error_is_retried(group, runs, method, error):
     worker = group.start("a")
@@ -126,11 +128,11 @@ def test_versions_need_controllers_of_different_names():
 
     assert registry.compile()
     with pytest.raises(opkit.RegistrationError, match="another version, and a shared queue can't distinguish them"):
-        registry.compile(settings(queue__strategy=opkit.backlog.memory()))
+        registry.compile(settings(queue__strategy=opkit.shared_queue.memory()))
 
 
 def test_on_leave_finalize_is_rejected_with_separate_workers(registry):
-    made = settings(finalizers__on_leave="finalize", queue__strategy=opkit.backlog.memory())
+    made = settings(finalizers__on_leave="finalize", queue__strategy=opkit.shared_queue.memory())
     made.check()
     made.queue.role = "watch"
     with pytest.raises(ValueError, match="set it to 'detach' or 'keep'"):
@@ -156,12 +158,12 @@ def test_different_objects_may_have_equal_claim_tokens():
 
     class Engine:
         async def done(self, ends):
-            return [ends[0].hold]
+            return [ends[0].claim]
 
     async def main():
         late = []
         ends = CompletionBuffer(Engine(), LoopClock(asyncio.get_running_loop()), late.append)
-        one, other = (End(Hold(entry(name), 7), entry(name)) for name in "ab")
+        one, other = (Completion(Claim(entry(name), 7), entry(name)) for name in "ab")
         ends.add(one)
         ends.add(other)
         await ends.send()
@@ -241,12 +243,12 @@ def test_persistent_backend_error_is_logged_once_with_its_traceback(group, runs,
 
 def test_successful_reads_do_not_end_an_outage_of_writes(group, runs, caplog):
     """A database with a full disk behaves like this."""
-    caplog.set_level("INFO", "opkit.backlog")
+    caplog.set_level("INFO", "opkit.shared_queue")
     group.start("a")
     group.advance(1)
 
     async def rejected(entries):
-        raise BacklogUnavailable("the disk is full")
+        raise QueueBackendUnavailable("the disk is full")
 
     group.watcher.put = rejected
     add(group, 1)

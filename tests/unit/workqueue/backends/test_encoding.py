@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from opkit._core.reconcile.triggers import Trigger
+from opkit._workqueue.backend import Entry
 from opkit._workqueue.backends.encoding import from_text, to_text
-from opkit._workqueue.backlog import Entry
 from opkit._workqueue.requests import Request
 
 numbers = st.integers(1, 2**53)
@@ -22,10 +22,10 @@ requests = st.builds(
     attempt=numbers,
     generation=st.none() | numbers,
     retry_due=st.none() | st.integers(-1000, 1000).map(float),
-    overtaken=st.booleans(),
+    backoff_shortened=st.booleans(),
     conflicts=st.integers(0, 5),
-    afresh=st.booleans(),
-    listed=st.booleans(),
+    reset_backoff=st.booleans(),
+    low_priority=st.booleans(),
 )
 entries = st.builds(
     Entry,
@@ -40,21 +40,21 @@ entries = st.builds(
 
 def fields(entry):
     request = {name: getattr(entry.request, name) for name in Request.__slots__}
-    return [entry.place, entry.namespace, entry.name, entry.returns, request]
+    return [entry.key, entry.namespace, entry.name, entry.expirations, request]
 
 
 @given(entries)
 def test_entry_round_trips(entry):
     text = to_text(entry, 5000.0)
-    assert fields(from_text(text, entry.place, 5000.0 + entry.request.due, 5000.0)) == fields(entry)
-    later = from_text(text, entry.place, 5000.0 + entry.request.due, 5100.0).request
+    assert fields(from_text(text, entry.key, 5000.0 + entry.request.due, 5000.0)) == fields(entry)
+    later = from_text(text, entry.key, 5000.0 + entry.request.due, 5100.0).request
     assert later.due == entry.request.due - 100
     assert entry.request.retry_due is None or later.retry_due == pytest.approx(entry.request.retry_due - 100)
 
 
 def test_unknown_fields_are_ignored_and_unknown_triggers_become_manual():
     text = json.dumps({"n": "home", "t": ["TIDE"], "new": {"a": 1}})
-    found = from_text(text, Entry("r", "c", None, "home", Request("uid", 0.0, frozenset())).place, 0.0, 0.0)
+    found = from_text(text, Entry("r", "c", None, "home", Request("uid", 0.0, frozenset())).key, 0.0, 0.0)
     assert found.name == "home"
     assert found.request.triggers == {Trigger.MANUAL}
     assert found.request.attempt == 1

@@ -1,11 +1,11 @@
 """Test the in-memory backend against the conformance suite."""
 
-from opkit._workqueue.backends.memory import Data, MemoryBacklog
-from opkit.testing import BacklogConformance
+from opkit._workqueue.backends.memory import Data, MemoryBackend
+from opkit.testing import QueueBackendConformance
 
 
-class TestMemoryBacklog(BacklogConformance):
+class TestMemoryBackend(QueueBackendConformance):
     _data = {}
 
-    def make_backlog(self, name):
-        return MemoryBacklog(self._data.setdefault(name, Data()))
+    def make_backend(self, name):
+        return MemoryBackend(self._data.setdefault(name, Data()))

@@ -325,14 +325,14 @@ def test_handlers_that_need_a_watch_are_rejected(role):
     @opkit.reconcile("secrets", registry=registry, strategy="by-resource-version")
     async def version(name): ...
 
-    asked = settings(queue__strategy=opkit.backlog.memory(), queue__role=role)
+    asked = settings(queue__strategy=opkit.shared_queue.memory(), queue__role=role)
     with pytest.raises(opkit.RegistrationError) as raised:
         registry.compile(asked)
     reported = [problem.message for problem in raised.value.problems]
     assert len(reported) == 2
     assert "@opkit.finalizer" in reported[0]
     assert "by-generation" in reported[1]
-    assert registry.compile(settings(queue__strategy=opkit.backlog.memory()))
+    assert registry.compile(settings(queue__strategy=opkit.shared_queue.memory()))
 
 
 @pytest.mark.rule("19.8")

@@ -6,7 +6,7 @@ import pytest
 
 from opkit._workqueue.backends.postgres import url as postgres_url
 from opkit._workqueue.backends.redis import url as redis_url
-from opkit.backlog import BacklogError, from_url
+from opkit.shared_queue import QueueBackendError, from_url
 
 
 @pytest.fixture(autouse=True)
@@ -48,7 +48,7 @@ def test_postgres_addresses(url, addresses):
     ],
 )
 def test_postgres_parameters_that_cannot_be_honored(query, words):
-    with pytest.raises(BacklogError, match=words) as caught:
+    with pytest.raises(QueueBackendError, match=words) as caught:
         from_url(f"postgresql://me:hunter2@db/shop?{query}")
     assert "hunter2" not in str(caught.value)
 
@@ -57,7 +57,7 @@ def test_postgres_parameters_that_cannot_be_honored(query, words):
 def test_an_unescaped_postgres_password_is_never_shown(password):
     try:
         shown = postgres_url.parse(f"postgresql://me:{password}@db/shop").name
-    except BacklogError as error:
+    except QueueBackendError as error:
         shown = str(error)
     assert "hunter2" not in shown
 
@@ -69,10 +69,10 @@ def test_the_url_overrides_the_service_which_overrides_the_environment(tmp_path,
         monkeypatch.setenv(name, value)
     target = postgres_url.parse("postgresql://url?service=shop")
     assert (target.addresses, target.startup) == ([("url", 2)], {"application_name": "env"})
-    with pytest.raises(BacklogError, match="service can't be read"):
+    with pytest.raises(QueueBackendError, match="service can't be read"):
         postgres_url.parse("postgresql://?service=other")
     monkeypatch.setenv("PGCHANNELBINDING", "require")
-    with pytest.raises(BacklogError, match="channel_binding"):
+    with pytest.raises(QueueBackendError, match="channel_binding"):
         postgres_url.parse("postgresql://url")
 
 

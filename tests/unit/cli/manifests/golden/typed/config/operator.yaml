@@ -36,7 +36,7 @@ spec:
         - "--log-format=json"
         - "--liveness=http://*:8081/healthz"
         - "--metrics=*:8080"
-        - "--page=127.0.0.1:8091"
+        - "--ui=127.0.0.1:8091"
         env:
         - name: POD_NAME
           valueFrom:

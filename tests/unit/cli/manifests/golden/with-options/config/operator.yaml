@@ -44,15 +44,15 @@ spec:
         args:
         - run
         - /app/handlers.py
-        - "--namespace=stage"
-        - "--namespace=shop"
+        - "--watch-namespace=stage"
+        - "--watch-namespace=shop"
         - "--leader-election=single"
         - "--lease=shop"
         - "--log-format=json"
         - "--liveness=http://*:8081/healthz"
         - "--metrics=*:8080"
         - "--metrics-tls=/tls"
-        - "--page=127.0.0.1:8091"
+        - "--ui=127.0.0.1:8091"
         env:
         - name: POD_NAME
           valueFrom:

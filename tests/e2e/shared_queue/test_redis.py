@@ -9,13 +9,13 @@ import time
 
 import pytest
 
-import opkit.backlog
+import opkit.shared_queue
 from opkit._workqueue.backends.redis import connections
-from opkit._workqueue.backends.redis.backend import RedisBacklog
-from opkit.backlog import BacklogError, BacklogUnavailable, Counts, End
-from opkit.testing import BacklogConformance
-from opkit.testing._conformance.backlogs import AUDIT, KIND, LONG, WEB, entry, take, uids_of
-from tests.e2e.backlog.redis_server import redis_server
+from opkit._workqueue.backends.redis.backend import RedisBackend
+from opkit.shared_queue import Completion, Counts, QueueBackendError, QueueBackendUnavailable
+from opkit.testing import QueueBackendConformance
+from opkit.testing._conformance.backends import AUDIT, KIND, LONG, WEB, entry, take, uids_of
+from tests.e2e.shared_queue.redis_server import redis_server
 from tests.support.client import eventually
 
 
@@ -32,18 +32,18 @@ def server(tmp_path):
         yield server
 
 
-class TestRedisBacklog(BacklogConformance):
+class TestRedisBackend(QueueBackendConformance):
     @pytest.fixture(autouse=True)
     def _at(self, shared):
         self._url = shared.url
 
-    def make_backlog(self, name):
-        return RedisBacklog(self._url, name=name)
+    def make_backend(self, name):
+        return RedisBackend(self._url, name=name)
 
 
 @contextlib.asynccontextmanager
 async def opened(url, name="opkit"):
-    backlog = opkit.backlog.from_url(url, name=name)
+    backlog = opkit.shared_queue.from_url(url, name=name)
     try:
         await backlog.open()
         yield backlog
@@ -58,7 +58,7 @@ async def hears(backlog, change):
     async with asyncio.timeout(20):
         while not (holds := await take(backlog)):
             await backlog.wait(KIND, WEB, LONG)
-    await backlog.done([End(hold) for hold in holds])
+    await backlog.done([Completion(hold) for hold in holds])
 
 
 def test_restart_keeps_claims_and_clients_reconnect(server):
@@ -71,12 +71,12 @@ def test_restart_keeps_claims_and_clients_reconnect(server):
             waits = asyncio.create_task(other.wait("others.example.com", WEB, LONG))
             await asyncio.sleep(0.05)
             server.stop()
-            with pytest.raises(BacklogUnavailable, match=f"Redis at 127.0.0.1:{server.port} can't be used now"):
+            with pytest.raises(QueueBackendUnavailable, match=f"Redis at 127.0.0.1:{server.port} can't be used now"):
                 await one.put([entry("c")])
             async with asyncio.timeout(20):
                 await waits
             server.start()
-            assert list(await one.done([End(hold, entry("b"))])) == []
+            assert list(await one.done([Completion(hold, entry("b"))])) == []
             assert sorted(uids_of(await take(one))) == ["a", "b"]
             assert await one.identity() == await other.identity() != identity
             await hears(other, lambda: one.put([entry("c")]))
@@ -116,7 +116,7 @@ def test_flushall_changes_the_identity_and_tokens_keep_increasing(server):
             await backlog.put([entry("a")])
             (after,) = await take(backlog)
             assert after.token > before.token
-            assert list(await backlog.done([End(before)])) == [before]
+            assert list(await backlog.done([Completion(before)])) == [before]
 
     asyncio.run(check())
 
@@ -129,9 +129,9 @@ def test_frozen_server_times_out_as_unavailable(server, monkeypatch):
             assert await take(backlog) == []
             with server.frozen():
                 started = time.monotonic()
-                with pytest.raises(BacklogUnavailable, match=r"did not respond within 0\.5 s"):
+                with pytest.raises(QueueBackendUnavailable, match=r"did not respond within 0\.5 s"):
                     await backlog.counts()
-                with pytest.raises(BacklogUnavailable):
+                with pytest.raises(QueueBackendUnavailable):
                     while True:
                         await backlog.wait(KIND, WEB, LONG)
                         await take(backlog)
@@ -187,12 +187,12 @@ def test_full_server_rejects_writes_and_keeps_claims(server):
             await backlog.put([entry("a")])
             (hold,) = await take(backlog)
             server.ask("CONFIG", "SET", "maxmemory", "1")
-            for call in (lambda: backlog.put([entry("b")]), lambda: backlog.done([End(hold, entry("a"))])):
-                with pytest.raises(BacklogUnavailable, match="maxmemory"):
+            for call in (lambda: backlog.put([entry("b")]), lambda: backlog.done([Completion(hold, entry("a"))])):
+                with pytest.raises(QueueBackendUnavailable, match="maxmemory"):
                     await call()
             server.ask("CONFIG", "SET", "maxmemory", "0")
             assert await backlog.counts() == {(KIND, WEB): Counts(held=1)}
-            assert list(await backlog.done([End(hold, entry("a"))])) == []
+            assert list(await backlog.done([Completion(hold, entry("a"))])) == []
 
     asyncio.run(check())
 
@@ -243,9 +243,9 @@ def test_open_error_gives_the_fix_without_the_password(tmp_path):
 
     with redis_server(tmp_path, "--requirepass", "right") as server:
         for url, message in refusals.items():
-            with pytest.raises(BacklogError, match=message) as refused:
+            with pytest.raises(QueueBackendError, match=message) as refused:
                 asyncio.run(check(url.format(port=server.port)))
-            assert not isinstance(refused.value, BacklogUnavailable)
+            assert not isinstance(refused.value, QueueBackendUnavailable)
             assert not {"secret", "sec", "right"} & set(str(refused.value).replace("/", " ").split())
 
 
@@ -280,19 +280,21 @@ def test_an_unknown_format_is_rejected_and_left_unchanged(server, version):
             server.ask("SET", "{opkit}:format", version)
             before = stored()
             for call in (
-                RedisBacklog(server.url).open,
+                RedisBackend(server.url).open,
                 backlog.counts,
                 backlog.waiting,
                 lambda: take(backlog),
                 lambda: backlog.put([entry("c")]),
-                lambda: backlog.done([End(hold)]),
+                lambda: backlog.done([Completion(hold)]),
                 lambda: backlog.extend([hold], LONG),
                 lambda: backlog.reclaim(lambda _: 0),
                 lambda: backlog.cancel([entry("b").place]),
             ):
-                with pytest.raises(BacklogError, match=r'format version ".{1,25}", .* version 1: upgrade') as raised:
+                with pytest.raises(
+                    QueueBackendError, match=r'format version ".{1,25}", .* version 1: upgrade'
+                ) as raised:
                     await call()
-                assert not isinstance(raised.value, BacklogUnavailable)
+                assert not isinstance(raised.value, QueueBackendUnavailable)
             assert stored() == before
         async with opened(server.url, name="other") as other:
             assert await other.counts() == {}
@@ -316,7 +318,7 @@ def test_old_server_version_is_rejected():
     async def check():
         async with await asyncio.start_server(answer, "127.0.0.1", 0) as old:
             port = old.sockets[0].getsockname()[1]
-            with pytest.raises(BacklogError, match=r"is version 5\.0\.7: the queue needs Redis 6\.2 or newer"):
+            with pytest.raises(QueueBackendError, match=r"is version 5\.0\.7: the queue needs Redis 6\.2 or newer"):
                 async with opened(f"redis://127.0.0.1:{port}"):
                     pass
 
@@ -327,8 +329,8 @@ def test_open_can_be_retried_after_an_outage(server):
     server.stop()
 
     async def check():
-        backlog = opkit.backlog.redis(server.url)
-        with pytest.raises(BacklogUnavailable):
+        backlog = opkit.shared_queue.redis(server.url)
+        with pytest.raises(QueueBackendUnavailable):
             await backlog.open()
         server.start()
         await backlog.open()
@@ -358,8 +360,8 @@ def test_missing_driver_error_says_what_to_install(monkeypatch):
     monkeypatch.delattr("opkit._workqueue.backends.redis.connections")
     monkeypatch.delitem(sys.modules, "opkit._workqueue.backends.redis.connections")
     monkeypatch.setitem(sys.modules, "redis.asyncio", None)
-    with pytest.raises(BacklogError, match=r"pip install redis"):
-        opkit.backlog.redis("redis://127.0.0.1")
+    with pytest.raises(QueueBackendError, match=r"pip install redis"):
+        opkit.shared_queue.redis("redis://127.0.0.1")
 
 
 @pytest.mark.parametrize(
@@ -402,6 +404,6 @@ def test_info_and_config_may_be_renamed(tmp_path):
 
 def test_a_password_that_the_server_echoes_is_not_shown(tmp_path):
     with redis_server(tmp_path, "--rename-command", "AUTH", "") as server:
-        with pytest.raises(BacklogError, match="unknown command") as caught:
-            asyncio.run(opkit.backlog.redis(server.url.replace("//", "//:hunter2@")).open())
+        with pytest.raises(QueueBackendError, match="unknown command") as caught:
+            asyncio.run(opkit.shared_queue.redis(server.url.replace("//", "//:hunter2@")).open())
     assert "hunter2" not in str(caught.value)

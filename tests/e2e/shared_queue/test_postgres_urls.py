@@ -9,10 +9,10 @@ import pytest
 
 from opkit._workqueue.backends.postgres import session
 from opkit._workqueue.backends.postgres import url as postgres_url
-from opkit.backlog import BacklogError, End, from_url
-from opkit.testing._conformance.backlogs import entry, take, uids_of
+from opkit.shared_queue import Completion, QueueBackendError, from_url
+from opkit.testing._conformance.backends import entry, take, uids_of
 from opkit.testing._ports import free_port
-from tests.e2e.backlog.postgres_server import PASSWORD, postgres_server
+from tests.e2e.shared_queue.postgres_server import PASSWORD, postgres_server
 
 pytestmark = pytest.mark.full
 
@@ -30,7 +30,7 @@ async def use(url):
         await backlog.open()
         await backlog.put([entry("a")])
         holds = await take(backlog)
-        await backlog.done([End(hold) for hold in holds])
+        await backlog.done([Completion(hold) for hold in holds])
         assert uids_of(holds) == ["a"]
     finally:
         await backlog.close()
@@ -81,7 +81,7 @@ def test_a_read_only_host_is_skipped(server):
 def test_tls_modes_verify_as_requested(write_pair, tmp_path, monkeypatch):
     with postgres_server() as server:
         url, data = server.url(), server.folder / "data"
-        with pytest.raises(BacklogError, match="rejected SSL"):
+        with pytest.raises(QueueBackendError, match="rejected SSL"):
             asyncio.run(use(f"{url}?ssl=true"))
         write_pair(tmp_path)
         for name in ("crt", "key"):
@@ -102,5 +102,5 @@ def test_tls_modes_verify_as_requested(write_pair, tmp_path, monkeypatch):
             "sslmode=verify-full": "needs a CA",
             f"sslmode=verify-full&sslrootcert={tmp_path}/none": "does not exist",
         }.items():
-            with pytest.raises(BacklogError, match=words):
+            with pytest.raises(QueueBackendError, match=words):
                 asyncio.run(use(f"{url}?{query}"))

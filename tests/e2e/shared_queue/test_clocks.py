@@ -9,10 +9,10 @@ import time
 
 import pytest
 
-from opkit.backlog import from_url
-from opkit.testing._conformance.backlogs import KIND, WEB, entry, take
-from tests.e2e.backlog.postgres_server import postgres_server
-from tests.e2e.backlog.redis_server import redis_server
+from opkit.shared_queue import from_url
+from opkit.testing._conformance.backends import KIND, WEB, entry, take
+from tests.e2e.shared_queue.postgres_server import postgres_server
+from tests.e2e.shared_queue.redis_server import redis_server
 
 # A worker whose clocks are two minutes ahead. It requeues one entry with a delay and dies holding the other.
 STRANGER = """
@@ -21,8 +21,8 @@ for name in ("time", "monotonic", "time_ns", "monotonic_ns"):
     setattr(time, name, lambda real=getattr(time, name), by=120 * 10**9 if name.endswith("ns") else 120: real() + by)
 
 import asyncio, os, signal, sys
-from opkit.backlog import End, from_url
-from opkit.testing._conformance.backlogs import KIND, WEB, entry
+from opkit.shared_queue import End, from_url
+from opkit.testing._conformance.backends import KIND, WEB, entry
 
 async def work():
     backlog = from_url(sys.argv[1], name=sys.argv[2])

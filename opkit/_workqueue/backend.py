@@ -1,5 +1,5 @@
 """
-Define `Backlog`, the protocol for storing a work queue that several processes share, as in PostgreSQL or Redis.
+Define `QueueBackend`, the protocol for storing a work queue that several processes share, as in PostgreSQL or Redis.
 
 Processes that watch the cluster put entries into the queue. An entry is a reconcile request with a reference to its
 object, never the object's body, and there is at most one per object and controller. Workers claim entries, which
@@ -13,9 +13,10 @@ import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
+from opkit._aliases.members import legacy_members
 from opkit._core.reconcile.triggers import Trigger
 from opkit._workqueue.requests import RESYNC_ONLY, Request, merge
-from opkit.errors import BacklogUnavailable
+from opkit.errors import QueueBackendUnavailable
 
 MAX_EXPIRIES = 5
 """
@@ -25,16 +26,16 @@ Reconciling the entry's object may be what crashes the workers.
 """
 
 
-class WritesRejectedError(BacklogUnavailable):
+class WritesRejectedError(QueueBackendUnavailable):
     """Report that the shared queue's database responds but rejects writes, as a read-only standby does."""
 
 
-class Place(NamedTuple):
+class EntryKey(NamedTuple):
     """
     Identify a shared-queue entry by its resource, controller and object UID.
 
     ```python
-    place = opkit.backlog.Place("webapps.example.com", "reconcile", "uid-1")
+    place = opkit.shared_queue.EntryKey("webapps.example.com", "reconcile", "uid-1")
     ```
     """
 
@@ -44,6 +45,7 @@ class Place(NamedTuple):
     uid: str
 
 
+@legacy_members
 @dataclasses.dataclass(slots=True, eq=False)
 class Entry:
     """
@@ -53,7 +55,7 @@ class Entry:
     from opkit.queue import Request
 
     request = Request("uid-1", due=0.0, triggers=frozenset({opkit.Trigger.MANUAL}))
-    entry = opkit.backlog.Entry("webapps.example.com", "reconcile", "default", "shop", request)
+    entry = opkit.shared_queue.Entry("webapps.example.com", "reconcile", "default", "shop", request)
     ```
     """
 
@@ -65,15 +67,15 @@ class Entry:
     """
     The reconcile request, without an object body. Its key is the UID, and `due` and `retry_due` are seconds from now.
     """
-    returns: int = 0
+    expirations: int = 0
     """
     The number of times in a row that a worker took this entry and never finished it, because it died or was
     disconnected.
     """
 
     @property
-    def place(self) -> Place:
-        return Place(self.resource, self.controller, self.request.key)
+    def key(self) -> EntryKey:
+        return EntryKey(self.resource, self.controller, self.request.key)
 
     @property
     def priority(self) -> int:
@@ -88,13 +90,13 @@ class Entry:
         return 1 if self.request.low_priority else 0
 
 
-def moved(entry: Entry, by: float) -> Entry:
+def shift_times(entry: Entry, by: float) -> Entry:
     """
     Return a copy of a shared-queue entry with `by` seconds added to its due times, and without the object's body.
 
     ```python
     def to_absolute(entry, now):
-        return opkit.backlog.moved(entry, now)
+        return opkit.shared_queue.shift_times(entry, now)
     ```
     """
     one = entry.request
@@ -107,13 +109,13 @@ def moved(entry: Entry, by: float) -> Entry:
         one.generation,
         None,
         retry_due,
-        one.overtaken,
+        one.backoff_shortened,
         one.conflicts,
-        one.afresh,
+        one.reset_backoff,
         one.low_priority,
     )
     request.requested = one.requested + by
-    return Entry(entry.resource, entry.controller, entry.namespace, entry.name, request, entry.returns)
+    return Entry(entry.resource, entry.controller, entry.namespace, entry.name, request, entry.expirations)
 
 
 def merge_entries(waiting: Entry, arriving: Entry) -> Entry:
@@ -123,16 +125,16 @@ def merge_entries(waiting: Entry, arriving: Entry) -> Entry:
     ```python
     def put(queued: dict, entry):
         waiting = queued.get(entry.place)
-        queued[entry.place] = entry if waiting is None else opkit.backlog.merge_entries(waiting, entry)
+        queued[entry.place] = entry if waiting is None else opkit.shared_queue.merge_entries(waiting, entry)
     ```
     """
     merge(waiting.request, arriving.request)
     waiting.namespace, waiting.name = arriving.namespace, arriving.name
-    waiting.returns = max(waiting.returns, arriving.returns)
+    waiting.expirations = max(waiting.expirations, arriving.expirations)
     return waiting
 
 
-def returned(entry: Entry, delay: Callable[[Entry], float]) -> Entry:
+def after_expiry(entry: Entry, delay: Callable[[Entry], float]) -> Entry:
     """
     Prepare a shared-queue entry for requeueing after a worker failed to finish it in time, and return it.
 
@@ -140,28 +142,28 @@ def returned(entry: Entry, delay: Callable[[Entry], float]) -> Entry:
     that a handler that kills its process can't take down one worker after another.
 
     ```python
-    async def requeue(backlog, expired: opkit.backlog.Hold):
-        await backlog.put([opkit.backlog.returned(expired.entry, lambda entry: 30.0)])
+    async def requeue(backend, expired: opkit.shared_queue.Claim):
+        await backend.put([opkit.shared_queue.after_expiry(expired.entry, lambda entry: 30.0)])
     ```
     """
-    entry.returns += 1
+    entry.expirations += 1
     request = entry.request
     request.due = 0.0
-    if entry.returns >= MAX_EXPIRIES:
+    if entry.expirations >= MAX_EXPIRIES:
         request.due = delay(entry)
         request.triggers = request.triggers - RESYNC_ONLY | {Trigger.RETRY}
-        request.retry_due, request.overtaken = None, False
+        request.retry_due, request.backoff_shortened = None, False
     return entry
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Hold:
+class Claim:
     """
     Represent a worker's temporary claim on a shared-queue entry, which keeps other workers from getting its object.
 
     ```python
-    async def keep(backlog, hold: opkit.backlog.Hold) -> bool:
-        lost = await backlog.extend([hold], 30)
+    async def keep(backend, hold: opkit.shared_queue.Claim) -> bool:
+        lost = await backend.extend([hold], 30)
         return not lost
     ```
     """
@@ -171,54 +173,58 @@ class Hold:
     """A fencing token: a number that is greater than the token of every worker that claimed the same object before."""
 
 
+@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
-class End:
+class Completion:
     """
-    Report to `Backlog.done` that a worker has finished reconciling a shared-queue entry, and what to queue next.
+    Report to `QueueBackend.done` that a worker has finished reconciling a shared-queue entry, and what to queue next.
 
     ```python
-    async def finish(backlog, hold):
-        await backlog.done([opkit.backlog.End(hold)])
+    async def finish(backend, hold):
+        await backend.done([opkit.shared_queue.Completion(hold)])
     ```
     """
 
-    hold: Hold
-    again: Entry | None = None
+    claim: Claim
+    next_entry: Entry | None = None
     """
     The object's next shared-queue entry, such as a retry. With `None`, only what was queued during the reconcile
     remains.
     """
 
 
+@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
-class Taken:
+class ClaimResult:
     """
-    Describe the result of `Backlog.take`: the shared-queue entries reserved for the worker, and when the next is due.
+    Describe the result of `QueueBackend.take`: the shared-queue entries reserved for the worker, and when the next is
+    due.
 
     ```python
-    async def claim(backlog) -> list[str]:
-        taken = await backlog.take("webapps.example.com", "reconcile", 10, holder="worker-1", hold=30)
+    async def claim(backend) -> list[str]:
+        taken = await backend.take("webapps.example.com", "reconcile", 10, holder="worker-1", hold=30)
         return [hold.entry.name for hold in taken.holds]
     ```
     """
 
-    holds: Sequence[Hold]
+    claims: Sequence[Claim]
     next_in: float | None = None
     """
     The seconds until the controller's next available queue entry is due.
 
-    This is `None` if there is no such entry, or if `Backlog.take` stopped at its `limit`.
+    This is `None` if there is no such entry, or if `QueueBackend.take` stopped at its `limit`.
     """
 
 
+@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
 class Waiting:
     """
-    Describe a shared-queue entry that is waiting or that a worker is processing, as returned by `Backlog.waiting`.
+    Describe a shared-queue entry that is waiting or that a worker is processing, as returned by `QueueBackend.waiting`.
 
     ```python
-    async def running(backlog) -> list[str]:
-        return [one.entry.name for one in await backlog.waiting() if one.holder]
+    async def running(backend) -> list[str]:
+        return [one.entry.name for one in await backend.waiting() if one.holder]
     ```
     """
 
@@ -229,18 +235,19 @@ class Waiting:
 
     An object that is being processed can also have a queued entry for the same controller.
     """
-    left: float | None = None
+    expires_in: float | None = None
     """The seconds until the worker's claim on this shared-queue entry expires, unless the worker extends it."""
 
 
+@legacy_members
 @dataclasses.dataclass(frozen=True, slots=True)
 class Counts:
     """
-    Count one controller's entries in a shared queue, as returned by `Backlog.counts`.
+    Count one controller's entries in a shared queue, as returned by `QueueBackend.counts`.
 
     ```python
-    async def depth(backlog) -> int:
-        return sum(counts.due for counts in (await backlog.counts()).values())
+    async def depth(backend) -> int:
+        return sum(counts.due for counts in (await backend.counts()).values())
     ```
     """
 
@@ -248,25 +255,25 @@ class Counts:
     """The number of shared-queue entries that are due and wait for a worker."""
     scheduled: int = 0
     """The number of shared-queue entries that are not due yet."""
-    held: int = 0
+    claimed: int = 0
     """The number of shared-queue entries that workers have claimed for processing."""
 
 
-class Backlog(Protocol):
+class QueueBackend(Protocol):
     """
     Store a work queue that several processes share. Implement this protocol to add a backend.
 
-    Every method raises `BacklogUnavailable` while the backend is unreachable, and the caller retries. The failed call
-    may have taken effect, so each method must tolerate being repeated with the same arguments. Methods may be called
-    concurrently, from one event loop. Times are seconds from the moment of the call, on the backend's clock.
+    Every method raises `QueueBackendUnavailable` while the backend is unreachable, and the caller retries. The failed
+    call may have taken effect, so each method must tolerate being repeated with the same arguments. Methods may be
+    called concurrently, from one event loop. Times are seconds from the moment of the call, on the backend's clock.
 
     ```python
-    async def depth(backlog: opkit.backlog.Backlog) -> int:
-        await backlog.open()
+    async def depth(backend: opkit.shared_queue.QueueBackend) -> int:
+        await backend.open()
         try:
-            return len(await backlog.waiting())
+            return len(await backend.waiting())
         finally:
-            await backlog.close()
+            await backend.close()
     ```
     """
 
@@ -274,8 +281,8 @@ class Backlog(Protocol):
         """
         Connect, and create any missing storage. Call this once, before all other methods.
 
-        Raises `BacklogUnavailable` if the call can be retried, or `BacklogError` with a fix if the address, the
-        credentials or the server version are wrong.
+        Raises `QueueBackendUnavailable` if the call can be retried, or `QueueBackendError` with a fix if the address,
+        the credentials or the server version are wrong.
         """
 
     async def close(self) -> None:
@@ -289,7 +296,7 @@ class Backlog(Protocol):
         Return a string that changes whenever the shared queue may have lost entries.
 
         That happens when its storage is emptied, restored, or restarted without all confirmed writes. This method is
-        also the readiness check: raise `BacklogUnavailable` while the storage rejects writes.
+        also the readiness check: raise `QueueBackendUnavailable` while the storage rejects writes.
         """
 
     async def put(self, entries: Sequence[Entry]) -> None:
@@ -301,7 +308,7 @@ class Backlog(Protocol):
         follows.
         """
 
-    async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
+    async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> ClaimResult:
         """
         Claim (reserve for the worker `holder`) up to `limit` due entries of a controller's queue, for `hold` seconds.
 
@@ -310,7 +317,8 @@ class Backlog(Protocol):
 
         To give low-priority work its share of the slots, also accept the keyword argument `low_limit: int | None =
         None`. If it is a number, claim up to `limit` entries of priority 0 and up to `low_limit` of the others, each
-        group by due time. Either number may be 0. `Taken.next_in` must then cover each group that had too few entries.
+        group by due time. Either number may be 0. `ClaimResult.next_in` must then cover each group that had too few
+        entries.
         """
 
     async def wait(self, resource: str, controller: str, timeout: float) -> None:
@@ -318,20 +326,20 @@ class Backlog(Protocol):
         Wait until a controller's shared queue may have new work, or for `timeout` seconds. Returning early is allowed.
 
         New work is any entry that was put, requeued or released since this client's last `take` for the controller
-        began. Entries that merely become due don't count: `Taken.next_in` covers those.
+        began. Entries that merely become due don't count: `ClaimResult.next_in` covers those.
         """
 
-    async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:
+    async def extend(self, holds: Sequence[Claim], hold: float) -> Sequence[Claim]:
         """
         Extend a worker's claims on shared-queue entries to `hold` seconds from now, and return those that already
         expired.
         """
 
-    async def done(self, ends: Sequence[End]) -> Sequence[Hold]:
+    async def done(self, ends: Sequence[Completion]) -> Sequence[Claim]:
         """
         Release a worker's claims on shared-queue entries whose reconciles have finished.
 
-        Queue each `End.again` (such as a retry), merged with any entry that was put for the object during the
+        Queue each `Completion.again` (such as a retry), merged with any entry that was put for the object during the
         reconcile. Return the claims that the worker had already lost; nothing is changed for those.
         """
 
@@ -340,10 +348,11 @@ class Backlog(Protocol):
         Requeue and return the entries, of all controllers, that a worker claimed but did not finish before the claim
         expired.
 
-        Prepare each entry with `opkit.backlog.returned(entry, delay)`, which adds a backoff after repeated expiries.
+        Prepare each entry with `opkit.shared_queue.after_expiry(entry, delay)`, which adds a backoff after repeated
+        expiries.
         """
 
-    async def cancel(self, places: Sequence[Place]) -> None:
+    async def cancel(self, places: Sequence[EntryKey]) -> None:
         """
         Remove waiting entries from the shared queue. Reconciles in progress, and the retries they queue, are
         unaffected.

@@ -7,9 +7,9 @@ import aiohttp
 import pytest
 
 import opkit
-from opkit.backlog import from_url
+from opkit.shared_queue import from_url
 from opkit.testing import EmbeddedCluster
-from tests.e2e.backlog.test_clocks import url
+from tests.e2e.shared_queue.test_clocks import url
 
 __all__ = ["url"]
 

@@ -12,22 +12,22 @@ import pytest
 
 from opkit._workqueue.backends.postgres import connections as postgres_connections
 from opkit._workqueue.backends.postgres import statements
-from opkit.backlog import BacklogError, BacklogUnavailable, End, postgres
-from opkit.testing import BacklogConformance
-from opkit.testing._conformance.backlogs import (
+from opkit.shared_queue import Completion, QueueBackendError, QueueBackendUnavailable, postgres
+from opkit.testing import QueueBackendConformance
+from opkit.testing._conformance.backends import (
     AUDIT,
     HOUR,
     KIND,
     LONG,
     WEB,
-    BacklogSuite,
+    BackendSuite,
     entry,
     eventually,
     take,
     two_clients,
     uids_of,
 )
-from tests.e2e.backlog.postgres_server import PASSWORD, postgres_server
+from tests.e2e.shared_queue.postgres_server import PASSWORD, postgres_server
 
 
 @pytest.fixture(scope="module")
@@ -36,19 +36,19 @@ def server():
         yield server
 
 
-class PostgresSuite(BacklogSuite):
+class PostgresSuite(BackendSuite):
     @pytest.fixture(autouse=True)
     def _use(self, server):
         self.server = server
         if not server.is_running():
             server.start()
 
-    def make_backlog(self, name):
+    def make_backend(self, name):
         self.name = name
         return postgres(self.server.url(), name=name)
 
 
-class TestPostgresBacklog(PostgresSuite, BacklogConformance):
+class TestPostgresBackend(PostgresSuite, QueueBackendConformance):
     """Run the conformance suite."""
 
 
@@ -58,7 +58,7 @@ async def retrying(call, *arguments):
         while True:
             try:
                 return await call(*arguments)
-            except BacklogUnavailable:
+            except QueueBackendUnavailable:
                 await asyncio.sleep(0.01)
 
 
@@ -86,7 +86,7 @@ class TestFailures(PostgresSuite):
         self.server.stop()
         await waiting
         for call in (one.identity(), one.put([entry("c")]), take(one), one.wait(KIND, WEB, HOUR)):
-            with pytest.raises(BacklogUnavailable, match=r"PostgreSQL at 127.0.0.1:\d+ can't be reached: "):
+            with pytest.raises(QueueBackendUnavailable, match=r"PostgreSQL at 127.0.0.1:\d+ can't be reached: "):
                 await call
         self.server.start()
         await retrying(one.put, [entry("a"), entry("c")])
@@ -122,7 +122,7 @@ class TestFailures(PostgresSuite):
             (again,) = await take(other)
             assert again.entry.request.key == kept
             assert again.token > hold.token
-            assert await one.done([End(hold, entry(kept))]) == [hold]
+            assert await one.done([Completion(hold, entry(kept))]) == [hold]
 
     @two_clients
     async def test_emptying_the_tables_changes_the_identity(self, one, other):
@@ -139,7 +139,7 @@ class TestFailures(PostgresSuite):
         with patch.object(postgres_connections, "TIMEOUT", 0.3), patch.object(statements, "SILENCE", 0.1):
             with self.server.frozen():
                 for call in (one.put([entry("a")]), one.identity(), one.wait(KIND, WEB, HOUR), take(other)):
-                    with pytest.raises(BacklogUnavailable, match=r"did not respond within 0\.3 s"):
+                    with pytest.raises(QueueBackendUnavailable, match=r"did not respond within 0\.3 s"):
                         async with asyncio.timeout(10):
                             await call
         await retrying(one.put, [entry("a")])
@@ -164,7 +164,7 @@ class TestFailures(PostgresSuite):
                 await client.put(entries[::order])
                 holds = (await take(client) + await take(client, controller=AUDIT))[::order]
                 assert await client.extend(holds, LONG) == []
-                assert await client.done([End(hold, hold.entry) for hold in holds]) == []
+                assert await client.done([Completion(hold, hold.entry) for hold in holds]) == []
                 await client.cancel([entry.place for entry in entries[::order][::2]])
 
         await asyncio.gather(*(work(client, order) for client in (one, other) for order in (1, -1)))
@@ -245,7 +245,7 @@ class TestOpening(PostgresSuite):
         worker = postgres(self.server.url(user="worker"), name=self.name)
         await worker.open()
         await one.put([entry("a")])
-        assert await worker.done([End(hold, entry("a")) for hold in await take(worker)]) == []
+        assert await worker.done([Completion(hold, entry("a")) for hold in await take(worker)]) == []
         assert await worker.identity() == await other.identity()
         assert uids_of(await take(other)) == ["a"]
         await worker.close()
@@ -274,10 +274,10 @@ class TestOpening(PostgresSuite):
             finally:
                 await backlog.close()
 
-        with pytest.raises(BacklogError) as refusal:
+        with pytest.raises(QueueBackendError) as refusal:
             asyncio.run(open_it())
         text = str(refusal.value)
-        assert refusal.type is BacklogError
+        assert refusal.type is QueueBackendError
         assert words in text
         assert "\n" not in text and "wrong" not in text and PASSWORD not in text
 
@@ -285,17 +285,17 @@ class TestOpening(PostgresSuite):
     async def test_old_server_version_is_rejected(self, one, other):
         version = asyncpg.types.ServerVersion(12, 22, 0, "final", 0)
         with patch.object(asyncpg.Connection, "get_server_version", lambda _: version):
-            with pytest.raises(BacklogError, match="is PostgreSQL 12: the queue needs 13 or newer"):
+            with pytest.raises(QueueBackendError, match="is PostgreSQL 12: the queue needs 13 or newer"):
                 await postgres(self.server.url(), name=self.name).open()
 
     def test_invalid_schema_name_is_rejected(self):
         for name in ("", "x" * 64):
-            with pytest.raises(BacklogError, match="must have 1 to 63 bytes"):
+            with pytest.raises(QueueBackendError, match="must have 1 to 63 bytes"):
                 postgres(self.server.url(), name=name)
 
 
 def test_missing_driver_error_says_what_to_install(monkeypatch):
     monkeypatch.setitem(sys.modules, "asyncpg", None)
     monkeypatch.delitem(sys.modules, "opkit._workqueue.backends.postgres.connections")
-    with pytest.raises(BacklogError, match=r"needs asyncpg: pip install asyncpg"):
+    with pytest.raises(QueueBackendError, match=r"needs asyncpg: pip install asyncpg"):
         postgres("postgresql://localhost")

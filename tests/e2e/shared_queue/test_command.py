@@ -1,4 +1,4 @@
-"""Test `opkit backlog`, which shows the contents of a shared queue."""
+"""Test `opkit queue`, which shows the contents of a shared queue."""
 
 import asyncio
 import json
@@ -8,9 +8,9 @@ from click.testing import CliRunner
 
 from opkit._cli import main
 from opkit._core.reconcile.triggers import Trigger
-from opkit.backlog import from_url
-from opkit.testing._conformance.backlogs import AUDIT, HOUR, WEB, entry
-from tests.e2e.backlog.redis_server import redis_server
+from opkit.shared_queue import from_url
+from opkit.testing._conformance.backends import AUDIT, HOUR, WEB, entry
+from tests.e2e.shared_queue.redis_server import redis_server
 
 
 async def fill(url):
@@ -30,7 +30,7 @@ def ask(tmp_path):
         asyncio.run(fill(server.url))
 
         def ask(*arguments):
-            result = CliRunner().invoke(main, ["backlog", *arguments], env={"OPKIT_QUEUE": server.url})
+            result = CliRunner().invoke(main, ["queue", *arguments], env={"OPKIT_QUEUE": server.url})
             assert result.exit_code == 0, result.output
             return result.stdout
 
@@ -48,16 +48,16 @@ def test_output_shows_waiting_and_claimed_entries(ask):
 
 
 def test_entries_can_be_filtered_by_resource_name_and_namespace(ask):
-    (later,) = json.loads(ask("webapps", "later", "-n", "other,default", "--json"))["entries"]
+    (later,) = json.loads(ask("webapps", "later", "-n", "other,default", "-o", "json"))["entries"]
     assert (later["uid"], later["attempt"], later["holder"]) == ("later", 3, None)
     assert 3500 < later["due_in"] <= 3600
     assert "Use --limit to list more." in ask("webapps.example.com", "--limit", "1")
-    assert json.loads(ask("deployments", "--json")) == {"controllers": [], "entries": []}
+    assert json.loads(ask("deployments", "-o", "json")) == {"controllers": [], "entries": []}
     assert ask("deployments") == "The queue is empty.\n"
 
 
 def test_forget_deletes_a_controllers_unclaimed_entries(ask):
-    found = json.loads(ask("--forget", AUDIT, "--json"))
+    found = json.loads(ask("--forget", AUDIT, "-o", "json"))
     assert [(one["name"], one["holder"]) for one in found["entries"]] == [
         ("old", "pod-1_0a"),
         ("lost", None),
@@ -68,7 +68,7 @@ def test_forget_deletes_a_controllers_unclaimed_entries(ask):
 def test_forget_respects_the_filters(ask):
 
     def left():
-        return sorted(one["name"] for one in json.loads(ask("--json"))["entries"] if one["holder"] is None)
+        return sorted(one["name"] for one in json.loads(ask("-o", "json"))["entries"] if one["holder"] is None)
 
     before = left()
     ask("deployments", "--forget", WEB)
@@ -79,6 +79,6 @@ def test_forget_respects_the_filters(ask):
 
 
 def test_missing_queue_url_is_a_usage_error():
-    result = CliRunner().invoke(main, ["backlog"], env={"OPKIT_QUEUE": ""})
+    result = CliRunner().invoke(main, ["queue"], env={"OPKIT_QUEUE": ""})
     assert result.exit_code == 2
     assert "pass --queue URL or set OPKIT_QUEUE" in result.output

@@ -1,107 +1,108 @@
 """
 Share a work queue between processes, in PostgreSQL, Redis or a backend of your own.
 
-Set `settings.queue.strategy` to the result of `postgres`, `redis` or `from_url`. `Backlog` is the protocol of a
-backend, and `opkit.testing.BacklogConformance` has the tests that every backend must pass.
+Set `settings.queue.strategy` to the result of `postgres`, `redis` or `from_url`. `QueueBackend` is the protocol of a
+backend, and `opkit.testing.QueueBackendConformance` has the tests that every backend must pass.
 """
 
 from __future__ import annotations
 
 import re
 
-from opkit._workqueue.backlog import (
-    Backlog,
+from opkit._aliases.modules import export_legacy_names
+from opkit._workqueue.backend import (
+    Claim,
+    ClaimResult,
+    Completion,
     Counts,
-    End,
     Entry,
-    Hold,
-    Place,
-    Taken,
+    EntryKey,
+    QueueBackend,
     Waiting,
+    after_expiry,
     merge_entries,
-    moved,
-    returned,
+    shift_times,
 )
-from opkit.errors import BacklogError, BacklogUnavailable
+from opkit.errors import QueueBackendError, QueueBackendUnavailable
 
 __all__ = [
-    "Backlog",
-    "BacklogError",
-    "BacklogUnavailable",
+    "Claim",
+    "ClaimResult",
+    "Completion",
     "Counts",
-    "End",
     "Entry",
-    "Hold",
-    "Place",
-    "Taken",
+    "EntryKey",
+    "QueueBackend",
+    "QueueBackendError",
+    "QueueBackendUnavailable",
     "Waiting",
+    "after_expiry",
     "from_url",
     "memory",
     "merge_entries",
-    "moved",
     "postgres",
     "redis",
-    "returned",
+    "shift_times",
 ]
 
 
-def postgres(url: str, *, name: str = "opkit") -> Backlog:
+def postgres(url: str, *, name: str = "opkit") -> QueueBackend:
     """
     Return a shared queue in PostgreSQL 13 or newer. Needs asyncpg, which the `postgres` extra installs.
 
     `url` is a URL that psql accepts, such as `postgresql://user:password@host:5432/database`. `name` is the schema of
     the tables, which is created if it is missing; use one for each operator and cluster. PgBouncer must be in session
-    mode. Raises `BacklogError` if the driver is missing, or if the URL is invalid or can't be honored.
+    mode. Raises `QueueBackendError` if the driver is missing, or if the URL is invalid or can't be honored.
 
     ```python
     @opkit.startup()
     def configure(settings: opkit.Settings):
-        settings.queue.strategy = opkit.backlog.postgres("postgresql://opkit@db/opkit")
+        settings.queue.strategy = opkit.shared_queue.postgres("postgresql://opkit@db/opkit")
     ```
     """
-    from opkit._workqueue.backends.postgres.backend import PostgresBacklog
+    from opkit._workqueue.backends.postgres.backend import PostgresBackend
 
-    return PostgresBacklog(url, name=name)
+    return PostgresBackend(url, name=name)
 
 
-def redis(url: str, *, name: str = "opkit") -> Backlog:
+def redis(url: str, *, name: str = "opkit") -> QueueBackend:
     """
     Return a shared queue in Redis 6.2 or newer, or in Valkey. Needs redis-py, which the `redis` extra installs.
 
     `url` is a URL that redis-cli accepts, such as `redis://:password@host:6379/0`, or `rediss://` for TLS. `name` is
-    the prefix of the keys; use one for each operator and cluster. Raises `BacklogError` if the driver is missing or the
-    URL is invalid.
+    the prefix of the keys; use one for each operator and cluster. Raises `QueueBackendError` if the driver is missing
+    or the URL is invalid.
 
     ```python
     @opkit.startup()
     def configure(settings: opkit.Settings):
-        settings.queue.strategy = opkit.backlog.redis("redis://redis:6379/0")
+        settings.queue.strategy = opkit.shared_queue.redis("redis://redis:6379/0")
     ```
     """
-    from opkit._workqueue.backends.redis.backend import RedisBacklog
+    from opkit._workqueue.backends.redis.backend import RedisBackend
 
-    return RedisBacklog(url, name=name)
+    return RedisBackend(url, name=name)
 
 
-def memory() -> Backlog:
+def memory() -> QueueBackend:
     """
     Return a shared queue in this process's memory, for tests.
 
     ```python
     settings = opkit.Settings()
-    settings.queue.strategy = opkit.backlog.memory()
+    settings.queue.strategy = opkit.shared_queue.memory()
     ```
     """
-    from opkit._workqueue.backends.memory import MemoryBacklog
+    from opkit._workqueue.backends.memory import MemoryBackend
 
-    return MemoryBacklog()
+    return MemoryBackend()
 
 
-def from_url(url: str, *, name: str = "opkit") -> Backlog:
+def from_url(url: str, *, name: str = "opkit") -> QueueBackend:
     """
     Return the shared queue for a PostgreSQL or Redis URL, as `opkit run --queue` does.
 
-    Raises `BacklogError` for any other URL.
+    Raises `QueueBackendError` for any other URL.
 
     ```python
     import os
@@ -109,7 +110,7 @@ def from_url(url: str, *, name: str = "opkit") -> Backlog:
 
     @opkit.startup()
     def configure(settings: opkit.Settings):
-        settings.queue.strategy = opkit.backlog.from_url(os.environ["QUEUE_URL"])
+        settings.queue.strategy = opkit.shared_queue.from_url(os.environ["QUEUE_URL"])
     ```
     """
     url = url.strip()
@@ -122,4 +123,7 @@ def from_url(url: str, *, name: str = "opkit") -> Backlog:
     problem = (
         f"{scheme}:// is not a supported queue" if re.match(r"[\w+.-]+://", url) else ("the queue address is not a URL")
     )
-    raise BacklogError(f"{problem}: use postgresql://user:password@host/database or redis://host")
+    raise QueueBackendError(f"{problem}: use postgresql://user:password@host/database or redis://host")
+
+
+export_legacy_names(__name__)

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from opkit.backlog import BacklogError, BacklogUnavailable, postgres
-from opkit.testing import BacklogConformance
-from opkit.testing._conformance.backlogs import entry, take, two_clients, uids_of
-from tests.e2e.backlog.postgres_server import PASSWORD, postgres_server
-from tests.e2e.backlog.test_postgres import retrying
+from opkit.shared_queue import QueueBackendError, QueueBackendUnavailable, postgres
+from opkit.testing import QueueBackendConformance
+from opkit.testing._conformance.backends import entry, take, two_clients, uids_of
+from tests.e2e.shared_queue.postgres_server import PASSWORD, postgres_server
+from tests.e2e.shared_queue.test_postgres import retrying
 
 pytestmark = pytest.mark.full
 
@@ -25,12 +25,12 @@ def url(server):
         yield url
 
 
-class TestSessionMode(BacklogConformance):
+class TestSessionMode(QueueBackendConformance):
     @pytest.fixture(autouse=True)
     def _use(self, server, url):
         self.server, self.url = server, url
 
-    def make_backlog(self, name):
+    def make_backend(self, name):
         return postgres(self.url, name=name)
 
     @two_clients
@@ -43,7 +43,7 @@ class TestSessionMode(BacklogConformance):
 
 @pytest.mark.parametrize("mode", ["transaction", "statement"])
 def test_other_modes_are_rejected(server, mode):
-    with server.pgbouncer(mode) as url, pytest.raises(BacklogError, match="set pool_mode = session"):
+    with server.pgbouncer(mode) as url, pytest.raises(QueueBackendError, match="set pool_mode = session"):
         asyncio.run(postgres(url).open())
 
 
@@ -51,6 +51,6 @@ def test_other_modes_are_rejected(server, mode):
     ("old", "new", "words"), [(PASSWORD, "hunter2", "correct user and password"), ("/postgres", "/none", "databases")]
 )
 def test_a_wrong_url_is_a_permanent_error(url, old, new, words):
-    with pytest.raises(BacklogError, match=words) as caught:
+    with pytest.raises(QueueBackendError, match=words) as caught:
         asyncio.run(postgres(url.replace(old, new)).open())
-    assert not isinstance(caught.value, BacklogUnavailable) and "hunter2" not in str(caught.value)
+    assert not isinstance(caught.value, QueueBackendUnavailable) and "hunter2" not in str(caught.value)

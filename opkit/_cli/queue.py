@@ -1,4 +1,4 @@
-"""Implement `opkit backlog`, which lists the reconcile requests in a shared work queue (PostgreSQL or Redis)."""
+"""Implement `opkit queue`, which lists the reconcile requests in a shared work queue (PostgreSQL or Redis)."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ import click
 from opkit._cli.failure import report_errors
 from opkit._cli.namespaces import namespace_names
 from opkit._cli.output import echo
-from opkit._cli.queue_options import backlog_options
+from opkit._cli.queue_options import backend_options
 from opkit._endpoints.status.formatting import duration, one_line, table
-from opkit.backlog import Backlog, Counts, Waiting
+from opkit.shared_queue import Counts, QueueBackend, Waiting
 
 
 @click.command()
@@ -41,10 +41,9 @@ from opkit.backlog import Backlog, Counts, Waiting
 @click.option(
     "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
 )
-@click.option("--json", "output", flag_value="json", help="The same as --output json.")
-@backlog_options
-def backlog(
-    backlog: Backlog | None,
+@backend_options
+def queue(
+    backend: QueueBackend | None,
     resource: str | None,
     name: str | None,
     namespace: tuple[str, ...],
@@ -60,9 +59,9 @@ def backlog(
 
     RESOURCE, NAME and --namespace select objects, also for --forget. The exit status is 1 if the queue is unreachable.
 
-    Example: opkit backlog webapps --queue redis://localhost
+    Example: opkit queue webapps --queue redis://localhost
     """
-    if backlog is None:
+    if backend is None:
         raise click.UsageError("no shared queue was specified; pass --queue URL or set OPKIT_QUEUE")
 
     def is_selected(one: Waiting) -> bool:
@@ -71,21 +70,21 @@ def backlog(
         return is_of_kind and name in (None, entry.name) and (not namespace or entry.namespace in namespace)
 
     async def query() -> tuple[Mapping[tuple[str, str], Counts], Sequence[Waiting]]:
-        await backlog.open()
+        await backend.open()
         try:
             if forget is not None:
                 echo(
-                    f"Deleted {await _forget(backlog, forget, is_selected)} queued reconcile requests of {forget}.",
+                    f"Deleted {await _forget(backend, forget, is_selected)} queued reconcile requests of {forget}.",
                     err=True,
                 )
-            counts = await backlog.counts()
+            counts = await backend.counts()
             kinds = sorted({kind for kind, _ in counts if resource is None or _matches_resource(resource, kind)})
             # Backends cannot search by name or namespace, so filtering needs all entries of the resource.
             some = limit + 1 if name is None and not namespace else sum(map(_total, counts.values())) + 1
-            found = [one for kind in kinds for one in await backlog.waiting(kind, limit=some)]
+            found = [one for kind in kinds for one in await backend.waiting(kind, limit=some)]
             return {place: one for place, one in counts.items() if place[0] in kinds}, found
         finally:
-            await backlog.close()
+            await backend.close()
 
     with report_errors():
         counts, found = asyncio.run(query())
@@ -96,13 +95,13 @@ def backlog(
         echo("\n\n".join(_text_sections(counts, chosen, limit)))
 
 
-async def _forget(backlog: Backlog, controller: str, is_selected: Callable[[Waiting], bool]) -> int:
+async def _forget(backend: QueueBackend, controller: str, is_selected: Callable[[Waiting], bool]) -> int:
     """Delete a controller's selected reconcile requests that no worker is processing, and return their number."""
-    counts = await backlog.counts()
-    found = await backlog.waiting(limit=sum(map(_total, counts.values())) + 1)
+    counts = await backend.counts()
+    found = await backend.waiting(limit=sum(map(_total, counts.values())) + 1)
     waiting = [one for one in found if one.holder is None and one.entry.controller == controller]
-    places = [one.entry.place for one in waiting if is_selected(one)]
-    await backlog.cancel(places)
+    places = [one.entry.key for one in waiting if is_selected(one)]
+    await backend.cancel(places)
     return len(places)
 
 
@@ -112,13 +111,13 @@ def _matches_resource(resource: str, kind: str) -> bool:
 
 
 def _total(counts: Counts) -> int:
-    return counts.due + counts.scheduled + counts.held
+    return counts.due + counts.scheduled + counts.claimed
 
 
 def _as_json(counts: Mapping[tuple[str, str], Counts], found: Sequence[Waiting]) -> dict[str, Any]:
     return {
         "controllers": [
-            {"resource": kind, "controller": name, "due": one.due, "scheduled": one.scheduled, "held": one.held}
+            {"resource": kind, "controller": name, "due": one.due, "scheduled": one.scheduled, "held": one.claimed}
             for (kind, name), one in sorted(counts.items())
         ],
         "entries": [
@@ -132,9 +131,9 @@ def _as_json(counts: Mapping[tuple[str, str], Counts], found: Sequence[Waiting])
                 "triggers": sorted(one.entry.request.triggers),
                 "priority": "low" if one.entry.priority else "high",
                 "attempt": one.entry.request.attempt,
-                "returns": one.entry.returns,
+                "returns": one.entry.expirations,
                 "holder": one.holder,
-                "held_for": None if one.left is None else round(one.left, 3),
+                "held_for": None if one.expires_in is None else round(one.expires_in, 3),
             }
             for one in found
         ],
@@ -150,7 +149,7 @@ def _text_sections(counts: Mapping[tuple[str, str], Counts], found: Sequence[Wai
     if not counts:
         yield "The queue is empty."
         return
-    rows = [(*place, str(one.due), str(one.scheduled), str(one.held)) for place, one in sorted(counts.items())]
+    rows = [(*place, str(one.due), str(one.scheduled), str(one.claimed)) for place, one in sorted(counts.items())]
     yield f"{table([_CONTROLLERS, *rows])}\n{_LEGEND}"
     if found:
         more = "\nUse --limit to list more." if len(found) > limit else ""
@@ -168,6 +167,6 @@ def _entry_row(one: Waiting) -> Sequence[str]:
     why = ", ".join(sorted(request.triggers))
     if entry.priority == 1:  # priority 2 is a resync, which the triggers already show
         why += "; low priority"
-    if entry.returns:
-        why += f"; {entry.returns} {'claim' if entry.returns == 1 else 'claims'} expired"
+    if entry.expirations:
+        why += f"; {entry.expirations} {'claim' if entry.expirations == 1 else 'claims'} expired"
     return f"{kind} {where}", entry.controller, state, str(request.attempt), why

@@ -10,8 +10,8 @@ import urllib.request
 import pytest
 
 from opkit.testing._ports import free_port
-from tests.e2e.backlog.postgres_server import postgres_server
-from tests.e2e.backlog.redis_server import redis_server
+from tests.e2e.shared_queue.postgres_server import postgres_server
+from tests.e2e.shared_queue.redis_server import redis_server
 from tests.support.client import eventually
 
 pytestmark = pytest.mark.full
