@@ -25,7 +25,7 @@ class ProviderConfigSpec(BaseModel):
     copyNamespaces: Annotated[list[Name], Field(description="The namespaces that Buckets may name in copyTo.")] = []
 
 
-@opkit.resource("example.com", "v1", "providerconfigs", namespaced=False)
+@opkit.resource("providerconfigs.v1.example.com", namespaced=False)
 class ProviderConfig(opkit.Object):
     """An account of the storage service."""
 
@@ -50,9 +50,7 @@ class BucketStatus(BaseModel):
 
 
 @opkit.resource(
-    "example.com",
-    "v1",
-    "buckets",
+    "buckets.v1.example.com",
     columns=[
         opkit.column("ID", ".status.id"),
         opkit.column("Ready", '.status.conditions[?(@.type=="Ready")].status'),

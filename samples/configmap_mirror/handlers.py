@@ -12,7 +12,7 @@ from typing import Any
 import opkit
 from opkit import Body, Cluster
 
-CONFIGMAPS = ("v1", "configmaps")
+CONFIGMAPS = "configmaps"
 ENABLED = "mirror.example.com/enabled"
 NAMESPACES = "mirror.example.com/namespaces"
 SOURCE = "mirror.example.com/source-uid"
@@ -28,14 +28,14 @@ def configure(settings: opkit.Settings) -> None:
 
 
 # Owner references cannot cross namespaces, so a label leads from a changed or deleted copy to its original.
-@opkit.secondary(*CONFIGMAPS, of=CONFIGMAPS)
+@opkit.secondary(CONFIGMAPS, of=CONFIGMAPS)
 def original_of(name: str, labels: dict[str, str]) -> tuple[str, str] | None:
     return (labels[SOURCE_NAMESPACE], name) if SOURCE_NAMESPACE in labels else None
 
 
 # For `opkit generate`: reconciling a resource grants only read and patch permissions.
 @opkit.rbac("configmaps", verbs=["create", "delete"])
-@opkit.reconcile(*CONFIGMAPS, label_selector={ENABLED: "true"})
+@opkit.reconcile(CONFIGMAPS, label_selector={ENABLED: "true"})
 async def mirror(
     body: Body,
     name: str,
@@ -63,12 +63,12 @@ async def mirror(
 
 
 # Owner references cannot cross namespaces, so a finalizer has to delete the copies.
-@opkit.finalizer(*CONFIGMAPS, name="mirror.example.com/copies")
+@opkit.finalizer(CONFIGMAPS, name="mirror.example.com/copies")
 async def remove_all_copies(uid: str, cluster: Cluster) -> None:
     await remove_copies(cluster, uid, keep=set())
 
 
-@opkit.delete(*CONFIGMAPS)
+@opkit.delete(CONFIGMAPS)
 async def stop_mirroring(reason: opkit.DeleteReason, logger: logging.LoggerAdapter[logging.Logger]) -> None:
     # This is also called when the label is removed. It is skipped if the operator is down, so it does no cleanup.
     logger.info("Stopped mirroring (%s).", reason)

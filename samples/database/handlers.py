@@ -49,7 +49,7 @@ async def reconcile(
 async def final_backup(db: Database | None, cluster: opkit.Cluster, conditions: opkit.Conditions) -> opkit.Result:
     """Keep a deleted Database, and so its children, until its backup Job has completed."""
     if db is None:
-        return opkit.failure("the spec is invalid; correct it so that the backup can start")
+        raise opkit.TemporaryError("the spec is invalid; correct it so that the backup can start")
     backup = opkit.create_only(children.backup_job(db)) if db.spec.finalBackup else None
     (job,) = await cluster.sync([backup], group="backup")
     if job is None or opkit.is_ready(job):
@@ -57,6 +57,6 @@ async def final_backup(db: Database | None, cluster: opkit.Cluster, conditions: 
     if any((one["type"], one["status"]) == ("Failed", "True") for one in job.status.get("conditions", [])):
         message = f"Delete the Job {job.name} to try again, or set spec.finalBackup to false"
         conditions.set("Ready", False, "BackupFailed", message)
-        return opkit.failure(f"the backup failed. {message}", requeue_after=BACKUP_POLL)
+        raise opkit.TemporaryError(f"the backup failed. {message}", delay=BACKUP_POLL)
     conditions.set("Ready", False, "BackingUp", f"Waiting for the Job {job.name}")
     return opkit.success(requeue_after=BACKUP_POLL)

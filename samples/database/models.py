@@ -27,9 +27,7 @@ class DatabaseStatus(BaseModel):
 
 
 @opkit.resource(
-    "example.com",
-    "v1",
-    "databases",
+    "databases.v1.example.com",
     columns=[
         opkit.column("Ready", '.status.conditions[?(@.type=="Ready")].status'),
         opkit.column("Reason", '.status.conditions[?(@.type=="Ready")].reason'),

@@ -22,14 +22,14 @@ custom = kubernetes.client.CustomObjectsApi()
 # These two replace kopf's field and delete handlers.
 
 
-@opkit.reconcile(*WEBSITES)
+@opkit.reconcile("websites.v1.example.com")
 def reconcile(name, spec, status, cluster, patch):
     hosts = {status["host"]: None} if status.get("host") else {}
     cluster.patch("configmaps", "hosts", None, {"data": {**hosts, spec["host"]: name}})
     patch.status["host"] = spec["host"]
 
 
-@opkit.finalizer(*WEBSITES)
+@opkit.finalizer("websites.v1.example.com")
 def leave(spec, status, cluster):
     hosts = {host: None for host in (spec["host"], status.get("host")) if host}
     cluster.patch("configmaps", "hosts", None, {"data": hosts})

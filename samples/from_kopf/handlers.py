@@ -6,7 +6,7 @@ from typing import Any
 import opkit
 from opkit import Body
 
-WEBSITES = ("example.com", "v1", "websites")
+WEBSITES = "websites.v1.example.com"
 
 
 @opkit.startup()
@@ -21,13 +21,13 @@ def show_footer(memo: opkit.Memo) -> str:
     return footer
 
 
-@opkit.secondary("v1", "configmaps", of=WEBSITES)
+@opkit.secondary("configmaps", of=WEBSITES)
 def website_of(labels: dict[str, str]) -> str | None:
     return labels.get("website")
 
 
 # With `owns`, an index that is changed or deleted is written again.
-@opkit.reconcile(*WEBSITES, owns=[("v1", "configmaps")])
+@opkit.reconcile(WEBSITES, owns=["configmaps"])
 def reconcile(
     website: Body,
     spec: dict[str, Any],
@@ -52,7 +52,7 @@ def reconcile(
     patch.status.update(host=spec["host"], pages=len(pages))
 
 
-@opkit.finalizer(*WEBSITES)
+@opkit.finalizer(WEBSITES)
 def leave(spec: dict[str, Any], status: dict[str, Any], cluster: opkit.BlockingCluster) -> None:
     cluster.patch(
         "configmaps", "hosts", None, {"data": {host: None for host in (spec["host"], status.get("host")) if host}}

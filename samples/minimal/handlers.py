@@ -6,7 +6,7 @@ from typing import Any
 import opkit
 
 
-@opkit.reconcile("example.com", "v1", "greetings")
+@opkit.reconcile("greetings.v1.example.com")
 def greet(spec: dict[str, Any], patch: opkit.Patch, logger: logging.LoggerAdapter[logging.Logger]) -> None:
     # Called with the object's current state: after it is created, after its spec changes, after a restart, and at each
     # resync. A status that is already correct is not sent again.

@@ -38,7 +38,7 @@ class MemcachedStatus(BaseModel):
 
 
 @opkit.resource(
-    "example.com", "v1", "memcacheds", columns=[opkit.column("Ready", '.status.conditions[?(@.type=="Ready")].status')]
+    "memcacheds.v1.example.com", columns=[opkit.column("Ready", '.status.conditions[?(@.type=="Ready")].status')]
 )
 class Memcached(opkit.Object):
     """A group of Memcached servers."""
@@ -47,7 +47,7 @@ class Memcached(opkit.Object):
     status: MemcachedStatus | None = None
 
 
-@opkit.resource("example.com", "v1alpha1", "memcacheds", kind="Memcached", storage=False)
+@opkit.resource("memcacheds.v1alpha1.example.com", kind="Memcached", storage=False)
 class AlphaMemcached(opkit.Object):
     """A group of Memcached servers."""
 

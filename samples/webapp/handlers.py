@@ -13,7 +13,7 @@ from nameserver import create_dns, drop_dns
 import opkit
 from opkit import Body, Meta
 
-WEBAPPS = ("example.com", "v1", "webapps")
+WEBAPPS = "webapps.v1.example.com"
 REQUEUE_DELAY = 5
 
 
@@ -33,9 +33,9 @@ def only_contact_changed(new: Body, old: Body) -> bool:
 
 
 @opkit.reconcile(
-    *WEBAPPS,
+    WEBAPPS,
     # Changing or deleting a child triggers its owner, which repairs it.
-    owns=[("apps/v1", "deployments"), ("v1", "services"), ("v1", "configmaps")],
+    owns=["deployments.apps", "services", "configmaps"],
     # Checked before every run, whatever triggered it. A paused WebApp can still be deleted.
     when=~is_paused,
     on_update=~only_contact_changed,
@@ -77,7 +77,7 @@ def reconcile(
     return opkit.success()
 
 
-@opkit.finalizer(*WEBAPPS)
+@opkit.finalizer(WEBAPPS)
 def drop_dns_records(spec: dict[str, Any], status: dict[str, Any]) -> None:
     """Delete the DNS records. The WebApp stays until this succeeds, because it is the only reference to them."""
     for host in {spec.get("host"), status.get("host")}:
@@ -85,7 +85,7 @@ def drop_dns_records(spec: dict[str, Any], status: dict[str, Any]) -> None:
             drop_dns(host)
 
 
-@opkit.delete(*WEBAPPS)
+@opkit.delete(WEBAPPS)
 def say_goodbye(name: str, reason: opkit.DeleteReason, logger: logging.LoggerAdapter[logging.Logger]) -> None:
     """Log the deletion. This is skipped if the operator is down, so don't use it for cleanup."""
     logger.info("%s was deleted (%s).", name, reason)

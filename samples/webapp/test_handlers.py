@@ -101,7 +101,7 @@ def test_filters_out_irrelevant_changes(op, shop, patch, by):
     op.modify(shop, patch)
     op.drain()
     assert len(op.calls()) == before
-    assert by in op.refused(shop)[-1].by
+    assert by in op.filtered(shop)[-1].by
 
 
 def test_retries_with_backoff_while_the_name_server_is_down(op, dns):
@@ -150,7 +150,7 @@ def test_a_paused_webapp_can_be_deleted(op, shop, dns):
 def test_a_restart_in_the_middle_of_a_cleanup(op, shop, dns):
     """If the operator is killed during a cleanup, the next process finishes it."""
     _, drop_dns = dns
-    with op.hold("drop_dns_records"):
+    with op.pause("drop_dns_records"):
         op.delete(shop)
         op.drain()
         op.restart(kill=True)

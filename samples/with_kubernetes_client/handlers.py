@@ -16,7 +16,7 @@ from opkit import Body
 
 
 # With `owns`, a claim that changes or is deleted triggers its Disk, and `opkit generate` grants access to claims.
-@opkit.reconcile("example.com", "v1", "disks", owns=[("v1", "persistentvolumeclaims")])
+@opkit.reconcile("disks.v1.example.com", owns=["persistentvolumeclaims"])
 def claim(
     disk: Body,
     spec: dict[str, Any],

@@ -20,7 +20,7 @@ ALPHABET = string.ascii_letters + string.digits
 
 
 # With `owns`, a deleted Secret triggers its Password, and `opkit generate` grants access to Secrets.
-@opkit.reconcile("example.com", "v1", "passwords", owns=[("v1", "secrets")])
+@opkit.reconcile("passwords.v1.example.com", owns=["secrets"])
 def generate(
     password: Body,
     spec: dict[str, Any],

@@ -4,7 +4,7 @@ from typing import Any
 
 import opkit
 
-RESOURCE = ("example.com", "v1", "shops")
+RESOURCE = "shops.v1.example.com"
 
 
 @opkit.startup()
@@ -17,7 +17,7 @@ def configure(settings: opkit.Settings) -> None:
 # Called with an object's current state when it is created, when its spec or its
 # Deployment changes, and after the operator restarts. The handler may be called
 # again at any time, so keep it idempotent.
-@opkit.reconcile(*RESOURCE, owns=[("apps/v1", "deployments")])
+@opkit.reconcile(RESOURCE, owns=["deployments.apps"])
 async def reconcile(
     shop: opkit.Body,
     patch: opkit.Patch,

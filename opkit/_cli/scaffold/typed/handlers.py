@@ -17,7 +17,7 @@ def configure(settings: opkit.Settings) -> None:
 # Called with an object's current state when it is created, when its spec or its
 # Deployment changes, and after the operator restarts. The handler may be called
 # again at any time, so keep it idempotent.
-@opkit.reconcile(Shop, owns=[("apps/v1", "deployments")])
+@opkit.reconcile(Shop, owns=["deployments.apps"])
 async def reconcile(
     shop: Shop,
     spec: ShopSpec,

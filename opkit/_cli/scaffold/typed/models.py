@@ -19,7 +19,7 @@ class ShopStatus(BaseModel):
     replicas: int = 0
 
 
-@opkit.resource("example.com", "v1", "shops")
+@opkit.resource("shops.v1.example.com")
 class Shop(opkit.Object):
     spec: ShopSpec
     status: ShopStatus | None = None
