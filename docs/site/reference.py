@@ -20,6 +20,7 @@ from typing import Any
 import click
 
 import opkit
+from opkit._aliases.members import current_name
 from opkit._cli import main
 from opkit._endpoints.metrics.families import ALL
 from opkit._registry.declarations.arguments import ARGUMENTS
@@ -204,14 +205,15 @@ def _settings(group: Any = None, prefix: str = "settings") -> Iterator[str]:
     # Other pages link to the class, except where it has an entry in the API reference.
     yield f"[](){{#{path}}}" if section(path) == "settings" else ""
     yield _directive(path, members=False, show_root_heading=False, show_root_toc_entry=False)
-    values = {field.name: getattr(group, field.name) for field in dataclasses.fields(group) if field.name[0] != "_"}
+    fields = {current_name(type(group), field.name): field for field in dataclasses.fields(group)}
+    values = {name: getattr(group, name) for name in fields if name[0] != "_"}
     groups = {name: value for name, value in values.items() if dataclasses.is_dataclass(value)}
     for name in (name for name in values if name not in groups):
         level = prefix.count(".") + 2
         label = name if level > 2 else f"{prefix}.{name}"
         heading = {"heading": f"{prefix}.{name}", "toc_label": label, "heading_level": level}
         # A computed default is described in the docstring.
-        is_constant = group.__dataclass_fields__[name].default is not dataclasses.MISSING
+        is_constant = fields[name].default is not dataclasses.MISSING
         yield _directive(f"{path}.{name}", show_labels=False, show_attribute_values=is_constant, **heading)
     for name, value in groups.items():
         yield f"## {prefix}.{name}"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import dataclasses
+import copy
 import enum
 import functools
 import operator
@@ -26,7 +26,8 @@ class LegacyAttribute:
         return getattr(owner, self.current, self) if instance is None else self._get(instance)
 
     def __set__(self, instance: Any, value: Any) -> None:
-        setattr(instance, self.current, value)
+        # The class has seen this assignment already, or it was bypassed, as when a frozen dataclass is unpickled.
+        object.__setattr__(instance, self.current, value)
 
     def __delete__(self, instance: Any) -> None:
         delattr(instance, self.current)
@@ -45,7 +46,17 @@ def legacy_members(cls: C) -> C:
     fields = getattr(cls, "__dataclass_fields__", ())
     if keywords := {old: new for old, new in renamed.items() if new in fields}:
         target.__init__ = _accepting(target.__init__, keywords)
+        _keep_field_names(cls, keywords)
     return cls
+
+
+def _keep_field_names(cls: Any, renamed: Mapping[str, str]) -> None:
+    """Make `dataclasses.fields` return the legacy names, because they are the keys of JSON that is stored or served."""
+    fields = {name: copy.copy(field) for name, field in cls.__dataclass_fields__.items()}
+    for old, new in renamed.items():
+        fields[new].name = old
+        cls.__annotations__[old] = cls.__annotations__[new]
+    cls.__dataclass_fields__ = {field.name: field for field in fields.values()}
 
 
 def legacy_keywords(function: F) -> F:
@@ -59,23 +70,18 @@ def _accepting(function: F, renamed: Mapping[str, str]) -> F:
     @functools.wraps(function)
     def call(*args: Any, **kwargs: Any) -> Any:
         if kwargs and not legacy.isdisjoint(kwargs):
-            # The legacy name wins, because `dataclasses.replace` also passes the present value by the current name.
-            kwargs |= {renamed[old]: kwargs.pop(old) for old in legacy.intersection(kwargs)}
+            # The first of two names wins: `dataclasses.replace` passes the changes, and then the present values.
+            kwargs = {renamed.get(name, name): value for name, value in reversed(kwargs.items())}
         return function(*args, **kwargs)
 
     vars(call)["legacy_keywords"] = renamed
     return cast(F, call)
 
 
-def _renamed_in(cls: type) -> dict[str, str]:
-    """Return the current name of each legacy member of a class and its bases."""
-    members = (member for base in cls.__mro__ for member in vars(base).items())
-    return {name: member.current for name, member in members if isinstance(member, LegacyAttribute)}
-
-
 def current_name(cls: type, name: str) -> str:
     """Return the current name of a member, given either name."""
-    return _renamed_in(cls).get(name, name)
+    found = (vars(base).get(name) for base in cls.__mro__)
+    return next((member.current for member in found if isinstance(member, LegacyAttribute)), name)
 
 
 def oldest_name(cls: type, name: str) -> str:
@@ -84,10 +90,4 @@ def oldest_name(cls: type, name: str) -> str:
 
     Call a method that users override by this name: it reaches an override of either one.
     """
-    return next((old for old, new in _renamed_in(cls).items() if new == name), name)
-
-
-def as_json(instance: Any) -> dict[str, Any]:
-    """Return a dataclass as a dict for an HTTP response, whose keys are never renamed."""
-    keys = {new: old for old, new in _renamed_in(type(instance)).items()}
-    return {keys.get(name, name): value for name, value in dataclasses.asdict(instance).items()}
+    return next((old for old, new in MEMBERS[cls.__name__].items() if new == name), name)

@@ -217,12 +217,12 @@ def _for_image(installation: Installation, source: BuildContext, *, keeps_docker
     """Return the installation with options that the opkit in the project's image accepts."""
     if (file := file_with_legacy_opkit(source, keeps_dockerfile=keeps_dockerfile)) is None:
         return installation
-    fix = "run `opkit generate dockerfile --force`" if file.name == "Dockerfile" else "update that file"
+    fix = "replace it with `opkit generate dockerfile --force`" if file.name == "Dockerfile" else "update that file"
     write_lines(
         [
             f"{short_path(str(file))} installs an older opkit than {__version__}, so the Deployment keeps the "
             "legacy names of "
-            f"its options; to upgrade the image, {fix} and build it"
+            f"its options; to upgrade the image, {fix} and rebuild"
         ]
     )
     return dataclasses.replace(installation, has_legacy_image=True)

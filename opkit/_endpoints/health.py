@@ -17,7 +17,6 @@ import json
 from collections.abc import Mapping, Set
 from typing import TYPE_CHECKING, Any
 
-from opkit._aliases.members import as_json
 from opkit._core.api.body import identity
 from opkit._core.config.settings import LeaderElectionMode, Role
 from opkit._core.timing.clock import Clock, LoopClock
@@ -166,7 +165,7 @@ def _default(value: Any) -> Any:
     if hasattr(value, "model_dump"):
         return value.model_dump(mode="json")
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return as_json(value)
+        return dataclasses.asdict(value)
     if isinstance(value, Mapping):
         return dict(value)
     return list(value) if isinstance(value, Set) else str(value)

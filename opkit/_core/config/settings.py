@@ -207,7 +207,7 @@ class Group:
         return f"{type(self).__qualname__}({', '.join(f'{name}={value!r}' for name, value in self._content().items())})"
 
     def _content(self) -> dict[str, Any]:
-        return {field.name: getattr(self, field.name) for field in dataclasses.fields(self)}
+        return {name: getattr(self, name) for name in _names(type(self))}
 
     def __setattr__(self, name: str, value: Any) -> None:
         # Components have copied their settings by now, so a later change would apply only to some of them.
@@ -215,19 +215,20 @@ class Group:
             raise AttributeError(
                 f"settings are frozen once the operator has started; set {name!r} in a startup handler"
             )
-        if name not in self.__dataclass_fields__:
-            name = current_name(type(self), name)
-        if "_frozen" in self.__dict__ and name not in self.__dataclass_fields__:
-            names = ", ".join(sorted(self.__dataclass_fields__))
+        group: Any = type(self)
+        given, name = name, current_name(group, name)
+        if "_frozen" in self.__dict__ and name not in _names(group):
+            names = ", ".join(sorted(_names(group)))
             raise AttributeError(f"there is no setting {name!r} here; the settings are: {names}")
         # Accept an enum's string value, and validate it at the assignment.
         default = getattr(type(self), name, _NOTHING)
         if isinstance(default, enum.Enum) and isinstance(value, str) and not isinstance(value, enum.Enum):
             value = _parse_enum(name, value, type(default))
         if value is not default:  # resolving annotations is slow, so skip it for defaults
-            group: Any = type(self)
             _check_type(name, value, _types(group).get(name, Any))
-        super().__setattr__(name, value)
+        # A subclass that redefines a legacy field has a plain attribute under that name.
+        for one in {given, name}:
+            super().__setattr__(one, value)
 
     def freeze(self) -> None:
         """Reject all later changes to this group and its subgroups."""
@@ -236,6 +237,10 @@ class Group:
             if isinstance(value, Group):
                 value.freeze()
         self.__dict__["_frozen"] = True
+
+
+def _names(group: Any) -> list[str]:
+    return [current_name(group, field.name) for field in dataclasses.fields(group)]
 
 
 @functools.cache

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import os
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from opkit._aliases.members import as_json
 from opkit._core.config.settings import Role
 from opkit._endpoints.health import readiness
 from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
@@ -69,7 +69,7 @@ def _operator(operator: Operator, started_at: float, lag: float) -> dict[str, An
         "files": sorted({short_path(file) for file in files}),
         **now.as_json(),
         "leads": operator.leads,
-        "leadership": as_json(operator.leadership()),
+        "leadership": dataclasses.asdict(operator.leadership()),
         "time": operator.clock.wall().isoformat(timespec="milliseconds"),
         "uptime": round(operator.clock.now() - started_at, 3),
         "lag": round(lag, 4),

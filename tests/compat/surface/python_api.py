@@ -215,7 +215,7 @@ class Api:
                 owner, current = definition(base, name)
                 hints = declared if owner is base else attributes(owner)
                 is_named = name in self.words or (name.startswith("__") and name.strip("_") in DUNDERS)
-                is_offered = cls in self.exported or current in getattr(cls, "__dataclass_fields__", ())
+                is_offered = cls in self.exported or name in getattr(cls, "__dataclass_fields__", ())
                 if is_named or (is_offered and not name.startswith(("_", "test_"))):
                     follow = is_named and name not in OPAQUE
                     members[name] = self.describe(vars(owner).get(current), f"{path}.{name}", follow)
@@ -228,8 +228,8 @@ class Api:
 
 def settings(group, path="settings"):
     found = {}
-    legacy = [name for name, member in vars(type(group)).items() if is_legacy(member)]
-    for field in [*(one.name for one in dataclasses.fields(group)), *legacy]:
+    current = [member.current for member in vars(type(group)).values() if is_legacy(member)]
+    for field in [*(one.name for one in dataclasses.fields(group)), *current]:
         if not field.startswith("_"):
             name, value = f"{path}.{field}", getattr(group, field)
             if dataclasses.is_dataclass(value) and is_ours(type(value)):

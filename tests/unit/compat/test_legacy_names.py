@@ -1,11 +1,13 @@
 """Check that the legacy names of the Python API behave like the current ones. Warnings fail these tests."""
 
 import dataclasses
+import json
 import logging
 import pickle
 import pkgutil
 import re
 
+import msgspec
 import opkit.backlog
 import pytest
 
@@ -91,6 +93,29 @@ def test_legacy_fields_work_in_constructors_and_copies():
     entry = opkit.backlog.Entry("webs.example.com", "web", "default", "one", request, returns=2)
     end = opkit.backlog.End(hold=opkit.backlog.Hold(entry, 1), again=entry)
     assert (end.claim.entry.place, end.next_entry.expirations) == (entry.key, 2)
+
+
+def test_serialized_dataclasses_keep_their_keys():
+    leadership = opkit.Leadership(opkit.LeaderElectionMode.SHARDED, fencing_token=3, owned_shards=64)
+    stored = json.loads(json.dumps(dataclasses.asdict(leadership)))
+    assert (stored["mode"], stored["term"], stored["slots"], "fencing_token" in stored) == ("scoped", 3, 64, False)
+    assert opkit.Leadership(**stored).fencing_token == 3
+    counts = opkit.backlog.Counts(claimed=2)
+    assert msgspec.json.encode(counts) == b'{"due":0,"scheduled":0,"held":2}'
+    assert msgspec.json.decode(b'{"held":2}', type=type(counts)) == counts == pickle.loads(pickle.dumps(counts))
+    assert dataclasses.asdict(opkit.Settings())["queue"]["hold"] == 30
+    assert "visibility_timeout=30" in repr(opkit.Settings()) and "claimed=2" in repr(counts)
+
+
+def test_a_subclass_can_give_a_legacy_setting_another_default():
+    @dataclasses.dataclass
+    class Slow(opkit.settings.QueueSettings):
+        hold: float = 90.0
+
+    queue = Slow()
+    assert (queue.visibility_timeout, Slow(hold=5).visibility_timeout) == (90, 5)
+    queue.hold = 60
+    assert queue.hold == queue.visibility_timeout == 60
 
 
 def test_an_entry_that_was_pickled_with_the_legacy_names_loads():
