@@ -1,7 +1,7 @@
 """
 Run the user's functions in threads, and keep track of those that are still running.
 
-A thread can't be cancelled, so its work belongs to the handler call that started it until it has ended (guarantee
+A thread can't be cancelled, so its work belongs to the handler call that started it until it has ended (rule
 5.11). No pool is shared in a way that lets one hanging function delay another kind, a probe or opkit itself.
 """
 

@@ -1,7 +1,7 @@
 """
 Define the token of an external resource, and the annotation that records the intent to create it.
 
-Both are stored formats (guarantee 24.2): a later release must compute the same token, and read the same annotation.
+Both are stored formats (rule 24.2): a later release must compute the same token, and read the same annotation.
 """
 
 from __future__ import annotations

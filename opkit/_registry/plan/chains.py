@@ -1,4 +1,4 @@
-"""Extend the references of each primary resource with those of the objects that it refers to (guarantee 13.23)."""
+"""Extend the references of each primary resource with those of the objects that it refers to (rule 13.23)."""
 
 from __future__ import annotations
 

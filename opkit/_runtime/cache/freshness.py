@@ -1,4 +1,4 @@
-"""Record which cached objects may be older than a state that this operator has acted on (guarantee 1.17)."""
+"""Record which cached objects may be older than a state that this operator has acted on (rule 1.17)."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """
-Decide how a finished reconcile changes the condition that `error_condition=` names (guarantees 17.10 and 17.11).
+Decide how a finished reconcile changes the condition that `error_condition=` names (rules 17.10 and 17.11).
 
 opkit recognizes its errors by their reason, so any process can clear them. If several controllers of a kind name the
 same condition, the message has one `controller: error` line for each that is failing. This module does no I/O.

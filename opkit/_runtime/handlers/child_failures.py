@@ -1,4 +1,4 @@
-"""Keep the errors of some children from blocking the children in other namespaces (guarantee 13.30)."""
+"""Keep the errors of some children from blocking the children in other namespaces (rule 13.30)."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """
-Delete the children that `cluster.sync` no longer lists (guarantees 13.14, 13.15 and 13.21).
+Delete the children that `cluster.sync` no longer lists (rules 13.14, 13.15 and 13.21).
 
 The cache only proposes children. A deletion can't be undone, so the child and then its owner are read from the API
 server first, and the request names the child's resource version.

@@ -1,5 +1,5 @@
 """
-Do the garbage collector's work for children that can't have an owner reference (guarantees 13.27 to 13.30).
+Do the garbage collector's work for children that can't have an owner reference (rules 13.27 to 13.30).
 
 Such a *remote* child is in another namespace than its owner, or is cluster-scoped. It has a label with the owner's
 UID, and a finalizer on the owner deletes it.

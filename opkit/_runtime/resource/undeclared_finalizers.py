@@ -20,7 +20,7 @@ _MAX_SHOWN = 20
 
 
 class UndeclaredFinalizers:
-    """Track the objects of one kind that have an undeclared finalizer, and log each name once (guarantee 8.14)."""
+    """Track the objects of one kind that have an undeclared finalizer, and log each name once (rule 8.14)."""
 
     def __init__(self, *ignored: str, own: str = "") -> None:
         """Create the tracker, which never reports the names in `ignored`, and reports `own` whatever its domain."""

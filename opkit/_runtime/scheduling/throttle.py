@@ -1,5 +1,5 @@
 """
-Delay a controller's handler calls after one has raised `opkit.Throttled` (guarantees 6.14 to 6.16).
+Delay a controller's handler calls after one has raised `opkit.Throttled` (rules 6.14 to 6.16).
 
 No call starts during the delay. Calls are then spaced out: at first a little below the rate that the service has just
 accepted, and ever faster until the next refusal. That schedule is known in advance, so each waiting object gets a due

@@ -1,7 +1,7 @@
 """
 List the secondary objects from the API server for each reconcile from a shared queue.
 
-The previous run may have been in another process, whose writes no cache here is known to have (guarantee 13.9).
+The previous run may have been in another process, whose writes no cache here is known to have (rule 13.9).
 """
 
 from __future__ import annotations

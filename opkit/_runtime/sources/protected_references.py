@@ -1,4 +1,4 @@
-"""Protect what an object refers to before its handler is called, and so can start to use it (guarantee 13.24)."""
+"""Protect what an object refers to before its handler is called, and so can start to use it (rule 13.24)."""
 
 from __future__ import annotations
 

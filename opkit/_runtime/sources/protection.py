@@ -1,5 +1,5 @@
 """
-Keep a finalizer on the objects that `@opkit.references(..., protect=True)` names (guarantees 13.24 to 13.26).
+Keep a finalizer on the objects that `@opkit.references(..., protect=True)` names (rules 13.24 to 13.26).
 
 The cache decides where a finalizer is added. It only proposes removals: those can't be undone, so the referring
 objects are first listed from the API server.

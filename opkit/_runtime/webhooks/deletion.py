@@ -1,5 +1,5 @@
 """
-Recognize the updates that only advance a deletion, which no admission handler may block (guarantee 23.6).
+Recognize the updates that only advance a deletion, which no admission handler may block (rule 23.6).
 
 The two objects of such a request can still differ, through defaults and mutating webhooks. The API server records the
 client's changes in `managedFields` before it calls any webhook, which tells them apart.

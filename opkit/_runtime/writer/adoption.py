@@ -1,5 +1,5 @@
 """
-Decide whether an existing object may get an owner reference, which lets Kubernetes delete it (guarantees 7.29 to 7.31).
+Decide whether an existing object may get an owner reference, which lets Kubernetes delete it (rules 7.29 to 7.31).
 
 Every write that would add one to an existing object asks `Adoption.decide` first.
 """

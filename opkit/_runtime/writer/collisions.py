@@ -1,5 +1,5 @@
 """
-Find the fields that make an apply invalid, although its manifest does not contain them (guarantee 7.33).
+Find the fields that make an apply invalid, although its manifest does not contain them (rule 7.33).
 
 An apply only adds to what others have written: port 80 to an edited port 81 of the same name, or `valueFrom` to a
 `value`. Only the server knows which combinations are valid, so this module asks with dry runs which fields must go.

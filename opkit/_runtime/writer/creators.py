@@ -1,5 +1,5 @@
 """
-Take a child's fields from the field manager that created it, so that an apply can remove them (guarantee 7.32).
+Take a child's fields from the field manager that created it, so that an apply can remove them (rule 7.32).
 
 A create leaves an `Update` entry in `managedFields`. It shares the fields of later applies, even under the same name,
 and the server removes no field that still has an owner.

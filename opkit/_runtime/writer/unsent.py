@@ -1,5 +1,5 @@
 """
-Keep a handler's patch until the API server has stored or finally rejected it (guarantee 7.28).
+Keep a handler's patch until the API server has stored or finally rejected it (rule 7.28).
 
 The patch may hold the only record of something that the handler has done, such as the ID of an external resource.
 """

@@ -202,7 +202,7 @@ def down(body): return {**body, "spec": {"size": body.spec["replicas"]}}
 def test_steps_in_the_guide_remove_a_conversion_webhook(site, api, tmp_path, mode):
     name = f"removal{len(mode)}"
     crd, shops = f"shops.{name}.test", f"/apis/{name}.test/%s/namespaces/default/shops"
-    guide = (ROOT / "docs/operations/deploying.md").read_text().partition("### Removing a conversion webhook")[2]
+    guide = (ROOT / "docs/reference/manifests.md").read_text().partition("### Removing a conversion webhook")[2]
     migrate, forget, remove = re.findall(r"`kubectl ((?:get|patch) [^`]*)`", guide.partition("\n## ")[0])
     (project := tmp_path / "project").mkdir()
 

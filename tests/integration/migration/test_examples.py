@@ -1,4 +1,4 @@
-"""Test that the kopf and opkit versions of each example in the migration guide behave alike."""
+"""Test that the kopf and opkit versions of each example in the kopf reference behave alike."""
 
 import re
 
@@ -7,7 +7,7 @@ import pytest
 from tests.integration.migration.sides import Side, run_kopf, run_opkit
 from tests.support import ROOT
 
-DOCUMENT = ROOT / "docs" / "guides" / "migrating-from-kopf.md"
+DOCUMENT = ROOT / "docs" / "reference" / "kopf.md"
 
 PAIRS = {
     section.split("\n", 1)[0]: blocks

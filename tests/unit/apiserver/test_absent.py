@@ -1,4 +1,4 @@
-"""Check that the features which docs/guides/testing.md lists as not simulated are really absent."""
+"""Check that the features which docs/reference/simulated-server.md lists as not simulated are really absent."""
 
 import re
 
@@ -8,7 +8,7 @@ from opkit._apiserver.writes.options import Options
 from opkit.errors import ApiError
 from tests.support import ROOT
 
-GUIDE = ROOT / "docs/guides/testing.md"
+GUIDE = ROOT / "docs/reference/simulated-server.md"
 POD = {"containers": [{"name": "c", "image": "i"}]}
 LABELLED = {"metadata": {"labels": {"a": "b"}}, "spec": POD}
 SELECTOR = {"matchLabels": {"a": "b"}}

@@ -18,7 +18,7 @@ def test_nothing_public_was_removed_or_narrowed(release):
     installed = snapshot(released["documents"], released["surface"]["commands"])
     if found := [line for line in breaks(released, installed) if line not in CORRECTED]:
         heading = f"These changes break programs written for {release.name}. Keep the old forms working:"
-        pytest.fail("\n".join([heading, *found, 'See "Two promises" in CONTRIBUTING.md.']), pytrace=False)
+        pytest.fail("\n".join([heading, *found, 'See "Two promises" in docs/versioning.md.']), pytrace=False)
 
 
 SUCCESS = "surface|imports|opkit.success|parameters"

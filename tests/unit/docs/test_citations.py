@@ -7,7 +7,7 @@ from tests.support import ROOT
 DOCUMENT = (ROOT / "docs/specification.md").read_text()
 RULES = set(re.findall(r"^- \*\*([\d.]+)\*\* ", DOCUMENT, re.MULTILINE))
 MARKER = r"mark\.rule\([^)]*\)"
-CITATION = r"\b(?:[Rr]ule|guarantee)s?[\s#]+\d+\.\d+(?:(?:,|[\s#]+(?:and|to))[\s#]+\d+\.\d+)*"
+CITATION = r"\b[Rr]ules?[\s#]+\d+\.\d+(?:(?:,|[\s#]+(?:and|to))[\s#]+\d+\.\d+)*"
 
 
 def numbers(folder, pattern):

@@ -1,5 +1,5 @@
 """
-Implement the `external` argument of handlers (guarantees 24.1 to 24.8).
+Implement the `external` argument of handlers (rules 24.1 to 24.8).
 
 The steps are written once, as coroutines. For a synchronous handler, each blocks its thread instead of suspending, so
 that the user's functions run in that thread and the API requests in the event loop.

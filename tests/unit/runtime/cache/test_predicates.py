@@ -682,7 +682,7 @@ def refuses_all(*bodies):
     ],
 )
 def test_last_accepted_body_is_retained_only_for_user_filtered_primaries(filters, default_filters, generations, kept):
-    """Each retained body costs memory (guarantee 2.14)."""
+    """Each retained body costs memory (rule 2.14)."""
     predicates = PredicateChain(
         FilterEvaluator("c", float), filters=filters, strategy=BY_GENERATION, default_filters=default_filters
     )
