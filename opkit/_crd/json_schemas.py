@@ -90,8 +90,9 @@ class _Generator(GenerateJsonSchema):
     def default_schema(self, schema: Any) -> JsonSchema:
         if "default_factory" in schema:
             schema = self._with_factory_result(schema)
-        found = super().default_schema(schema)
-        if "default" in found and self._is_secret(schema, found):
+        # Older versions of pydantic fail to encode a default of the type `Secret[...]`.
+        found = None if has_secret(schema.get("default")) else super().default_schema(schema)
+        if found is None or ("default" in found and self._is_secret(schema, found)):
             # Every user of a cluster can read a CRD's defaults. pydantic fills this one in when an object is read.
             return self.generate_inner(schema["schema"])
         if isinstance(default := schema.get("default"), datetime.timedelta) and NOTE not in found:
@@ -103,11 +104,7 @@ class _Generator(GenerateJsonSchema):
         return super().definitions_schema(schema)
 
     def _is_secret(self, schema: Any, found: JsonSchema) -> bool:
-        """
-        Return whether a field's default contains a secret, or a plain value that validation would turn into a secret.
-        """
-        if has_secret(schema.get("default")):
-            return True
+        """Return whether a field's default is a plain value that validation would turn into a secret."""
         # pydantic marks secrets in this way. Other defaults are not validated, which would run the user's code.
         if not found["default"] or "'writeOnly': True" not in str((found, self.definitions)):
             return False

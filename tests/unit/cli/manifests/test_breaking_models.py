@@ -103,7 +103,7 @@ def test_lost_or_missing_field_is_reported(old, new, expected):
         (str, Literal["x", "y"], "must now be one of x, y"),
         (limited(int, le=10), limited(int, le=5), "now has maximum 5 (was 10)"),
         (limited(int, le=5), limited(int, lt=5), "now has exclusiveMaximum 5 (was maximum 5)"),
-        (limited(float, gt=0), limited(float, ge=1), "now has minimum 1 (was exclusiveMinimum 0)"),
+        (limited(float, gt=0.5), limited(float, ge=1.5), "now has minimum 1.5 (was exclusiveMinimum 0.5)"),
         # The API server compares the integer 2 with the bound 2.
         (limited(int, le=2), limited(float, lt=2.5), "now has exclusiveMaximum 2.5 (was maximum 2)"),
         (int, limited(int, ge=0) | str, "now has minimum 0"),
