@@ -87,7 +87,6 @@ if TYPE_CHECKING:
     from opkit._leaderelection.leadership import Leadership
     from opkit._leaderelection.pod_identity import PodIdentity
     from opkit._leaderelection.shard_ownership import Sharder, Shards
-    from opkit._runtime.cache.reflector import WatchStatistics
     from opkit._runtime.handlers.blocking_cluster import BlockingCluster
     from opkit._runtime.handlers.cluster import Cluster
     from opkit._runtime.handlers.external.argument import BlockingExternal, External
@@ -162,7 +161,6 @@ __all__ = [
     "Unreachable",
     "UserInfo",
     "Watch",
-    "WatchStatistics",
     "WatchStrategy",
     "column",
     "convert",
@@ -199,7 +197,6 @@ _ON_DEMAND = {
     "Elector": "opkit._leaderelection.custom",
     "Leadership": "opkit._leaderelection.leadership",
     "PodIdentity": "opkit._leaderelection.pod_identity",
-    "WatchStatistics": "opkit._runtime.cache.reflector",
     **dict.fromkeys(("Operator", "OperatorStatistics", "Pending"), "opkit._runtime.operator"),
     **dict.fromkeys(("BlockingExternal", "External"), "opkit._runtime.handlers.external.argument"),
     **dict.fromkeys(("Column", "Scale", "column", "scale"), "opkit._crd.columns"),

@@ -40,6 +40,10 @@ MEMBERS = {
     "Registry": "compile as_default declarations",
     "BlockingCluster": "",
     "Plan": "",
+    "ApiError": "of",
+    "Body": "of metadata spec status name namespace uid labels annotations",
+    "PodIdentity": "pod container_id namespace address here",
+    "Replica": "operator is_running is_leader calls cut heal pause resume drift set_clock stop kill restart",
     "QueueConformance": "make_queue",
     "QueueBackendConformance": "make_backend",
 }

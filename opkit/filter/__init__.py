@@ -8,18 +8,29 @@ Filters are synchronous, take positional arguments, and return true to accept an
 Without arguments, each decorator turns a function into a `Filter`. Combine filters with `&`, `|` and `~`, and pass them
 to a controller:
 
-    @opkit.filter.update
-    def image_changed(new, old):
-        return new.spec.get("image") != old.spec.get("image")
+```python
+@opkit.filter.update
+def image_changed(new, old):
+    return new.spec.get("image") != old.spec.get("image")
 
-    @opkit.reconcile("webapps", on_update=image_changed & ~opkit.filter.generic(is_paused))
+
+@opkit.filter.generic
+def is_paused(body):
+    return body.spec.get("paused", False)
+
+
+@opkit.reconcile("webapps.v1.example.com", on_update=image_changed & ~is_paused)
+def reconcile(spec): ...
+```
 
 With a resource, the decorator registers the filter for all controllers of that resource, or only for the named one, and
 returns the function unchanged:
 
-    @opkit.filter.generic("webapps.v1.example.com", controller="dns")
-    def is_public(body):
-        return body.spec.get("public", False)
+```python
+@opkit.filter.generic("webapps.v1.example.com", controller="dns")
+def is_public(body):
+    return body.spec.get("public", False)
+```
 """
 
 # This must stay a package: the former distribution `opkit` installed one here, which pip leaves in place and which
