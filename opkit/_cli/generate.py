@@ -218,13 +218,11 @@ def _for_image(installation: Installation, source: BuildContext, *, keeps_docker
     if (file := file_with_legacy_opkit(source, keeps_dockerfile=keeps_dockerfile)) is None:
         return installation
     fix = "replace it with `opkit generate dockerfile --force`" if file.name == "Dockerfile" else "update that file"
-    write_lines(
-        [
-            f"{short_path(str(file))} installs an older opkit than {__version__}, so the Deployment keeps the "
-            "legacy names of "
-            f"its options; to upgrade the image, {fix} and rebuild"
-        ]
+    note = (
+        f"{short_path(str(file))} installs an older opkit than {__version__}, so the Deployment keeps the legacy "
+        f"names of its options; to upgrade the image, {fix} and rebuild"
     )
+    write_lines([note])
     return dataclasses.replace(installation, has_legacy_image=True)
 
 

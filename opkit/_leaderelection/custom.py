@@ -110,7 +110,7 @@ class LeadershipHandle:
 
 class SharderElector:
     """
-    Run a user's `opkit.Sharder` as a custom elector that reports leadership whenever the scope's assignment changes.
+    Run a user's `opkit.Sharder` as a custom elector that reports leadership whenever its assignment changes.
     """
 
     def __init__(self, scope: Sharder) -> None:

@@ -161,7 +161,7 @@ class LeaderElectionMode(enum.StrEnum):
         return next((mode for mode in cls if mode.word == value), None)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, str) and str(other) in (self.value, self.word)
+        return other in (self.value, self.word) if type(other) is str else str.__eq__(self, other)
 
     def __ne__(self, other: object) -> bool:
         return not self == other
