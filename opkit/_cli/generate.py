@@ -14,7 +14,16 @@ from opkit._cli.failure import Failure
 from opkit._cli.generate_helm import chart_directory, write_chart
 from opkit._cli.install_options import installation_options, known_kinds, opkit_source_option
 from opkit._cli.loading import load_offline
-from opkit._cli.manifests import escalation, folder, kopf_needs, never_called, retention, webhook_changes, webhook_notes
+from opkit._cli.manifests import (
+    dropped_options,
+    escalation,
+    folder,
+    kopf_needs,
+    never_called,
+    retention,
+    webhook_changes,
+    webhook_notes,
+)
 from opkit._cli.manifests import observed as from_record
 from opkit._cli.manifests.helm.chart import Chart, is_generated
 from opkit._cli.manifests.image import (
@@ -201,6 +210,8 @@ def generate(
     if image is not None:
         _check_wheel(source, image, source.folder, force=force)
     write_lines(folder.removed_configurations(target, files, part))
+    if part in (Part.OPERATOR, Part.RBAC, Part.ALL):
+        write_lines(dropped_options.notes(target, installation))
     changed = [name for name, text in files.items() if folder.read(target / name) != text]
     write_lines(folder.write(target, files, stale), err=False)
     if part is Part.ALL:

@@ -38,8 +38,8 @@ def notes(plan: Plan, kinds: Kinds, installation: Installation, *, is_observed: 
     if None not in installation.role_scopes:
         yield (
             "kopf watches Namespaces and CRDs, so a ClusterRole is generated in spite of --watch-namespace; to "
-            "do without those "
-            "rules, set settings.scanning.disabled in a kopf startup handler, or kopf retries a 403 for about a minute"
+            "do without those rules, set settings.scanning.disabled in a kopf startup handler, or kopf retries a 403 "
+            "for about a minute"
         )
     if not plan.permissions and not is_observed:
         yield (

@@ -53,6 +53,5 @@ def notes(recorded: RulesByScope) -> Iterator[str]:
     if recorded.keys() - {None}:
         yield (
             "the record has no namespaces, so its requests are granted only in those after --watch-namespace; if "
-            "a handler uses "
-            "another one, declare that with opkit.rbac(..., namespace=NAME), or omit --watch-namespace"
+            "a handler uses another one, declare that with opkit.rbac(..., namespace=NAME), or omit that option"
         )

@@ -16,12 +16,12 @@ from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.webhook_namespaces import NAMESPACE_LABEL, OTHER, lost_values
 
 # A previous file may have been edited into anything. It is then replaced or reported, but can't be compared.
-_MALFORMED = (OSError, reader.FileError, LookupError, TypeError, AttributeError, ValueError)
+MALFORMED = (OSError, reader.FileError, LookupError, TypeError, AttributeError, ValueError)
 
 
 def narrowed_webhooks(folder: Path, configurations: Sequence[Raw]) -> Iterator[str]:
     """Yield a line for each webhook that no longer applies in some of the namespaces that it has in `folder`."""
-    with contextlib.suppress(*_MALFORMED):
+    with contextlib.suppress(*MALFORMED):
         before, after = _entries(reader.read_documents(folder / WEBHOOKS)), _entries(configurations)
         added = [(kind, entry) for (kind, name), entry in after.items() if (kind, name) not in before]
         for (kind, name), old in before.items():
@@ -38,7 +38,7 @@ def removed_conversions(
     """Yield a line for each CRD file that calls conversion functions that the handlers no longer have."""
     converted = {one.name for one in plan.conversions}
     for path in crds:
-        with contextlib.suppress(*_MALFORMED):
+        with contextlib.suppress(*MALFORMED):
             for crd in filter(None, parse(path)):
                 if conversion_service(crd) is not None and (name := crd["metadata"]["name"]) not in converted:
                     yield conversion_removal_note(name)

@@ -98,8 +98,7 @@ def _namespace_notes(webhooks: Mapping[AdmissionWebhook, RbacKind], installation
         elif not kind.namespaced and installation.listed_namespaces:
             yield (
                 f"{one.name} is called only for the Namespaces after --watch-namespace; to check the others, "
-                "including new ones, "
-                "pass all_namespaces=True"
+                "including new ones, pass all_namespaces=True"
             )
     by_name = {one: kind for one, kind in webhooks.items() if not one.all_namespaces}
     if by_name and installation.has_patterns:

@@ -471,3 +471,15 @@ def test_out_must_be_a_directory(opkit_command, write, folder, out):
 def test_an_invalid_lease_is_rejected(generate, options):
     result = generate(*options)
     assert result.exit_code != 0 and "Bad_" in result.stderr
+
+
+@pytest.mark.parametrize("is_legacy_image", [False, True])
+@pytest.mark.parametrize("omitted", ["--watch-namespace a,b", "--operator-namespace ops", "--leader-election sharded"])
+def test_an_option_that_a_regeneration_omits_is_named(generate, write, omitted, is_legacy_image):
+    write({"Dockerfile": "COPY _vendor/opkit_k8s-0.1.0-py3-none-any.whl /"} if is_legacy_image else {})
+    words = "--out config --watch-namespace a,b --operator-namespace ops --leader-election sharded"
+    for _ in range(2):
+        assert "as before" not in generate(*words.split()).stderr
+    result = generate(*words.replace(omitted, "").split())
+    assert result.exit_code == 0 and result.stderr.count("as before") == 1
+    assert f"generate again with {omitted}, as before" in result.stderr
