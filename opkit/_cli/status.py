@@ -70,6 +70,9 @@ def _headline(operator: dict[str, Any]) -> Iterator[str]:
         f"Up {duration(operator['uptime'])}."
     )
     yield from (f"Process {one['process']} {one['silence']}." for one in several if one["silence"])
+    shards = operator.get("leadership") or {}
+    if shards.get("divided") not in (None, shards.get("slots")):
+        yield f"It has {shards['slots']} of {shards['divided']} shards, and shows only their runs and failures."
     if hosted := operator.get("kopf_handlers"):  # older operators don't send it
         yield f"It hosts {hosted} kopf handler{'' if hosted == 1 else 's'}."
     if operator["lag"] >= _LATE:

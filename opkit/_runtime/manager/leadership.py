@@ -151,7 +151,10 @@ class LeadershipManager:
 
     def leadership(self, mode: LeaderElectionMode) -> Leadership:
         """Return a snapshot of this replica's leadership."""
-        return Leadership.of(mode, self._latest_status, self.leader_state.now(), self._since)
+        found = Leadership.of(mode, self._latest_status, self.leader_state.now(), self._since)
+        if self.sharing is not None and found.fencing_token is not None:
+            found.fencing_token = self.leader_state.term  # that of the shard assignment, which handlers get
+        return found
 
     def owner(self, kind: str, raw: Raw) -> ShardMember | None:
         """Return the replica that owns an object, or `None` if that is unknown."""

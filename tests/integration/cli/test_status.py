@@ -302,3 +302,9 @@ def test_newlines_and_control_characters_are_removed_from_messages():
 )
 def test_durations_are_formatted_compactly(seconds, said):
     assert duration(seconds) == said
+
+
+def test_a_sharded_replica_says_that_it_shows_only_its_shards():
+    operator = {**FOUND["operator"], "leadership": {"mode": "scoped", "divided": 128, "slots": 64}}
+    assert "It has 64 of 128 shards" in "\n".join(status_sections({**FOUND, "operator": operator}))
+    assert "shards" not in "\n".join(status_sections(FOUND))

@@ -461,3 +461,13 @@ def test_changes_during_handover_are_not_lost(ring):
             touch(replica_group, one.name, n=number + 10)
         replica_group.advance(0.7)
     replica_group.check_reconciled()
+
+
+def test_the_leadership_has_the_fencing_token_that_handlers_get(replicas):
+    handlers, seen = opkit.Registry(), []
+    opkit.reconcile("webs.v1.example.com", registry=handlers)(lambda fencing_token: seen.append(fencing_token))
+    group = replicas(handlers, n=2, settings=sharded())
+    group.advance(60)
+    group.add("webs", "one")
+    group.settle()
+    assert [one.operator.leadership().fencing_token for one in group] == seen * 2
