@@ -160,7 +160,8 @@ async def _read_leases(cluster: RemoteCluster, name: str, namespace: str | None)
         if not error.is_about_an_object:
             raise Failure("the API server does not serve Leases (coordination.k8s.io/v1)") from None
         raise NotFoundFailure(
-            f"Lease {namespace}/{name} not found: check the name, or wait for a replica to become the leader"
+            f"Lease {namespace}/{name} not found: check --lease and --lease-namespace, which is usually the "
+            "operator's namespace, or wait for a replica to become the leader"
         ) from None
     replica_leases = await cluster.list(LEASES, namespace, label_selector=lease_metadata.selector(name))
     return found, [body for body in replica_leases if body["metadata"]["name"] != name]

@@ -240,6 +240,7 @@ class ReplicaGroup(Harness):
         group = replicas("handlers.py", n=2)
         shop = group.add("webapps", "shop", spec={"replicas": 2})
         group.settle()
+        assert group.leader is not None
         group.leader.kill()
         group.modify(shop, {"spec": {"replicas": 3}})
         group.settle()
