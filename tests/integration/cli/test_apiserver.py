@@ -9,10 +9,11 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from opkit._cli.apiserver import apiserver
+from opkit._cli import main
 from tests.support.client import Api
 
-RUN = "from opkit._cli.apiserver import apiserver; apiserver()"
+apiserver = main.get_command(None, "apiserver")
+RUN = "from opkit._cli import main; main.get_command(None, 'apiserver')()"
 CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: first}\ndata: {a: b}\n"
 
 

@@ -9,6 +9,7 @@ import pytest
 from kopf._core.intents import callbacks
 
 import opkit
+from opkit._cli import main
 from opkit._cli.run import run
 from opkit._registry.declarations.arguments import ARGUMENTS
 from tests.integration.migration.test_examples import DOCUMENT
@@ -48,7 +49,8 @@ def test_every_kopf_run_option_is_documented_and_recognized():
     named = {name for left, _ in table("`kopf run`") for name in left}
     known = {max(option.opts, key=len) for option in kopf.cli.run.params if isinstance(option, click.Option)}
     assert named == known
-    assert known <= {name for option in run.params for name in option.opts}
+    for option in known:
+        assert "No such option" not in click.testing.CliRunner().invoke(main, ["run", option, "1", "--help"]).output
 
 
 @pytest.mark.parametrize(
