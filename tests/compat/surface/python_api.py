@@ -33,7 +33,10 @@ OPAQUE = {
     "room_of",
     "rooms",
     "store",
+    "streams",
 }
+# Exported for annotations: users never create these, so only their documented members are recorded.
+ONLY_RETURNED = {"CreateOnly", "Handle", "Lease", "Replica", "RequestFailure", "WatchFailure"}
 MACHINE_DEPENDENT = {"settings.parallel.limit"}
 
 
@@ -171,7 +174,9 @@ class Api:
     def __init__(self, documents):
         self.words = set(documents["words"].split())
         things = {path: thing for path in documents["paths"] if (thing := resolve(path)) is not None}
-        self.exported = {thing: path for path, thing in things.items() if is_ours(thing)}
+        self.exported = {
+            one: path for path, one in things.items() if is_ours(one) and one.__name__ not in ONLY_RETURNED
+        }
         self.names, self.classes = {}, {}
         self.imports = {path: self.describe(thing, path, follow=False) for path, thing in things.items()}
 
