@@ -82,7 +82,7 @@ def test_the_help_has_only_current_names(opkit_command, command):
 def test_generate_says_that_namespace_does_not_limit_the_operator(write, opkit_command, words, role, is_explained):
     write(handlers=HANDLERS)
     result = opkit_command("generate", "rbac", *words.split())
-    assert {one["kind"] for one in yaml.safe_load_all(result.stdout)} & {"Role", "ClusterRole"} >= {role}
+    assert {one["kind"] for one in yaml.safe_load_all(result.stdout)} & {"Role", "ClusterRole"} == {role}
     assert ("add --watch-namespace" in result.stderr) == is_explained
 
 
