@@ -11,6 +11,9 @@ from opkit.testing._replicas import group
 
 WIDGETS = ("example.com", "v1", "widgets")
 
+# With the default seed, the objects that a test adds would get the UIDs of the recorded ones.
+RECORDING_SEED = 1_000_003
+
 
 def dump(cluster, *resources):
     return {name: json.loads(json.dumps(cluster.list(name), default=dict)) for name in resources}
