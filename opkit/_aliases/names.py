@@ -72,6 +72,7 @@ MEMBERS = {
     "Report": {"refused_by": "filtered_by"},
     "Request": {"listed": "low_priority", "afresh": "reset_backoff", "overtaken": "backoff_shortened"},
     "Settings": {"page": "ui"},
+    "ShardLayout": {"slots": "count"},
     "Shards": {"slots": "count"},
     "Waiting": {"left": "expires_in"},
 }

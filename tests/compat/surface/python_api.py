@@ -26,7 +26,6 @@ OPAQUE = {
     "exchange",
     "handlers",
     "history",
-    "layout",
     "loop",
     "meters",
     "process",

@@ -95,6 +95,14 @@ def test_legacy_fields_work_in_constructors_and_copies():
     assert (end.claim.entry.place, end.next_entry.expirations) == (entry.key, 2)
 
 
+def test_the_layout_of_shards_keeps_its_legacy_field():
+    layout = opkit.Shards(slots=32).layout
+    assert layout.slots == layout.count == 32
+    assert dataclasses.replace(layout, slots=64) == opkit.Shards(count=64).layout
+    assert dataclasses.asdict(layout) == {"key": "uid", "slots": 32}
+    assert pickle.loads(pickle.dumps(layout)) == layout
+
+
 def test_serialized_dataclasses_keep_their_keys():
     leadership = opkit.Leadership(opkit.LeaderElectionMode.SHARDED, fencing_token=3, owned_shards=64)
     stored = json.loads(json.dumps(dataclasses.asdict(leadership)))
