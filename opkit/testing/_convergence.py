@@ -8,22 +8,19 @@ new operator and cluster, with the operator killed after that step. Injected fau
 from __future__ import annotations
 
 import contextlib
-import copy
 import dataclasses
 import functools
-import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+import random
+from collections.abc import Callable, Collection, Mapping
 from types import TracebackType
 from typing import Any, Protocol, Self, TypeVar, cast
 
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
-from opkit._core.api.body import Raw, clone, metadata
-from opkit._core.api.children import is_anchor
-from opkit._core.api.intents import INTENT_PREFIX
-from opkit._core.api.patches import differing_paths
+from opkit._core.api.body import metadata
 from opkit.errors import NotFound
-from opkit.testing._references import Handle, endpoint_of
+from opkit.testing._cluster_state import UID, RandomValues, State, differences, snapshot
+from opkit.testing._references import Handle, Reference, Target, endpoint_of
 
 M = TypeVar("M", bound=Callable[..., Any])
 R = TypeVar("R")
@@ -31,25 +28,19 @@ R = TypeVar("R")
 # Steps that only advance time or choose the test's user. A kill after one equals a kill before the next step.
 _TIME = frozenset({"drain", "advance", "settle", "_act_as"})
 
-# Resources that are not part of the state that an operator produces.
-_NO_STATE = frozenset({"events", "leases", "customresourcedefinitions"})
-
-# Server-assigned metadata that differs between replays.
-_STAMPS = ("uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp", "managedFields")
-
-_TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
+# The replays that show which values are random. With fewer, a choice among a few values often looks constant.
+_SAMPLES = 5
 
 
 class Replayable(Protocol):
     """Describe the `FakeEventInjector` methods that are needed to replay a test."""
 
     store: ClusterStore
+    _random: random.Random
+
+    def _target(self, ref: Reference) -> Target: ...
 
     def _perform(self, method: str, call: Callable[[], R], args: tuple[Any, ...], options: Mapping[str, Any]) -> R: ...
-
-    def drain(self) -> None: ...
-
-    def restart(self, kill: bool = False) -> None: ...
 
     def timeline(self, last: int | None = None) -> str: ...
 
@@ -70,25 +61,31 @@ class Step:
     args: tuple[Any, ...]
     options: Mapping[str, Any]
     owners: Mapping[str, Handle] = dataclasses.field(default_factory=dict)
-    """The objects that owner references in the call's arguments point to, by UID. A replay looks up their new UIDs."""
+    """The objects whose UIDs are in the call's arguments, by UID. A replay looks up their new UIDs."""
 
-    def play(self, injector: Replayable) -> None:
-        """Repeat the recorded call on another `FakeEventInjector`, ignoring `NotFound`."""
-        args, options = copy.deepcopy((self.args, dict(self.options)))
-        # An owner may have another UID in a replay. With the old one, its child would be garbage-collected.
-        for reference in _references((args, options)):
-            if (owner := self.owners.get(reference["uid"])) is not None:
-                with contextlib.suppress(NotFound):
-                    endpoint = endpoint_of(injector.store, owner.resource)
-                    reference["uid"] = injector.store.get(endpoint, owner.name, owner.namespace).uid
-        try:
+    def play(self, injector: Replayable, names: dict[Target, str]) -> None:
+        """Repeat the call on another injector. `names` collects the names that the test's objects have there."""
+        uids = {}
+        for uid, owner in self.owners.items():
+            with contextlib.suppress(NotFound):
+                endpoint = endpoint_of(injector.store, owner.resource)
+                uids[uid] = injector.store.get(endpoint, _name_in(injector, owner, names), owner.namespace).uid
+        args, options = _copied((list(self.args), self.options), uids)
+        with contextlib.suppress(NotFound):  # the final comparison shows whether this matters
+            if self.method not in ("add", "apply") and args and isinstance(args[0], (tuple, list)):
+                args[0] = (args[0][0], _name_in(injector, args[0], names), *args[0][2:])
             getattr(injector, self.method)(*args, **options)
-        except NotFound:
-            pass  # the final comparison shows whether this matters
 
     def __str__(self) -> str:
         words = [*map(str, self.args), *(f"{name}={value}" for name, value in self.options.items())]
         return f"{self.method}({', '.join(words)})"
+
+
+_KILL = Step("restart", (), {"kill": True})
+_KILLS = {
+    "before the operator saw the change": [_KILL],
+    "after the operator had begun to act on the change": [Step("drain", (), {}), _KILL],
+}
 
 
 class History:
@@ -111,8 +108,8 @@ class History:
         """
         step = None
         if not self._depth:
-            owners = _owners(store, {one["uid"] for one in _references((args, options))})
-            step = Step(method, _copied(tuple(map(_by_name, args))), _copied(dict(options)), owners)
+            arguments, keywords = _copied((tuple(map(_by_name, args)), dict(options)), {})
+            step = Step(method, arguments, keywords, _owners(store, UID.findall(repr((arguments, keywords)))))
         self._depth += 1
         try:
             result = function()
@@ -133,13 +130,19 @@ def recorded(method: M) -> M:
     return cast(M, call)
 
 
-def _references(value: Any) -> Iterator[Raw]:
-    """Yield the Kubernetes owner references found anywhere in the arguments of a recorded call."""
-    if isinstance(value, dict) and isinstance(value.get("uid"), str) and "kind" in value:
-        yield value
-    elif isinstance(value, (dict, list, tuple)):
-        for item in value.values() if isinstance(value, dict) else value:
-            yield from _references(item)
+def _name_in(injector: Replayable, ref: Reference, names: dict[Target, str]) -> str:
+    """Return an object's name in a replay, in which `generateName` may have given it another five-letter suffix."""
+    target = injector._target(_by_name(ref))
+    if target not in names:
+        records = injector.store.list(endpoint_of(injector.store, target.resource), Selection(target.namespace)).records
+        matches = [
+            record.name
+            for record in sorted(records, key=lambda record: (record.name != target.name, record.version))
+            if record.name == target.name
+            or (record.name not in names.values() and metadata(record.body()).get("generateName") == target.name[:-5])
+        ]
+        names[target] = matches[0] if matches else target.name
+    return names[target]
 
 
 def _owners(store: ClusterStore, uids: Collection[str]) -> dict[str, Handle]:
@@ -151,13 +154,14 @@ def _owners(store: ClusterStore, uids: Collection[str]) -> dict[str, Handle]:
     }
 
 
-def _copied(value: Any) -> Any:
-    """Deep-copy an argument, because the test may modify it later."""
-    if isinstance(value, (dict, list)):
-        return clone(value) if type(value) in (dict, list) else copy.deepcopy(value)
-    if isinstance(value, tuple):
-        return tuple(map(_copied, value))
-    return value
+def _copied(value: Any, uids: Mapping[str, str]) -> Any:
+    """Deep-copy an argument, because the test may modify it later, and replace these UIDs in it."""
+    if isinstance(value, dict):
+        return {key: _copied(item, uids) for key, item in value.items()}
+    if isinstance(value, (list, tuple)):
+        items = [_copied(item, uids) for item in value]
+        return items if isinstance(value, list) else tuple(items)
+    return UID.sub(lambda match: uids.get(match[0], match[0]), value) if uids and type(value) is str else value
 
 
 def _by_name(value: Any) -> Any:
@@ -167,104 +171,60 @@ def _by_name(value: Any) -> Any:
     return (value.resource, value.name, value.namespace) if isinstance(value, Handle) else value
 
 
-def check(
-    history: History, wanted: Mapping[str, Raw], fresh: Callable[[], Replayable], ignore: Collection[str] = ()
-) -> None:
+def state(store: ClusterStore, ignore: Collection[str]) -> State:
+    """Return the state that a replay must reach. CRDs are left out, because a replay may guess other ones."""
+    objects = snapshot(store, ignore, is_strict=True)
+    return {key: fields for key, fields in objects.items() if key.kind != "CustomResourceDefinition"}
+
+
+def check(history: History, wanted: State, fresh: Callable[[], Replayable], ignore: Collection[str] = ()) -> None:
     """
     Replay a test once per step, killing the operator at that step, and compare the final `state` with `wanted`.
 
     Each step is tried twice: the operator is killed before it sees the step's change, and after it has started to act
     on it. The last step must be `settle`. Raises `AssertionError` for the first final state that differs.
     """
-    for position, step in enumerate(history.steps):
-        if step.method in _TIME:
-            continue
-        for begun in (False, True):
+    steps = history.steps
+    random_values = None
+    for position, step in enumerate(steps, 1):
+        for moment, kill in () if step.method in _TIME else _KILLS.items():
             with fresh() as injector:
-                _play(injector, history.steps, position, begun)
-                found = injector._request(functools.partial(state, injector.store, ignore))
-            if found != wanted:
-                moment = (
-                    "after the operator had begun to act on the change"
-                    if begun
-                    else "before the operator saw the change"
-                )
+                found = _play(injector, [*steps[:position], *kill, *steps[position:]], ignore)
+            if not differences(wanted, found):
+                continue
+            random_values = random_values or _learn_random_values(steps, fresh, ignore)
+            if wrong := random_values.differences(wanted, found):
                 raise AssertionError(
-                    f"the cluster ends in a different state if the operator is killed after step {position + 1}, "
-                    f"{step} ({moment}):\n  " + "\n  ".join(_differences(wanted, found)) + f"\n{injector.timeline()}"
+                    f"the cluster ends in a different state if the operator is killed after step {position}, "
+                    f"{step} ({moment}):\n  " + "\n  ".join(map(str, wrong)) + f"\n{injector.timeline()}"
                 )
 
 
-def _play(injector: Replayable, steps: list[Step], killed_after: int, begun: bool) -> None:
-    for position, step in enumerate(steps):
-        step.play(injector)
-        if position == killed_after:
-            if begun:
-                injector.drain()
-            injector.restart(kill=True)
+def _play(injector: Replayable, steps: list[Step], ignore: Collection[str]) -> State:
+    names: dict[Target, str] = {}
+    for step in steps:
+        step.play(injector, names)
+    return injector._request(lambda: state(injector.store, ignore))
 
 
-def state(store: ClusterStore, ignore: Collection[str] = ()) -> dict[str, Raw]:
+def _learn_random_values(steps: list[Step], fresh: Callable[[], Replayable], ignore: Collection[str]) -> RandomValues:
     """
-    Return a simulated cluster's objects by resource and name, in a form that can be compared between replays.
+    Replay a test without kills, but with other UIDs and resource versions, and return the values that differ.
 
-    UIDs, resource versions, timestamps and the dotted field paths in `ignore` are left out.
+    The test's own run is no sample, because a difference from it may be the result of an injected fault.
     """
-    bodies: dict[str, Raw] = {}
-    for resource in store.resources():
-        if resource.plural in _NO_STATE:
-            continue
-        endpoint = endpoint_of(store, resource)
-        for record in store.list(endpoint, Selection(None)).records:
-            raw = endpoint.decode(record)
-            meta = metadata(raw)
-            where = f"{meta['namespace']}/{meta['name']}" if meta.get("namespace") else meta["name"]
-            if not is_anchor(raw):  # its name has a UID
-                bodies[f"{resource} {where}"] = raw
-    names = {metadata(raw)["uid"]: where for where, raw in bodies.items()}
-    return {where: _normalised(raw, names, ignore) for where, raw in sorted(bodies.items())}
-
-
-def _normalised(raw: Raw, names: Mapping[str, str], ignore: Collection[str]) -> Raw:
-    marked = "deletionTimestamp" in metadata(raw)
-    meta = {key: value for key, value in metadata(raw).items() if key not in _STAMPS}
-    if annotations := meta.get("annotations"):  # each attempt to create an external resource has its own number
-        meta["annotations"] = {key: one for key, one in annotations.items() if not key.startswith(INTENT_PREFIX)}
-    body: Raw = _without_times({**raw, "metadata": {**meta, "is being deleted": marked}}, names)
-    for path in ignore:
-        *way, last = path.split(".")
-        place: Any = body
-        for key in way:
-            place = place.get(key) if isinstance(place, dict) else None
-        if isinstance(place, dict):
-            place.pop(last, None)
-    return body
-
-
-def _without_times(value: Any, names: Mapping[str, str]) -> Any:
-    if isinstance(value, dict):
-        return {key: _without_times(item, names) for key, item in value.items()}
-    if isinstance(value, list):
-        return [_without_times(item, names) for item in value]
-    if isinstance(value, str):
-        return names.get(value) or ("a time" if _TIMESTAMP.fullmatch(value) else value)
-    return value
-
-
-def _differences(wanted: Mapping[str, Raw], found: Mapping[str, Raw]) -> Iterator[str]:
-    for where in sorted(wanted.keys() | found.keys()):
-        if where not in found:
-            yield f"{where} is missing"
-        elif where not in wanted:
-            yield f"{where} should not exist"
-        else:
-            for path in differing_paths(wanted[where], found[where]):
-                actual, expected = _value_at(found[where], path), _value_at(wanted[where], path)
-                yield f"{where}: {path} is {actual!r} instead of {expected!r}"
-
-
-def _value_at(body: Any, path: str) -> Any:
-    """Return the value at a dotted path. Keys that contain dots are not supported."""
-    for key in path.split("."):
-        body = body.get(key) if isinstance(body, dict) else None
-    return body
+    random_values = RandomValues()
+    with fresh() as injector:
+        first = _play(injector, steps, ignore)
+        restarted = _play(injector, [_KILL, steps[-1]], ignore)
+    for salt in range(1, _SAMPLES):
+        with fresh() as injector:
+            injector._random.seed(f"sample {salt}")
+            injector.store.version += 1000 * salt
+            sample = _play(injector, steps, ignore)
+        random_values.learn([first], [sample])
+        if random_values.differences(first, sample):
+            return RandomValues()  # the test took another course, so masking its results could hide a bug
+    # A password that each process generates anew is random too, but it does not converge.
+    random_values.unmask_changes(first, restarted)
+    return random_values

@@ -14,6 +14,7 @@ import pytest
 from opkit._apiserver import faults
 from opkit._core.reconcile.report import Call, Outcome
 from opkit._runtime.handlers.run import current_run
+from opkit.testing._cluster_state import MISSING, Difference, Key, Path, State
 from opkit.testing._failures import NotSettled
 from opkit.testing._process import Process
 from opkit.testing._recorder import describe_call
@@ -22,7 +23,6 @@ from opkit.testing._search.expectations import Comparison, Expectations, has_swa
 from opkit.testing._search.faults import Fault, Outage
 from opkit.testing._search.recording import Step
 from opkit.testing._search.requests import Interference, Request, is_plain_list
-from opkit.testing._search.state import MISSING, Difference, Key, Path, State
 from opkit.testing._search.traced import TracedInjector
 
 T = TypeVar("T")

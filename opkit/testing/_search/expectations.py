@@ -7,18 +7,8 @@ import dataclasses
 import re
 from collections.abc import Collection, Sequence
 
+from opkit.testing._cluster_state import GENERATION, MISSING, Difference, Key, Path, RandomValues, State, value_at
 from opkit.testing._search.recording import Recording, Round, Step
-from opkit.testing._search.state import (
-    GENERATION,
-    MISSING,
-    Difference,
-    Key,
-    Path,
-    RandomValues,
-    State,
-    differences,
-    value_at,
-)
 from opkit.testing._search.traced import Position
 
 # The usual words with which a spec stops an operator, and with which a status rejects a spec.
@@ -51,7 +41,7 @@ class Expectations:
         return steps[min(index, len(steps) - 1)] if steps else None
 
     def differences(self, wanted: State, found: State) -> list[Difference]:
-        return differences(self.random.masked(wanted), self.random.masked(found))
+        return self.random.differences(wanted, found)
 
     def compare(
         self, position: Position, state: State, optional_results: Collection[str], ignored: Collection[tuple[Key, Path]]

@@ -14,10 +14,10 @@ import pytest
 from opkit._core.reconcile.report import Call
 from opkit._runtime.handlers.run import current_run
 from opkit.testing._callers import caller, location
+from opkit.testing._cluster_state import Key, State
 from opkit.testing._recorder import KOPF
 from opkit.testing._references import endpoint_of
 from opkit.testing._search.requests import Interference, Request
-from opkit.testing._search.state import Key, State
 from opkit.testing._search.traced import Position, TracedInjector
 
 T = TypeVar("T")

@@ -17,12 +17,12 @@ from opkit._core.api.body import Body
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan.parts import Handler, KopfHandler
 from opkit.testing._callers import caller
+from opkit.testing._cluster_state import Key, State, snapshot
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._injector import FakeEventInjector
 from opkit.testing._process import RESYNCS
 from opkit.testing._references import Reference, ResourceName
 from opkit.testing._search.requests import InterceptedConnection, Interference, Request
-from opkit.testing._search.state import Key, State, snapshot
 
 T = TypeVar("T")
 
@@ -130,7 +130,8 @@ class TracedInjector(FakeEventInjector):
         else:
             target = self._target(args[0] if args else options.get("ref") or options["pod"])
         kind = self.store.kind_at(target.resource.kind_key)
-        return Key(kind.kind if kind else target.resource.kind, target.namespace or "", target.name)
+        group = target.resource.group
+        return Key(kind.kind if kind else target.resource.kind, target.namespace or "", target.name, group)
 
     def _count(self, what: object) -> int:
         self._counts[what] += 1

@@ -8,7 +8,9 @@ import reprlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from opkit._apiserver.storage.records import Record
 from opkit._apiserver.store import ClusterStore
+from opkit._core.api.body import Raw
 from opkit._core.api.children import is_anchor
 
 Path = tuple[str, ...]
@@ -16,7 +18,8 @@ Path = tuple[str, ...]
 MISSING: Any = type("Missing", (), {"__repr__": lambda _: "unset"})()
 
 _TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?")
-_UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_UID_OR_IP = re.compile(rf"{UID.pattern}|\d{{1,3}}(?:\.\d{{1,3}}){{3}}")
 
 # What the API server allocates or counts, and the progress that opkit and kopf record.
 _ALLOCATED = frozenset({"clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"})
@@ -37,6 +40,7 @@ class Key(NamedTuple):
     kind: str
     namespace: str
     name: str
+    group: str = ""
 
     def __str__(self) -> str:
         place = "" if self.namespace in ("", "default") else f"{self.namespace}/"
@@ -56,39 +60,54 @@ class Difference(NamedTuple):
     found: Any
 
     def __str__(self) -> str:
+        if not self.path:
+            return f"{self.key} {'is missing' if self.found is MISSING else 'should not exist'}"
         field = f"{self.key}: {'.'.join(self.path)}"
         if self.key.kind == "Secret" and self.path[:1] == ("data",) and MISSING not in (self.wanted, self.found):
             return f"{field} has another value"
         return f"{field} is {_shown.repr(self.found)} instead of {_shown.repr(self.wanted)}"
 
 
-def snapshot(store: ClusterStore, ignore: Collection[str]) -> State:
-    """Return the fields of a cluster's objects, without times, UIDs and the dotted paths in `ignore`."""
-    records = [(kind, record) for kind, record in store.all_records() if kind.plural not in ("events", "leases")]
-    uids = {record.uid: f"<UID of a {kind.kind}>" for kind, record in records}
-    prefixes = tuple(f"{path}." for path in ignore)
-    state: State = {}
-    for kind, record in records:
-        body = {} if kind.plural == "customresourcedefinitions" else record.body()
-        body.get("metadata", {}).pop("managedFields", None)
-        if is_anchor(body):
+def snapshot(store: ClusterStore, ignore: Collection[str], *, is_strict: bool = False) -> State:
+    """
+    Return the fields of a cluster's objects, without times, UIDs and the dotted paths in `ignore`.
+
+    A strict snapshot also has the order of lists, node ports, and the object that a UID or cluster IP belongs to. It
+    reads each kind in one API version, and so may call conversion webhooks.
+    """
+    bodies: dict[Key, Raw] = {}
+    aliases: dict[str, str] = {}
+    for kind, record in store.all_records():
+        if kind.plural in ("events", "leases"):
             continue
-        state[Key(kind.kind, record.namespace, record.name)] = {
+        key = Key(kind.kind, record.namespace, record.name, kind.group)
+        aliases[record.uid] = f"<UID of {key}>" if is_strict else f"<UID of a {kind.kind}>"
+        read = kind.preferred.decode if is_strict and kind.served_versions else Record.body
+        bodies[key] = {} if kind.plural == "customresourcedefinitions" else read(record)
+        bodies[key].get("metadata", {}).pop("managedFields", None)
+        if is_strict and kind.key == ("", "services"):
+            aliases |= dict.fromkeys(bodies[key]["spec"].get("clusterIPs", ()), f"<IP of {key}>")
+    prefixes = tuple(f"{path}." for path in ignore)
+    return {
+        key: {
             path: value
-            for path, value in _leaves(_cleaned(body, uids), ())
+            for path, value in _leaves(_cleaned(body, aliases, is_strict), ())
             if not (_BOOKKEEPING.match(dotted := ".".join(path)) or f"{dotted}.".startswith(prefixes))
         }
-    return state
+        for key, body in bodies.items()
+        if not is_anchor(body)
+    }
 
 
-def _cleaned(value: Any, uids: Mapping[str, str]) -> Any:
+def _cleaned(value: Any, aliases: Mapping[str, str], is_strict: bool) -> Any:
     if isinstance(value, dict):
-        return {key: _cleaned(item, uids) for key, item in value.items() if key not in _ALLOCATED}
+        return {key: _cleaned(value[key], aliases, is_strict) for key in value if is_strict or key not in _ALLOCATED}
     if isinstance(value, list):
-        # Conditions, finalizers and the like are in the order in which they were added.
-        return sorted((_cleaned(item, uids) for item in value), key=repr)
-    if isinstance(value, str) and "-" in value:
-        return _TIME.sub("<time>", _UID.sub(lambda match: uids.get(match[0], match[0]), value))
+        items = [_cleaned(item, aliases, is_strict) for item in value]
+        # Conditions, finalizers and the like are in the order in which they were added, which a failed request changes.
+        return {str(index): item for index, item in enumerate(items)} if is_strict else sorted(items, key=repr)
+    if isinstance(value, str) and ("-" in value or "." in value):
+        return _TIME.sub("<time>", _UID_OR_IP.sub(lambda match: aliases.get(match[0], match[0]), value))
     return value
 
 
@@ -115,7 +134,7 @@ def value_at(state: State, key: Key, path: Path) -> Any:
 
 
 def differences(wanted: State, found: State) -> list[Difference]:
-    """Return the differences between two masked states, with missing and extra objects first."""
+    """Return the differences between two states, with missing and extra objects first."""
     result = [
         Difference(key, (), value_at(wanted, key, ()), value_at(found, key, ()))
         for key in sorted(wanted.keys() ^ found.keys())
@@ -139,6 +158,7 @@ class RandomValues:
     def __init__(self) -> None:
         self._stable: set[Key] = set()
         self._generated: set[Key] = set()
+        self._replaced_kinds: set[str] = set()
         self._paths: dict[Key, set[Path]] = collections.defaultdict(set)
 
     def learn(self, one: Sequence[State], other: Sequence[State]) -> None:
@@ -151,6 +171,17 @@ class RandomValues:
             for key in left.keys() & right.keys():
                 if left[key] != right[key]:
                     self._paths[key].update(_varying(left[key], right[key]))
+
+    def unmask_changes(self, before: State, after: State) -> None:
+        """Stop masking the names and fields that differ between two states of the same cluster."""
+        self._replaced_kinds |= {key.kind for key in self._generated & (before.keys() - after.keys())}
+        groups = self._grouped(after)
+        for key, objects in self._grouped(before).items():
+            self._paths[key].difference_update(_varying(objects, groups.get(key, objects)))
+
+    def differences(self, wanted: State, found: State) -> list[Difference]:
+        """Return the differences between two states that are not random."""
+        return differences(self.masked(wanted), self.masked(found))
 
     def masked(self, state: State) -> State:
         """Return a state with a constant for each random value, and numbers for generated names."""
@@ -170,9 +201,11 @@ class RandomValues:
         kinds = {key.kind for key in self._generated}
         groups: dict[Key, list[Fields]] = {}
         for key, fields in state.items():
-            if _GENERATE_NAME in fields or (key.kind in kinds and key not in self._stable):
+            is_generated = _GENERATE_NAME in fields or (key.kind in kinds and key not in self._stable)
+            if is_generated and key.kind not in self._replaced_kinds:
                 is_known = "Namespace" not in kinds or Key("Namespace", "", key.namespace) in self._stable
-                key = Key(key.kind, key.namespace if is_known else "", f"{fields.get(_GENERATE_NAME, '')}*")
+                name = f"{fields.get(_GENERATE_NAME, '')}*"
+                key = key._replace(namespace=key.namespace if is_known else "", name=name)
             groups.setdefault(key, []).append(fields)
         return groups
 
