@@ -12,6 +12,7 @@ import concurrent.futures
 import contextlib
 import contextvars
 import functools
+import os
 import socket
 from collections.abc import Callable, Collection, Hashable
 from concurrent.futures import Executor, ThreadPoolExecutor
@@ -22,6 +23,9 @@ _WEBHOOKS = 32
 
 # Threads start on demand, and each poll and probe limits its own calls.
 _UNLIMITED = 100_000
+
+# The size of asyncio's own default executor.
+_ASYNCIO_THREADS = min(32, (os.cpu_count() or 1) + 4)
 
 # asyncio resolves host names in the default executor. A lookup changes nothing, so no run has to wait for it.
 _LOOKUPS = (socket.getaddrinfo, socket.getnameinfo)
@@ -44,13 +48,20 @@ class Threads:
             self._executors[key] = ThreadPoolExecutor(size, thread_name_prefix=self._prefix)
         return self._executors[key]
 
+    def retire(self, key: Hashable) -> None:
+        """Let the executor for a key finish its functions, and give later ones a new executor."""
+        if (executor := self._executors.pop(key, None)) is not None:
+            executor.shutdown(wait=False)
+
     def start(self, function: Callable[[], Any], what: str, key: Hashable = None) -> asyncio.Future[Any]:
         """
         Call a function in a thread, with the caller's context. `what` is its display name while it runs.
 
         Await the future through `asyncio.shield`: a cancelled future would count as done while its thread still runs.
         """
-        future = _submit(self.executor(key), functools.partial(contextvars.copy_context().run, function))
+        loop = asyncio.get_running_loop()
+        in_context = functools.partial(contextvars.copy_context().run, function)
+        future = type(loop).run_in_executor(loop, self.executor(key), in_context)  # bypasses `_Interceptor`
         self.add(future, what)
         return future
 
@@ -73,19 +84,24 @@ class Threads:
         if self._working:
             await asyncio.wait(set(self._working), timeout=within)
 
-    def close(self) -> None:
+    def close(self, *, cancel_waiting: bool = True) -> None:
         """Shut down the pool without waiting for running functions."""
         for executor in self._executors.values():
-            executor.shutdown(wait=False, cancel_futures=True)
+            executor.shutdown(wait=False, cancel_futures=cancel_waiting)
 
 
 class Pool:
     """Own the operator's threads: for the handlers of each kind, for each webhook, and for all other functions."""
 
-    def __init__(self, handlers: int | Callable[[], int]) -> None:
+    def __init__(self, handlers: int | Callable[[], int], runs: Callable[[], int] = lambda: 1) -> None:
+        """Create the pools. For each kind, `handlers` limits the synchronous handlers, and `runs` all active runs."""
         self.handlers = Threads(handlers, "opkit-handler")
         self.activities = Threads(_UNLIMITED, "opkit-activity")
         self.webhooks = Threads(_WEBHOOKS, "opkit-webhook")
+        self.to_thread = Threads(lambda: max(_ASYNCIO_THREADS, runs()), "opkit-to-thread")
+        """The default executors of async handlers. Each has a thread for every run, in case the others hang."""
+        self.hosted_to_thread = Threads(_ASYNCIO_THREADS, "opkit-to-thread")
+        """The default executors of hosted kopf handlers, which are as large as under `kopf run`."""
 
     def working(self) -> list[str]:
         """Return the display names of the functions that are running in any thread."""
@@ -95,13 +111,13 @@ class Pool:
         """Shut down all pools without waiting for running functions."""
         for threads in (self.handlers, self.activities, self.webhooks):
             threads.close()
+        for threads in (self.to_thread, self.hosted_to_thread):
+            threads.close(cancel_waiting=False)  # as asyncio does: a shutdown handler need not await its function
 
 
 class _Job(NamedTuple):
     """Describe one function that a handler has passed to an executor."""
 
-    ended: asyncio.Future[None]
-    """The future that is done when the thread is. The handler can't cancel it."""
     result: concurrent.futures.Future[Any]
     awaited: asyncio.Future[Any]
     """The future that the handler has received."""
@@ -111,13 +127,13 @@ class _Job(NamedTuple):
 class ExecutorCalls:
     """Collect the functions that one handler call passes to `asyncio.to_thread` or `loop.run_in_executor`."""
 
-    __slots__ = ("_executor", "_is_closed", "_jobs", "_own_executor", "_token")
+    __slots__ = ("_is_closed", "_jobs", "_key", "_threads", "_token")
 
-    def __init__(self, executor: Executor | None = None) -> None:
-        """Start collecting. Without `executor`, the call gets its own default executor, of asyncio's default size."""
-        self._executor = executor
-        self._own_executor: Executor | None = None
-        self._jobs: set[_Job] = set()
+    def __init__(self, threads: Threads, key: Hashable) -> None:
+        """Start collecting. The call's default executor is the one that `threads` has for `key`."""
+        self._threads = threads
+        self._key = key
+        self._jobs: dict[concurrent.futures.Future[Any], _Job] = {}
         self._is_closed = False
         self._token = _current.set(self)
 
@@ -130,47 +146,35 @@ class ExecutorCalls:
         self._is_closed = True
         with contextlib.suppress(ValueError):  # the garbage collector closes a coroutine in another context
             _current.reset(self._token)
-        if self._own_executor is not None:
-            self._own_executor.shutdown(wait=False)
-        for job in self._jobs:
+        jobs = self._jobs.copy().values()  # other threads remove theirs
+        for job in jobs:
             if job.awaited.cancelled():
                 job.result.cancel()  # succeeds if the function has not started
         return [
-            job.ended
-            for job in self._jobs
+            _end_of(job.result)
+            for job in jobs
             if not job.result.done() and (job.awaited.cancelled() or (include_unawaited and job.is_default))
         ]
 
-    def _default_executor(self) -> Executor:
-        if self._executor is None:
-            self._executor = self._own_executor = ThreadPoolExecutor(thread_name_prefix="opkit-to-thread")
-        return self._executor
+    def _default_executor(self, *, is_lookup: bool) -> Executor:
+        # A request must not wait for busy threads to resolve its host, because they may be waiting for that request.
+        return self._threads.executor((self._key, "lookups") if is_lookup else self._key)
 
-    def _start(self, executor: Executor, function: Callable[[], Any], *, is_default: bool) -> asyncio.Future[Any]:
-        result: concurrent.futures.Future[Any] = concurrent.futures.Future()
-        ended = _submit(executor, functools.partial(_call, function, result))
-        job = _Job(ended, result, asyncio.wrap_future(result), is_default)
-        self._jobs.add(job)
-        ended.add_done_callback(lambda _: self._jobs.discard(job))
-        ended.add_done_callback(lambda _: result.cancel())  # an executor that is shut down drops its queue
+    def _track(self, result: concurrent.futures.Future[Any], *, is_default: bool) -> asyncio.Future[Any]:
+        job = _Job(result, asyncio.wrap_future(result), is_default)
+        self._jobs[result] = job
+        result.add_done_callback(self._jobs.pop)
         return job.awaited
 
 
 _current: contextvars.ContextVar[ExecutorCalls | None] = contextvars.ContextVar("opkit_executor_calls", default=None)
 
 
-def _call(function: Callable[[], Any], result: concurrent.futures.Future[Any]) -> None:
-    if result.set_running_or_notify_cancel():
-        try:
-            result.set_result(function())
-        except BaseException as error:
-            result.set_exception(error)
-
-
-def _submit(executor: Executor | None, function: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
-    """Call the running loop's own `run_in_executor`, bypassing `_Interceptor`."""
-    loop = asyncio.get_running_loop()
-    return type(loop).run_in_executor(loop, executor, function, *args)
+def _end_of(result: concurrent.futures.Future[Any]) -> asyncio.Future[None]:
+    """Return a future that is done when a function has ended, whatever its outcome."""
+    ended: concurrent.futures.Future[None] = concurrent.futures.Future()
+    result.add_done_callback(lambda _: ended.set_result(None))
+    return asyncio.wrap_future(ended)
 
 
 class _Interceptor:
@@ -188,10 +192,13 @@ class _Interceptor:
         calls, loop = _current.get(), self._loop
         if calls is None or calls._is_closed or not isinstance(executor, ThreadPoolExecutor | None):
             return type(loop).run_in_executor(loop, executor, func, *args)
-        chosen = executor or self._users_executor or calls._default_executor()
-        if func in _LOOKUPS:
-            return _submit(chosen, func, *args)
-        return calls._start(chosen, functools.partial(func, *args), is_default=executor is None)
+        is_lookup = func in _LOOKUPS
+        chosen = executor or self._users_executor or calls._default_executor(is_lookup=is_lookup)
+        if is_lookup:
+            return type(loop).run_in_executor(loop, chosen, func, *args)
+        # A virtual-time loop runs functions in its own threads, because it stops the clock for them.
+        submit = getattr(loop, "submit_to_thread", chosen.submit)
+        return calls._track(submit(func, *args), is_default=executor is None)
 
 
 def intercept_executor_calls() -> None:

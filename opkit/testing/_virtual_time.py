@@ -174,6 +174,14 @@ class _Job:
         self._parked.release()
 
 
+def _call_into(result: concurrent.futures.Future[T], function: Callable[..., T], args: tuple[Any, ...]) -> None:
+    if result.set_running_or_notify_cancel():
+        try:
+            result.set_result(function(*args))
+        except BaseException as error:
+            result.set_exception(error)
+
+
 def _settle(future: asyncio.Future[Any], result: Any, error: BaseException | None) -> None:
     if future.cancelled():
         return
@@ -279,6 +287,12 @@ class VirtualLoop(LoopWithoutSockets):
         job.future.add_done_callback(lambda _: self._jobs.discard(job))
         self.call_soon(job.resume_thread)
         return job.future
+
+    def submit_to_thread(self, function: Callable[..., T], *args: Any) -> concurrent.futures.Future[T]:
+        """Run a function as `Executor.submit` does, but in a thread that takes turns with this loop."""
+        result: concurrent.futures.Future[T] = concurrent.futures.Future()
+        VirtualLoop.run_in_executor(self, None, _call_into, result, function, args)
+        return result
 
     def close(self) -> None:
         while self.idle_threads:

@@ -135,7 +135,10 @@ class Invoker:
             if timeout is not None:
                 overdue = _warn_later(timeout + _OVERDUE, source, f"has exceeded its timeout of {timeout:g} s")
         process = os.getpid()
-        executor_calls = ExecutorCalls(self.pool.webhooks.executor(handler) if source.is_webhook else None)
+        executor_calls = ExecutorCalls(
+            self.pool.webhooks if source.is_webhook else self.pool.to_thread,
+            source.resource.kind_key if isinstance(source, Run) else handler,
+        )
         try:
             arguments = self._bind(handler, source)
             if not handler.is_async:
@@ -170,6 +173,8 @@ class Invoker:
         for future in running:
             self._threads_of(handler, source)[0].add(future, _name_of(handler, source))
         if not isinstance(source, Run):
+            # A poll that timed out has freed its slot, so its threads must not fill the pool of the other objects.
+            self.pool.to_thread.retire(handler)
             return
         if sys.exception() is not None:
             source.stop()

@@ -18,7 +18,7 @@ from opkit._runtime.kopf.executor import has_progress
 from opkit._runtime.kopf.finalizers import FinalizerGuard
 from opkit._runtime.kopf.tasks import Tasks, adopting
 from opkit._runtime.observers.observer import Observer
-from opkit._runtime.threads import ExecutorCalls
+from opkit._runtime.threads import ExecutorCalls, Threads
 
 CONTROLLER = "kopf"
 """The controller name under which the calls of kopf handlers are reported."""
@@ -55,12 +55,14 @@ class Calls:
         self,
         settings: kopf.OperatorSettings,
         intercept: Intercept,
+        threads: Threads,
         leader_state: LeaderState,
         observer: Observer,
         clock: Clock,
     ) -> None:
         self._settings = settings
         self._intercept = intercept
+        self._threads = threads
         self._leader_state = leader_state
         self._observer = observer
         self._clock = clock
@@ -130,7 +132,7 @@ class Calls:
     async def _call(self, running: Running, invoke: Wrapper, tasks: Tasks) -> Any:
         key = object()
         self._running[key] = running
-        executor_calls = ExecutorCalls()
+        executor_calls = ExecutorCalls(self._threads, id(running.handler.function))
         try:
             with adopting(tasks, key):
                 return await self._intercept(running.handler.name, invoke)

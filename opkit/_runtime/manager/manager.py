@@ -323,7 +323,7 @@ class Manager:
         self._election: Election | None = None
         self._queue_task: asyncio.Task[None] | None = None
         """The task that runs the shared queue client."""
-        self._pool = Pool(lambda: settings.parallel.threads or settings.parallel.limit)
+        self._pool = Pool(lambda: settings.parallel.threads or settings.parallel.limit, lambda: settings.parallel.limit)
         self._invoker = make_invoker(self._pool, clients)
         self._probes = Probes(plan.probes, self._arguments, self._invoker)
         self.watches: Watches | None = None
@@ -402,7 +402,14 @@ class Manager:
                     "no handlers: settings.ignore_kopf_handlers is set, and there are only kopf handlers"
                 )
             return
-        calls = Calls(self.settings.kopf, self._invoker.call_hosted, self._leader_state, self._observer, self.clock)
+        calls = Calls(
+            self.settings.kopf,
+            self._invoker.call_hosted,
+            self._pool.hosted_to_thread,
+            self._leader_state,
+            self._observer,
+            self.clock,
+        )
         handlers = [*self.plan.kopf_handlers, *added]
         self.kopf = KopfHost(handlers, self.settings, self._memo, calls, self._leader_state, self._counters)
         await self.kopf.start_up()

@@ -112,3 +112,23 @@ async def keep(**arguments):
     (operator.folder / "go").touch()
     assert operator.exit_status() == 0
     assert [one["status"] for one in api.get(WIDGETS).body["items"]] == [{"first": "done"}] * 2
+
+
+@pytest.mark.rule("5.11")
+def test_the_calls_of_a_handler_share_the_threads_of_to_thread(api, start):
+    for number in range(49):
+        api.post(WIDGETS, {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": f"n{number}"}}).ok(
+            201
+        )
+    operator = start("""
+        import threading
+        threads = []
+
+        @kopf.on.create(*WIDGETS)
+        async def create(**_):
+            threads.append(await asyncio.to_thread(threading.current_thread))
+            if len(threads) == 50:
+                say(f"bounded: {len(set(threads)) <= 32}")
+    """)
+    operator.wait("<bounded: ")
+    assert "<bounded: True>" in operator.output
