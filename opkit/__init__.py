@@ -90,7 +90,8 @@ if TYPE_CHECKING:
     from opkit._runtime.handlers.blocking_cluster import BlockingCluster
     from opkit._runtime.handlers.cluster import Cluster
     from opkit._runtime.handlers.external.argument import BlockingExternal, External
-    from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Secondary, Stopping, UserInfo
+    from opkit._runtime.handlers.patch import Patch
+    from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping, UserInfo
     from opkit._runtime.operator import Operator, OperatorStatistics, Pending
 
 __all__ = [
@@ -201,7 +202,8 @@ _ON_DEMAND = {
     **dict.fromkeys(("BlockingExternal", "External"), "opkit._runtime.handlers.external.argument"),
     **dict.fromkeys(("Column", "Scale", "column", "scale"), "opkit._crd.columns"),
     **dict.fromkeys(("Sharder", "Shards"), "opkit._leaderelection.shard_ownership"),
-    **dict.fromkeys(("Event", "Memo", "Patch", "Requeue", "Secondary", "Stopping"), "opkit._runtime.handlers.values"),
+    "Patch": "opkit._runtime.handlers.patch",
+    **dict.fromkeys(("Event", "Memo", "Requeue", "Secondary", "Stopping"), "opkit._runtime.handlers.values"),
     "UserInfo": "opkit._runtime.handlers.values",
 }
 _SUBMODULES = ("metrics", "observer", "queue", "settings", "shared_queue")

@@ -8,6 +8,7 @@ from collections.abc import Hashable
 from typing import Any
 
 from opkit._core.api.body import clone
+from opkit._core.api.patches import combined
 from opkit._crd import models
 from opkit._crd.json_schemas import json_schema
 from opkit._crd.markers import CONDITIONS, LIST_KEYS
@@ -54,7 +55,7 @@ def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any
     given = after if defaults else models.given(type_, wanted)
     # Conditions may belong to other controllers, so their optional fields are not filled in.
     given = {key: value for key, value in given.items() if key not in _conditions(type_) or key not in stored}
-    patch: dict[str, Any] = _combined(cleanup, _object_patch(before, after, stored, given, schema_of(type_)))
+    patch: dict[str, Any] = combined(cleanup, _object_patch(before, after, stored, given, schema_of(type_)))
     return patch
 
 
@@ -65,13 +66,6 @@ def _removals(stored: Schema, cleaned: Schema) -> dict[str, Any]:
         for key, one in stored.items()
         if one != cleaned.get(key)
     }
-
-
-def _combined(first: Any, second: Any) -> Any:
-    """Combine two merge patches, of which the second takes precedence."""
-    if not (first and isinstance(first, dict) and isinstance(second, dict)):
-        return second
-    return first | {key: _combined(first.get(key), one) for key, one in second.items()}
 
 
 @cached_by_type
@@ -98,7 +92,7 @@ def _object_patch(before: Schema, after: Schema, stored: Schema, given: Schema, 
             if changed:
                 patch[key] = changed
         elif key not in before or old != value or _lacks(stored.get(key), given.get(key)):
-            patch[key] = _replacement_value(value, stored.get(key), field)
+            patch[key] = replacement_value(value, stored.get(key), field)
     return patch
 
 
@@ -111,7 +105,7 @@ def _lacks(stored: Any, given: Any) -> bool:
     return stored is None and given is not None
 
 
-def _replacement_value(value: Any, stored: Any, schema: Schema) -> Any:
+def replacement_value(value: Any, stored: Any, schema: Schema) -> Any:
     """
     Return the value to put in a merge patch for a field that the patch replaces as a whole, such as a list.
 
@@ -120,7 +114,7 @@ def _replacement_value(value: Any, stored: Any, schema: Schema) -> Any:
     """
     if isinstance(value, dict):
         known = {
-            key: _replacement_value(one, _get(stored, key), field_schema(schema, key))
+            key: replacement_value(one, _get(stored, key), field_schema(schema, key))
             for key, one in value.items()
             if one is not None or field_schema(schema, key).get("nullable")
         }
@@ -135,7 +129,7 @@ def _replacement_value(value: Any, stored: Any, schema: Schema) -> Any:
             # Built-in kinds allow duplicate keys, which identify no item.
             uses = collections.Counter(_identity(one, keys) for one in side)
             twins = {key: one for key, one in twins.items() if uses[key] < 2}
-        return [_replacement_value(one, twins.get(_identity(one, keys)) if keys else None, items) for one in value]
+        return [replacement_value(one, twins.get(_identity(one, keys)) if keys else None, items) for one in value]
     return value
 
 

@@ -128,15 +128,15 @@ def _path(path: str, steps: tuple[int | str, ...]) -> str:
     return path + "".join(f"[{step}]" if isinstance(step, int) else f".{step}" for step in steps)
 
 
-def written(type_: Any, value: Any) -> Any:
+def written(type_: Any, value: Any, only: set[str] | None = None) -> Any:
     """
-    Serialize a value to decoded JSON, deterministically.
+    Serialize a value, or its fields in `only`, to decoded JSON, deterministically.
 
     Raises `ValueError` for a naive datetime, which the API server would reject.
     """
-    one = adapter(type_)
-    found = one.dump_python(value, mode="json", by_alias=True, warnings=False)
-    return _normalize_output(found, one.dump_python(value, by_alias=True, warnings=False))
+    dump = adapter(type_).dump_python
+    found = dump(value, mode="json", by_alias=True, include=only, warnings=False)
+    return _normalize_output(found, dump(value, by_alias=True, include=only, warnings=False))
 
 
 def given(type_: Any, value: Any, only: set[str] | None = None) -> dict[str, Any]:

@@ -3,7 +3,7 @@
 import secrets
 
 import children
-from models import Database
+from models import Database, DatabaseStatus
 
 import opkit
 
@@ -23,7 +23,7 @@ def used_secrets(db: Database) -> list[str | None]:
 
 @opkit.reconcile(Database, owns=OWNS, error_condition="Ready")
 async def reconcile(
-    db: Database, cluster: opkit.Cluster, secondary: opkit.Secondary, conditions: opkit.Conditions
+    db: Database, cluster: opkit.Cluster, secondary: opkit.Secondary, patch: opkit.Patch, conditions: opkit.Conditions
 ) -> None:
     """Create or repair the children of a Database, and report whether it is ready."""
     password = secondary("secrets", f"{db.name}-password")
@@ -39,6 +39,8 @@ async def reconcile(
     secret = opkit.create_only(password or children.password_secret(db, generate_password()))
     budget = children.disruption_budget(db) if db.spec.disruptionBudget else None
     *_, server = await cluster.sync([secret, budget, children.service(db), children.stateful_set(db, config)])
+    status = patch.edit_status(DatabaseStatus)
+    status.host = f"{db.name}.{db.namespace}.svc"
     if opkit.is_ready(server):
         conditions.set("Ready", True, "Running", "The server accepts connections")
     else:

@@ -23,6 +23,7 @@ class DatabaseSpec(BaseModel):
 class DatabaseStatus(BaseModel):
     """Observed state."""
 
+    host: Annotated[str | None, Field(description="The DNS name of the server.")] = None
     conditions: Annotated[list[opkit.Condition], opkit.schema.conditions()] = []
 
 

@@ -36,6 +36,7 @@ def test_it_is_created_updated_and_deleted(op, db):
     op.settle()
     assert op.get("statefulsets", "orders").spec["template"]["spec"]["containers"][0]["image"] == "postgres:18"
     assert op.get("secrets", "orders-password")["data"] == password
+    assert op.get(db).status["host"] == "orders.default.svc"
     op.delete(db)
     op.drain()
     op.make_ready(backup(op))

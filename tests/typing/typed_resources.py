@@ -31,6 +31,7 @@ async def reconcile(webapp: WebApp, spec: Spec, patch: opkit.Patch, cluster: opk
     assert_type(webapp.status, Status | None)
     assert_type(webapp.name, str)
     patch.status = Status(ready=spec.replicas)
+    assert_type(patch.edit_status(Status), Status)
     assert_type(await cluster.get(WebApp, "shop"), WebApp)
     assert_type(await cluster.list(WebApp), list[WebApp])
     assert_type(await cluster.get("pods", "shop"), opkit.Body)

@@ -5,7 +5,24 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from opkit._core.api.body import without_nulls
+
 _MISSING = object()
+
+
+def merged(body: Any, patch: Any) -> Any:
+    """Return a copy of a body with a merge patch applied."""
+    if not isinstance(body, dict) or not isinstance(patch, dict):
+        return without_nulls(patch)
+    fields = body | {key: merged(body.get(key), value) for key, value in patch.items()}
+    return {key: value for key, value in fields.items() if patch.get(key, value) is not None}
+
+
+def combined(first: Any, second: Any) -> Any:
+    """Combine two merge patches, of which the second takes precedence."""
+    if not (first and isinstance(first, dict) and isinstance(second, dict)):
+        return second
+    return first | {key: combined(first.get(key), value) for key, value in second.items()}
 
 
 def would_change(body: Any, patch: Any) -> bool:

@@ -48,7 +48,8 @@ _ALL = (
     Argument(
         "status",
         "dict[str, Any]",
-        "The object's last known `status`; empty if there is none. To change it, use `patch.status`.",
+        "The object's last known `status`; empty if there is none. To change it, use `patch.status` or "
+        "`patch.edit_status`.",
         ArgumentGroup.OBJECT,
     ),
     Argument(

@@ -24,6 +24,7 @@ from opkit._runtime.handlers.failures import describe_failure
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, typed_values
 from opkit._runtime.handlers.secondaries import Secondaries
+from opkit._runtime.handlers.status_warnings import StatusWarnings
 from opkit._runtime.handlers.tools import HandlerTools
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.scheduling.throttle import Throttle
@@ -69,6 +70,7 @@ class HandlerCalls:
         self._run_numbers = run_numbers
         self._stats = stats
         self._clock = clock
+        self._status_warnings = StatusWarnings()
         self._timeout = settings.reconcile.timeout if isinstance(plan.timeout, FromSettings) else plan.timeout
         self._on_call = observer.on_call if observer.wants("on_call") else None
 
@@ -166,7 +168,7 @@ class HandlerCalls:
                 if (task := asyncio.current_task()) is not None and task.cancelling():
                     await asyncio.sleep(0)
                 elif "patch" in run.__dict__:  # an invalid model must not replace a cancellation
-                    run.patch._follow_models()
+                    self._results.complete_patch(run)
             report = Report(Outcome.SUCCESS) if returned is None else _report_of(returned, handler)
         except asyncio.CancelledError as error:
             if self._coordinator.is_cancelling(uid):
@@ -176,7 +178,7 @@ class HandlerCalls:
                 if call is not None:
                     call.outcome, call.duration = Outcome.CANCELLED, self._clock.now() - started
                 with contextlib.suppress(Exception):  # an invalid model must not replace the cancellation
-                    run.patch._follow_models()
+                    self._results.complete_patch(run)
                 raise
             _withdraw_cancellation()
             report = _failed(error, "the handler was cancelled, but not by opkit")
@@ -197,6 +199,8 @@ class HandlerCalls:
         finally:
             if run.reason is None:  # a delete handler's object is gone, or no longer ours
                 self._results.keep(run, subject)
+        if run.reason is None:
+            self._status_warnings.check(run)
         report.handler, report.duration = handler.name, self._clock.now() - started
         made = run.__dict__  # holds only the arguments that the handler used
         report.subject = subject
@@ -222,7 +226,9 @@ def _saw_conditions(handler: Handler, run: Run) -> bool:
         return True
     if "patch" not in made:
         return False
-    if "status" in made or "status" in run.patch._models or any(one.part == "status" for one in handler.typed):
+    if run.patch._edit is not None or "status" in run.patch._models:
+        return True
+    if "status" in made or any(argument.part == "status" for argument in handler.typed):
         return True
     return isinstance(status := run.patch.get("status"), dict) and "conditions" in status
 

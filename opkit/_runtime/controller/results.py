@@ -21,6 +21,7 @@ from opkit._runtime.handlers.run import Run
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, is_free_retry
 from opkit._runtime.scheduling.throttle import Throttle
 from opkit._runtime.writer.delivery import UNSENDABLE, ConditionsEdit, Delivery
+from opkit._runtime.writer.rejected_status import is_about_values
 from opkit._runtime.writer.unsent import UnsentPatch, UnsentPatches
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
@@ -71,6 +72,12 @@ class Results:
         self.invalid: set[str] = set()
         """The UIDs of the failing objects that fail validation against the handler's models."""
         self._has_warned_of_drop = False
+
+    def complete_patch(self, run: Run) -> None:
+        """Add the edits of models to the patch of a finished handler call. Raises `ValueError` for a bad value."""
+        if run.patch._edit is not None:
+            run.patch._finish_edit(self._writer.newest(run.resource, run.raw))
+        run.patch._follow_models()
 
     def keep(self, run: Run, subject: Subject) -> None:
         """Keep the patch and the conditions of a handler call that has just ended, until they are delivered."""
@@ -125,6 +132,7 @@ class Results:
         patch, conditions, subject = report.patch or {}, report.conditions, edit.subject
         report.patch = report.conditions = None
         status: dict[str, Any] = {}
+        is_rejected = False
 
         async def send_rest() -> None:
             nonlocal status
@@ -135,11 +143,13 @@ class Results:
                 self._warn_of_drop(subject, await self._send(subject, rest, None))
 
         async def send_status(fields: dict[str, Any]) -> None:
+            nonlocal is_rejected
             assert self._errors is not None
             try:
                 lost = await self._send(subject, {"status": fields}, edit, fresh=edit.needs_read)
-            except Invalid as error:
-                if edit.has_error and not fields:
+            except ApiError as error:
+                is_rejected = is_about_values(error)
+                if isinstance(error, Invalid) and edit.has_error and not fields:
                     self._errors.note_rejected(subject, error)
                 raise
             if edit.has_error and not {"status", "status.conditions"}.isdisjoint(lost):
@@ -151,7 +161,9 @@ class Results:
         outcome = report.outcome
         if await self._write(report, send_status(status)):
             return
-        # The handler's status may be what the server rejects, so send the error alone.
+        if is_rejected and status and await self._write(report, send_status({})):
+            return
+        # The handler's conditions may be what the server rejects, so send the error alone.
         if edit.drop_changes() or status or report.outcome is not outcome:
             await self._write(report, send_status({}))
 
@@ -222,16 +234,18 @@ class Results:
             # A CRD's scope is immutable, so the CRD was recreated and its old objects were deleted.
             raise ObjectGone.was(subject.body)
         if subject.resource == served:
-            return await self._delivery(served, subject).send(patch, conditions, fresh=fresh)
+            return await self._delivery(served, subject, conditions).send(patch, conditions, fresh=fresh)
         try:
             # Prefer the reconcile's API version. If that is no longer served, fall back to the current one.
-            return await self._delivery(subject.resource, subject).send(patch, conditions, fresh=fresh)
+            return await self._delivery(subject.resource, subject, conditions).send(patch, conditions, fresh=fresh)
         except NotFound as error:
             if error.is_about_an_object:
                 raise
-            return await self._delivery(self._resource.current, subject).send(patch, conditions, fresh=fresh)
+            return await self._delivery(self._resource.current, subject, conditions).send(
+                patch, conditions, fresh=fresh
+            )
 
-    def _delivery(self, resource: Resource, subject: Subject) -> Delivery:
+    def _delivery(self, resource: Resource, subject: Subject, conditions: ConditionsEdit | None) -> Delivery:
         meta = subject.body["metadata"]
         return Delivery(
             self._writer,
@@ -242,6 +256,7 @@ class Results:
             manager=self._manager,
             only=subject.body,
             on_error=functools.partial(self._unsent.note_failure, subject),
+            defers_conditions=isinstance(conditions, ErrorEdit),
         )
 
     async def send_last_patch(self, report: Report, *, lives: bool) -> None:

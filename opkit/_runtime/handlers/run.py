@@ -13,7 +13,7 @@ import contextvars
 import datetime
 import inspect
 import logging
-from collections.abc import Callable, Coroutine, Iterable, Mapping, MutableMapping
+from collections.abc import Callable, Coroutine, Iterable, Mapping, MutableMapping, Sequence
 from typing import Any, ClassVar, Protocol, TypeVar
 
 from opkit._aliases.names import HANDLER_ARGUMENTS
@@ -27,7 +27,8 @@ from opkit._crd.objects import Object, read_part
 from opkit._registry.declarations.arguments import ArgumentGroup, names
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.plan.parts import Handler
-from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Secondary, Stopping
+from opkit._runtime.handlers.patch import Patch
+from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping
 from opkit._runtime.writer.own_writes import OwnWrite
 from opkit.errors import ForgottenAwait, InvalidObject
 
@@ -189,7 +190,21 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
                 cause = error.__cause__ or cause
     if errors:
         raise InvalidObject(errors) from cause
+    if isinstance(source, Run):
+        statuses = [typed.__dict__.get("status") for typed in made.values()]
+        statuses += [values[argument.parameter] for argument in handler.typed if argument.part == "status"]
+        source.status_snapshots = [(status, status_snapshot(status)) for status in statuses if status is not None]
     return values
+
+
+def status_snapshot(status: Any) -> bytes:
+    """Return a typed status as JSON, to detect later edits. It is empty if the status can't be serialized."""
+    from opkit._crd.models import adapter  # loads pydantic
+
+    try:
+        return adapter(type(status)).dump_json(status, by_alias=True, round_trip=True, warnings=False)
+    except (TypeError, ValueError):
+        return b""
 
 
 def _value(one: TypedArgument, source: ObjectSource, made: dict[type[Object], Object]) -> Any:
@@ -247,6 +262,8 @@ class Run(ObjectSource):
     secondary: Secondary
     typed: dict[str, Any]
     """The validated models for the handler's parameters that are annotated with a model class, by parameter name."""
+    status_snapshots: Sequence[tuple[Any, bytes]] = ()
+    """The status models that the handler has received, each with its JSON at that time."""
     errors: tuple[tuple[str, str], ...]
     """The validation errors, for the `on_invalid` handler."""
     now: datetime.datetime

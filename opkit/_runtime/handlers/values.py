@@ -1,19 +1,15 @@
-"""Define the public types of handler arguments, such as `opkit.Patch`, `opkit.Memo` and `opkit.Stopping`."""
+"""Define the public types of handler arguments, such as `opkit.Memo` and `opkit.Stopping`."""
 
 from __future__ import annotations
 
 import dataclasses
 import threading
-import types
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, Protocol, TypeVar, overload
 
-from opkit._core.api.body import Body, clone, map_at
-from opkit._core.api.intents import is_set, stored_intent
-from opkit._core.api.placeholder import dump_as_dict
+from opkit._core.api.body import Body
 from opkit._core.api.watch import Watch
-from opkit._crd.objects import Object, is_model
-from opkit._runtime.writer.own_writes import OwnWrite, as_known
+from opkit._crd.objects import Object
 
 Typed = TypeVar("Typed", bound=Object)
 
@@ -45,174 +41,6 @@ class Memo(dict[str, Any]):
             del self[name]
         except KeyError as error:
             raise AttributeError(name) from error
-
-
-class PatchMeta(dict[str, Any]):
-    """
-    Represent the metadata of a patch: a dict with kopf's `labels` and `annotations`, which are added on first write.
-    """
-
-    @property
-    def labels(self) -> dict[str, str | None]:
-        return map_at(self, "labels")
-
-    @labels.setter
-    def labels(self, value: dict[str, str | None]) -> None:
-        self["labels"] = value
-
-    @property
-    def annotations(self) -> dict[str, str | None]:
-        return map_at(self, "annotations")
-
-    @annotations.setter
-    def annotations(self, value: dict[str, str | None]) -> None:
-        self["annotations"] = value
-
-
-class Patch(dict[str, Any]):
-    """
-    Collect changes to the handled object, which opkit sends as a merge patch after the handler returns.
-
-    `patch.spec`, `patch.status` and `patch.metadata` (also `patch.meta`) are created on first access. You can assign a
-    model to `spec` or `status`: only its differences from the object are written, and fields that the model does not
-    declare are kept. `patch.metadata.labels` and `patch.metadata.annotations` work as in kopf. The value `None` removes
-    a key.
-
-    ```python
-    @opkit.reconcile("widgets.v1.example.com")
-    def reconcile(patch: opkit.Patch):
-        patch.status["phase"] = "Ready"
-        patch.metadata.labels["obsolete"] = None
-    ```
-    """
-
-    def __init__(self, *args: Any, stored: Mapping[str, Any] = types.MappingProxyType({}), **kwargs: Any) -> None:
-        """Create a patch from the same arguments as a dict. `stored` is the current body of the object to patch."""
-        super().__init__(*args, **kwargs)
-        self._stored = stored
-        self._own_writes: Sequence[OwnWrite] = ()
-        self._external_fields: Container[str] = ()
-        self._models: dict[str, tuple[Any, dict[str, Any], dict[str, Any]]] = {}
-        """
-        For `spec` and `status`: the model assigned to it, the model's changes at that time, and its dict in the patch.
-        """
-
-    @property
-    def spec(self) -> dict[str, Any]:
-        return self._branch("spec")
-
-    @spec.setter
-    def spec(self, value: Any) -> None:
-        self._assign("spec", value)
-
-    @property
-    def status(self) -> dict[str, Any]:
-        return self._branch("status")
-
-    @status.setter
-    def status(self, value: Any) -> None:
-        self._assign("status", value)
-
-    def clear(self) -> None:
-        super().clear()
-        self._models.clear()
-
-    def setdefault(self, key: str, default: Any = None) -> Any:
-        found = super().setdefault(key, default)
-        # Converting it later would detach the dict that the caller holds.
-        return self.metadata if key == "metadata" and isinstance(found, dict) else found
-
-    def _branch(self, part: str) -> dict[str, Any]:
-        if part not in self:
-            # A model without changes has a dict that is not in the patch yet.
-            _, changed, unused = self._models.get(part, (None, None, {}))
-            self[part] = {} if changed or unused else unused
-        branch: dict[str, Any] = self[part]
-        return branch
-
-    def _assign(self, part: str, value: Any) -> None:
-        """
-        Set the patch's spec or status to a dict, or to the fields in which a model differs from the stored object.
-        """
-        self._models.pop(part, None)
-        if isinstance(value, dict):
-            self[part] = value
-            return
-        if not is_model(type(value)):
-            raise TypeError(f"patch.{part} takes a dict or a model, not {value!r}")
-        self.pop(part, None)
-        changed = self._changes(part, value)
-        branch = clone(changed)
-        self._models[part] = (value, changed, branch)
-        if changed:
-            self[part] = branch
-
-    def _changes(self, part: str, model: Any) -> dict[str, Any]:
-        # Imported late, because they load pydantic.
-        from opkit._crd.assignments import changes_after_writes
-        from opkit._crd.changes import changes
-
-        if part != "status":
-            # The server fills in the defaults of a spec, except those that are meant to stay absent.
-            return changes(self._stored.get(part), model, defaults=False)
-        if self._own_writes:
-            written = as_known(dict(self._stored), self._own_writes).get(part)
-            found = changes_after_writes(self._stored.get(part), written, model)
-        else:
-            found = changes(self._stored.get(part), model)
-        return {key: value for key, value in found.items() if self._may_change(key, value, model)}
-
-    def _may_change(self, field: str, value: Any, model: Any) -> bool:
-        """Return whether a model may change a status field. A default must not replace an external resource's ID."""
-        if field not in self._external_fields and stored_intent(self._stored, field) is None:
-            return True
-        import pydantic
-
-        from opkit._crd.models import given
-
-        if not isinstance(model, pydantic.BaseModel):  # other models don't record which fields were set
-            return bool(value)
-        # A handler can't mean to clear a value that it has not received.
-        return field in given(type(model), model) and (
-            bool(value) or is_set((self._stored.get("status") or {}).get(field))
-        )
-
-    def _follow_models(self) -> None:
-        """
-        Add to the patch any edits made to a model after it was assigned to `patch.spec` or `patch.status`.
-
-        A spec or status that has since been replaced or removed is skipped.
-        """
-        for part, (model, before, branch) in self._models.items():
-            if self.get(part, None if before or branch else branch) is branch:
-                _merge_edits(branch, before, self._changes(part, model))
-                if branch:
-                    self[part] = branch
-
-    @property
-    def metadata(self) -> PatchMeta:
-        branch = self.get("metadata")
-        if not isinstance(branch, PatchMeta):
-            dump_as_dict(PatchMeta)
-            branch = self["metadata"] = PatchMeta(branch or {})
-        return branch
-
-    meta = metadata
-
-
-def _merge_edits(patch: dict[str, Any], before: dict[str, Any], after: dict[str, Any]) -> None:
-    """
-    Copy into `patch` the differences between `before` and `after`, except for keys that the handler set in `patch`
-    directly.
-    """
-    for key in {**before, **after}:
-        current, old, new = (one.get(key, ...) for one in (patch, before, after))
-        if current == old and new is ...:
-            del patch[key]
-        elif current == old:
-            patch[key] = new
-        elif isinstance(current, dict) and isinstance(new, dict):
-            _merge_edits(current, old if isinstance(old, dict) else {}, new)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

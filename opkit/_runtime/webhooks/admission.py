@@ -46,6 +46,7 @@ async def admit(webhook: AdmissionWebhook, source: AdmissionSource, invoker: Inv
         )
     if "patch" not in source.__dict__:
         return []
+    source.patch._finish_edit(source.raw)
     source.patch._follow_models()
     patch = with_undeclared(as_json(source.patch, nulls=True), source.raw, source.declared, models)
     return json_patch(source.raw, patch)

@@ -17,8 +17,9 @@ from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan.parts import AdmissionWebhook, Handler
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster
+from opkit._runtime.handlers.patch import Patch
 from opkit._runtime.handlers.run import OBJECT_MAKERS, Calls, ObjectSource
-from opkit._runtime.handlers.values import Patch, UserInfo
+from opkit._runtime.handlers.values import UserInfo
 from opkit._runtime.writer.writer import Writer
 
 T = TypeVar("T")

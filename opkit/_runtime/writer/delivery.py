@@ -12,7 +12,7 @@ import asyncio
 import contextlib
 import functools
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata, reference, without_nulls
@@ -22,6 +22,7 @@ from opkit._core.api.protocol import PatchType
 from opkit._core.api.resource import Resource
 from opkit._crd.objects import as_json
 from opkit._runtime.cache.store import Origin
+from opkit._runtime.writer.rejected_status import is_about_values, store_valid_fields
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, Conflict, NotFound
 
@@ -60,8 +61,14 @@ class Delivery:
         only: Raw | None = None,
         seen: float = 0,
         on_error: Callable[[ApiError], None] = lambda error: None,
+        defers_conditions: bool = False,
     ) -> None:
-        """Create the sender. `on_error` gets the error of each part that `send` fails to deliver."""
+        """
+        Create the sender. `on_error` gets the error of each part that `send` fails to deliver.
+
+        With `defers_conditions`, the conditions of a rejected status are left to the caller, which adds the error.
+        """
+        self._defers_conditions = defers_conditions
         self._on_error = on_error
         self._writer = writer
         self._resource = resource
@@ -79,6 +86,7 @@ class Delivery:
 
         Each part is a separate request, and is sent even if the other fails. Changed `conditions` go with the status,
         which is then always a separate request. With `fresh`, they are read from the server instead of the cache.
+        If the server rejects a status field, the others are stored before the error is raised.
         Return the fields that the server dropped because the schema lacks them.
         """
         # Merely reading `patch.status` leaves an empty map. None removes the field, and is sent.
@@ -86,26 +94,48 @@ class Delivery:
         status: Raw = {}
         if "status" in rest and (conditions is not None or "status" in self._resource.subresources):
             status = {"status": rest.pop("status")}
-        failed: ApiError | None = None
+        failed: Exception | None = None
         lost: list[str] = []
-        if rest:
+        for part, edit in ((rest, None), (status, conditions)):
             try:
-                lost += _missing(await self._patch_object(rest), rest)
-            except ApiError as error:
-                self._on_error(error)
-                failed = error
-        if status or conditions is not None:
-            try:
-                if conditions is None:
-                    lost += _missing(await self.patch_status(status), status)
-                else:
-                    lost += await self._patch_conditions(status.get("status") or {}, conditions, fresh)
+                if edit is not None:
+                    lost += await self._patch_conditions(part.get("status") or {}, edit, fresh)
+                elif part:
+                    lost += _missing(await (self.patch_status if part is status else self._patch_object)(part), part)
+            except TypeError as error:  # a value is not JSON
+                failed = failed or error
+                await self._send_valid_parts(part, edit, None)
             except ApiError as error:
                 self._on_error(error)
                 failed = failed or error
+                if is_about_values(error):
+                    await self._send_valid_parts(part, edit, error)
         if failed is not None:
             raise failed
         return lost
+
+    async def _send_valid_parts(self, patch: Raw, conditions: ConditionsEdit | None, error: ApiError | None) -> None:
+        """Send what the server accepts of a rejected patch with a status, and of the conditions that went with it."""
+        if "status" not in patch or self._only is None:
+            return
+        rest = {key: value for key, value in patch.items() if key != "status"}
+        if rest and not await self._attempt(self.patch(rest)):
+            return  # without a subresource, a handler can rely on the status being stored only with the rest
+        if rest or conditions is not None:
+            error = None  # it may be about those alone
+        known = self._writer.newest(self._resource, self._only)
+        await self._attempt(store_valid_fields(patch["status"], known, error, self.patch_status))
+        if conditions is not None and not self._defers_conditions:
+            await self._attempt(self._patch_conditions({}, conditions, fresh=False))
+
+    async def _attempt(self, request: Awaitable[object]) -> bool:
+        """Await a request, and return whether it succeeded."""
+        try:
+            await request
+        except ApiError as error:
+            self._on_error(error)
+            return False
+        return True
 
     async def _patch_conditions(self, status: Raw, conditions: ConditionsEdit, fresh: bool) -> list[str]:
         """

@@ -13,15 +13,16 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from opkit._client.transport.retries import is_transient
-from opkit._core.api.body import Raw, identity, metadata, without_nulls
+from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.conditions import Conditions, applied, stored
-from opkit._core.api.patches import same, would_change
+from opkit._core.api.patches import merged, same, would_change
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Subject
 from opkit._crd.objects import as_json
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.writer.delivery import UNSENDABLE, Delivery
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
+from opkit._runtime.writer.rejected_status import is_about_values, store_valid_fields
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError
 
@@ -83,14 +84,6 @@ def _split(patch: Raw, known: Raw, current: Raw, prefix: str) -> tuple[Raw, list
         else:
             newer.append(f"{prefix}{key}")
     return missing, newer
-
-
-def _merged(body: Any, patch: Any) -> Any:
-    """Return a copy of a body with a merge patch applied."""
-    if not isinstance(body, dict) or not isinstance(patch, dict):
-        return without_nulls(patch)
-    merged = body | {key: _merged(body.get(key), value) for key, value in patch.items()}
-    return {key: value for key, value in merged.items() if patch.get(key, value) is not None}
 
 
 class UnsentPatches:
@@ -156,15 +149,24 @@ class UnsentPatches:
             self._writer, resource, meta["name"], meta.get("namespace"), origin=patch.origin, manager=patch.manager
         )
         status = {"status": missing.pop("status")} if "status" in missing else {}
-        for part, send in ((status, delivery.patch_status), (missing, delivery.patch)):
+
+        async def send(part: Raw) -> None:
+            nonlocal current
             # The precondition covers a change between the read and this request.
             fence = {**metadata(part), "resourceVersion": metadata(current).get("resourceVersion")}
+            current = await (delivery.patch_status if "status" in part else delivery.patch)({**part, "metadata": fence})
+
+        for part in filter(None, (status, missing)):
             try:
-                current = await send({**part, "metadata": fence}) if part else current
+                await send(part)
             except ApiError as error:
                 if is_transient(error):
                     raise
-                _warn(patch, "is dropped, because the API server rejects it: %s", error)
+                if part is status and is_about_values(error):
+                    await store_valid_fields(status["status"], current, error, send)
+                    _warn(patch, "is stored only in part, because the API server rejects it: %s", error)
+                else:
+                    _warn(patch, "is dropped, because the API server rejects it: %s", error)
         if newer:
             _warn(patch, "is not sent for %s, which changed in the meantime.", ", ".join(newer))
         return current
@@ -173,7 +175,7 @@ class UnsentPatches:
         """Return an object as it will be once its patches are delivered."""
         for patch in self._patches.get(identity(current), ()):
             with contextlib.suppress(*UNSENDABLE):
-                current = _merged(current, patch.remainder(current)[0])
+                current = merged(current, patch.remainder(current)[0])
         return current
 
 

@@ -68,6 +68,9 @@ spec:
           status:
             description: Observed state.
             properties:
+              host:
+                description: The DNS name of the server.
+                type: string
               conditions:
                 items:
                   properties:

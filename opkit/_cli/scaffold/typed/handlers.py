@@ -27,7 +27,9 @@ async def reconcile(
     # Applies the listed children, reverts manual edits such as `kubectl scale`,
     # and deletes the children that are no longer listed.
     (deployment,) = await cluster.sync([deployment_of(shop.name, spec)])
-    patch.status = ShopStatus(replicas=deployment.status.get("readyReplicas", 0))
+    # The fields that you change are written when the handler ends.
+    status = patch.edit_status(ShopStatus)
+    status.replicas = deployment.status.get("readyReplicas", 0)
 
 
 def deployment_of(name: str, spec: ShopSpec) -> dict[str, Any]:

@@ -1,0 +1,181 @@
+"""Turn the edits of the model from `patch.edit_status` into merge patches. Import this module lazily."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import dataclasses
+from collections.abc import Iterator
+from typing import Any
+
+import pydantic
+
+from opkit._core.api.body import Raw
+from opkit._core.api.patches import same
+from opkit._crd import models
+from opkit._crd.changes import replacement_value
+from opkit._crd.status import read_status
+from opkit._crd.structural import Schema, field_schema, schema_of
+
+
+class StatusEdit:
+    """Hold an object's status as a model, and find what a handler has changed in it."""
+
+    def __init__(self, type_: Any, raw: Raw) -> None:
+        """Read the status of a body. Raises `TypeError` if the type can't be edited, or lacks a required value."""
+        if _is_frozen(type_):
+            raise TypeError(f"patch.edit_status(): {type_.__name__} is frozen; remove frozen=True from that class")
+        self.type = type_
+        self.model = _read(type_, raw)
+        self._stored: Raw = raw.get("status") or {}
+        self._errors: dict[str, ValueError] = {}
+        self._fields = self._serialize({})
+        # A stored value may be readable but not writable, such as a time without a zone. That is no fault of the run.
+        self._unwritable = {name: copy.deepcopy(value) for name, value in _items(self.model) if name in self._errors}
+        self._tracked = {id(model): model for model in _mutable_models(self.model)}
+        self._forget_assignments()
+
+    def take_changes(self) -> Raw:
+        """Return the merge patch of the fields that were changed or assigned since the last call."""
+        before = self._fields
+        self._fields = self._serialize(before)
+        assigned = {}
+        if names := self._assignments(self.model):
+            with contextlib.suppress(ValueError):  # `check` reports it
+                assigned = models.adapter(self.type).dump_python(
+                    self.model, mode="json", by_alias=True, include=names, warnings=False
+                )
+        self._forget_assignments()
+        return _changes(before, self._fields, assigned, self._stored, schema_of(self.type))
+
+    def missing_defaults(self, *statuses: Any) -> Raw:
+        """Return the model's values for the fields that neither the stored status nor any of these has."""
+        # Conditions are shared with the `conditions` argument, and with other controllers.
+        fields = {key: value for key, value in self._fields.items() if key != "conditions"}
+        return _missing(fields, [self._stored, *(status or {} for status in statuses)], schema_of(self.type))
+
+    def check(self) -> None:
+        """Raise `ValueError` if `take_changes` has left out an edit because it can't be serialized."""
+        for name, value in _items(self.model) if self._errors else ():
+            if name in self._errors and value != self._unwritable.get(name):
+                raise ValueError(f"status.{name} can't be written: {self._errors[name]}")
+
+    def _assignments(self, value: Any) -> dict[Any, Any]:
+        """
+        Return the fields that were assigned in a part of the model, in the form that pydantic's `include=` takes.
+
+        Assigning the value that was read matters if the stored one is invalid, or has changed since.
+        """
+        is_tracked = id(value) in self._tracked
+        if not is_tracked and not isinstance(value, dict):
+            return {}
+        nested = {name: names for name, field in _items(value) if (names := self._assignments(field))}
+        return nested | dict.fromkeys(value.model_fields_set if is_tracked else (), True)
+
+    def _forget_assignments(self) -> None:
+        for model in self._tracked.values():
+            model.model_fields_set.clear()
+
+    def _serialize(self, before: Raw) -> Raw:
+        """Return the model as JSON. A field that can't be serialized stays as it was `before`."""
+        self._errors = {}
+        with contextlib.suppress(ValueError):
+            return dict(models.written(self.type, self.model))
+        fields = dict(before)
+        for name, _ in _items(self.model):
+            try:
+                fields |= models.written(self.type, self.model, only={name})
+            except ValueError as error:
+                self._errors[name] = error
+        return fields
+
+
+def _read(type_: Any, raw: Raw) -> Any:
+    """Return a status as a model. Raises `TypeError` if a required field has no value."""
+    errors = []
+    with contextlib.suppress(Exception):  # `read_status` handles whatever a user's validator raises
+        try:
+            return models.validate(type_, raw.get("status") or {})
+        except pydantic.ValidationError as error:
+            errors = error.errors(include_input=False)
+    name = type_.__name__
+    if missing := [str(found["loc"][0]) for found in errors if found["type"] == "missing" and len(found["loc"]) == 1]:
+        raise TypeError(
+            f"patch.edit_status(): {name} requires {', '.join(missing)}, which the stored status lacks. A new object "
+            f"has no status, so give each field of {name} a default, such as None"
+        )
+    if (model := read_status(type_, raw)) is None:
+        raise TypeError(f"patch.edit_status(): a validator of {name} rejects its defaults; make {name}() valid")
+    return model
+
+
+def _is_frozen(type_: Any) -> bool:
+    if issubclass(type_, pydantic.BaseModel):
+        return bool(type_.model_config.get("frozen"))
+    return hasattr(type_, "__dataclass_params__") and type_.__dataclass_params__.frozen
+
+
+def _items(value: Any) -> list[tuple[Any, Any]]:
+    """Return the names and values of the fields of a pydantic model, a dataclass or a dict."""
+    if dataclasses.is_dataclass(value):
+        return [(field.name, getattr(value, field.name)) for field in dataclasses.fields(value)]
+    return list(value.items() if isinstance(value, dict) else pydantic.BaseModel.__iter__(value))
+
+
+def _mutable_models(value: Any) -> Iterator[pydantic.BaseModel]:
+    """Yield the pydantic models that record assignments: the value itself, and those in its fields and maps."""
+    if isinstance(value, pydantic.BaseModel) and not (isinstance(value, pydantic.RootModel) or _is_frozen(type(value))):
+        yield value
+    elif not isinstance(value, dict):
+        return
+    for _, field in _items(value):
+        yield from _mutable_models(field)
+
+
+def _changes(before: Raw, after: Raw, assigned: Raw, stored: Any, schema: Schema) -> Raw:
+    """Return the merge patch of the fields that differ between two states of a model, or are `assigned`."""
+    patch: Raw = {key: None for key in before if key not in after}
+    for key, value in after.items():
+        old = before.get(key)
+        current = stored.get(key) if isinstance(stored, dict) else None
+        field = field_schema(schema, key)
+        if isinstance(value, dict) and isinstance(old, dict):
+            if inner := _changes(old, value, assigned.get(key) or {}, current, field):
+                patch[key] = inner
+        elif key in assigned or not same(old, value):
+            patch[key] = _with_unknown_fields(replacement_value(value, current, field), current, field)
+    return patch
+
+
+def _with_unknown_fields(items: Any, stored: Any, schema: Schema) -> Any:
+    """Return a list whose unchanged items have their stored fields that the model lacks, or any other value as is."""
+    item_schema = schema.get("items", {})
+    known = item_schema.get("properties")
+    is_open = item_schema.get("x-kubernetes-preserve-unknown-fields")
+    if is_open or not (known and isinstance(items, list) and isinstance(stored, list)):
+        return items
+    originals = [item for item in stored if isinstance(item, dict) and item.keys() - known.keys()]
+    result = []
+    for item in items:
+        for original in originals if isinstance(item, dict) else ():
+            if all(item.get(key) == value for key, value in original.items() if key in known):
+                originals.remove(original)
+                result.append(original | item)
+                break
+        else:
+            result.append(item)
+    return result
+
+
+def _missing(fields: Raw, statuses: list[Any], schema: Schema) -> Raw:
+    """Return the fields with a value, at any depth, that none of the statuses has."""
+    if not all(isinstance(status, dict) for status in statuses):
+        return {}
+    missing: Raw = {}
+    for key, value in fields.items():
+        present = [status[key] for status in statuses if key in status]
+        if not present and value is not None:
+            missing[key] = replacement_value(value, None, field_schema(schema, key))
+        elif isinstance(value, dict) and (inner := _missing(value, present, field_schema(schema, key))):
+            missing[key] = inner
+    return missing

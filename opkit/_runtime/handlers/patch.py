@@ -1,0 +1,275 @@
+"""Define `opkit.Patch`, which collects a handler's changes to its object from dicts and models."""
+
+from __future__ import annotations
+
+import types
+from collections.abc import Container, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+from opkit._core.api.body import Raw, clone, map_at
+from opkit._core.api.intents import is_set, stored_intent
+from opkit._core.api.patches import combined, merged
+from opkit._core.api.placeholder import dump_as_dict
+from opkit._core.safe_text import safe_repr
+from opkit._crd.objects import as_json, is_model
+from opkit._runtime.writer.own_writes import OwnWrite, as_known
+
+if TYPE_CHECKING:
+    from opkit._crd.status_edit import StatusEdit
+
+Status = TypeVar("Status")
+
+
+class PatchMeta(dict[str, Any]):
+    """
+    Represent the metadata of a patch: a dict with kopf's `labels` and `annotations`, which are added on first write.
+    """
+
+    @property
+    def labels(self) -> dict[str, str | None]:
+        return map_at(self, "labels")
+
+    @labels.setter
+    def labels(self, value: dict[str, str | None]) -> None:
+        self["labels"] = value
+
+    @property
+    def annotations(self) -> dict[str, str | None]:
+        return map_at(self, "annotations")
+
+    @annotations.setter
+    def annotations(self, value: dict[str, str | None]) -> None:
+        self["annotations"] = value
+
+
+class Patch(dict[str, Any]):
+    """
+    Collect changes to the handled object, which opkit sends as a merge patch after the handler returns.
+
+    `patch.spec`, `patch.status` and `patch.metadata` (also `patch.meta`) are created on first access.
+    `patch.metadata.labels` and `patch.metadata.annotations` work as in kopf. The value `None` removes a key.
+
+    For a typed status, use `edit_status`. Assigning a model to `spec` or `status` replaces all the fields that it
+    declares, also with their defaults.
+
+    ```python
+    @opkit.reconcile("widgets.v1.example.com")
+    def reconcile(patch: opkit.Patch):
+        patch.status["phase"] = "Ready"
+        patch.metadata.labels["obsolete"] = None
+    ```
+    """
+
+    def __init__(self, *args: Any, stored: Mapping[str, Any] = types.MappingProxyType({}), **kwargs: Any) -> None:
+        """Create a patch from the same arguments as a dict. `stored` is the current body of the object to patch."""
+        super().__init__(*args, **kwargs)
+        self._stored = stored
+        self._own_writes: Sequence[OwnWrite] = ()
+        self._external_fields: Container[str] = ()
+        self._edit: StatusEdit | None = None
+        self._models: dict[str, tuple[Any, dict[str, Any], dict[str, Any]]] = {}
+        """
+        For `spec` and `status`: the model assigned to it, the model's changes at that time, and its dict in the patch.
+        """
+
+    @property
+    def spec(self) -> dict[str, Any]:
+        return self._branch("spec")
+
+    @spec.setter
+    def spec(self, value: Any) -> None:
+        self._assign("spec", value)
+
+    @property
+    def status(self) -> dict[str, Any]:
+        self._take_edits()  # so that the later of two changes to a field wins
+        return self._branch("status")
+
+    @status.setter
+    def status(self, value: Any) -> None:
+        if self._edit is not None and value is self._edit.model:
+            return
+        self._take_edits()
+        if self._edit is not None and isinstance(value, dict):
+            self._add_to_status(value)
+        else:
+            self._assign("status", value)
+
+    def edit_status(self, model: type[Status]) -> Status:
+        """
+        Return the stored status as an instance of `model`, or one with defaults if there is none.
+
+        What you change in it is written, also after an early return or an exception. Other fields keep their stored
+        values, and absent ones get their defaults. A second call returns the same instance. Raises `TypeError` if a
+        required field has no value, so give each field a default.
+
+        ```python
+        import pydantic
+
+
+        class WidgetStatus(pydantic.BaseModel):
+            phase: str = "Pending"
+            version: str | None = None
+
+
+        @opkit.reconcile("widgets.v1.example.com")
+        def reconcile(patch: opkit.Patch):
+            status = patch.edit_status(WidgetStatus)
+            status.phase = "Migrating"  # the stored version stays
+        ```
+        """
+        if not is_model(model):
+            given = model.__name__ if isinstance(model, type) else f"the value {safe_repr(model)}"
+            raise TypeError(
+                f"patch.edit_status() takes the class of the status: a pydantic model, a dataclass or a TypedDict, not "
+                f'{given}. Without one, use patch.status["field"] = value'
+            )
+        if self._edit is None:
+            from opkit._crd.status_edit import StatusEdit  # loads pydantic
+
+            known = as_known(dict(self._stored), self._own_writes)
+            if pending := self.get("status"):
+                known = merged(known, {"status": as_json(pending, nulls=True)})
+            self._edit = StatusEdit(model, known)
+        elif self._edit.type is not model:
+            raise TypeError(
+                f"patch.edit_status({model.__name__}): this run already edits the status as "
+                f"{self._edit.type.__name__}; pass the same class in each call"
+            )
+        return cast(Status, self._edit.model)
+
+    def _take_edits(self) -> None:
+        """Move the changes so far from the model of `edit_status` into the patch."""
+        if self._edit is not None:
+            changes = self._edit.take_changes().items()
+            self._add_to_status(
+                {key: value for key, value in changes if not self._is_external(key) or self._is_meant(key, value)}
+            )
+
+    def _finish_edit(self, newest: Raw) -> None:
+        """
+        Add the changes and the missing defaults of the model of `edit_status`. `newest` is the object's current body.
+
+        Raises `ValueError` afterward if a field can't be serialized.
+        """
+        if self._edit is None:
+            return
+        self._take_edits()
+        written = as_known(dict(self._stored), self._own_writes)
+        defaults = self._edit.missing_defaults(*(body.get("status") for body in (self, written, newest)))
+        self._add_to_status({key: value for key, value in defaults.items() if not self._is_external(key)})
+        self._edit.check()
+
+    def _add_to_status(self, changes: Raw) -> None:
+        if changes and isinstance(branch := self._branch("status"), dict):
+            branch.update({key: combined(as_json(branch.get(key), nulls=True), changes[key]) for key in changes})
+
+    def _assigned_status(self) -> Any:
+        """Return the model that was assigned to `patch.status`, or `None`."""
+        return self._models["status"][0] if "status" in self._models else None
+
+    def clear(self) -> None:
+        self._take_edits()
+        super().clear()
+        self._models.clear()
+
+    def setdefault(self, key: str, default: Any = None) -> Any:
+        found = super().setdefault(key, default)
+        # Converting it later would detach the dict that the caller holds.
+        return self.metadata if key == "metadata" and isinstance(found, dict) else found
+
+    def _branch(self, part: str) -> dict[str, Any]:
+        if part not in self:
+            # A model without changes has a dict that is not in the patch yet.
+            _, changed, unused = self._models.get(part, (None, None, {}))
+            self[part] = {} if changed or unused else unused
+        branch: dict[str, Any] = self[part]
+        return branch
+
+    def _assign(self, part: str, value: Any) -> None:
+        """
+        Set the patch's spec or status to a dict, or to the fields in which a model differs from the stored object.
+        """
+        self._models.pop(part, None)
+        if isinstance(value, dict):
+            self[part] = value
+            return
+        if not is_model(type(value)):
+            raise TypeError(f"patch.{part} takes a dict or a model, not {value!r}")
+        self.pop(part, None)
+        changed = self._changes(part, value)
+        branch = clone(changed)
+        self._models[part] = (value, changed, branch)
+        if changed:
+            self[part] = branch
+
+    def _changes(self, part: str, model: Any) -> dict[str, Any]:
+        # Imported late, because they load pydantic.
+        from opkit._crd.assignments import changes_after_writes
+        from opkit._crd.changes import changes
+
+        if part != "status":
+            # The server fills in the defaults of a spec, except those that are meant to stay absent.
+            return changes(self._stored.get(part), model, defaults=False)
+        if self._own_writes:
+            written = as_known(dict(self._stored), self._own_writes).get(part)
+            found = changes_after_writes(self._stored.get(part), written, model)
+        else:
+            found = changes(self._stored.get(part), model)
+        return {key: value for key, value in found.items() if self._may_change(key, value, model)}
+
+    def _may_change(self, field: str, value: Any, model: Any) -> bool:
+        """Return whether a model may change a status field. A default must not replace an external resource's ID."""
+        if not self._is_external(field):
+            return True
+        import pydantic
+
+        from opkit._crd.models import given
+
+        if not isinstance(model, pydantic.BaseModel):  # other models don't record which fields were set
+            return bool(value)
+        return field in given(type(model), model) and self._is_meant(field, value)
+
+    def _is_external(self, field: str) -> bool:
+        return field in self._external_fields or stored_intent(self._stored, field) is not None
+
+    def _is_meant(self, field: str, value: Any) -> bool:
+        """Return whether a handler can mean a status value. It can't mean to clear one that it has not received."""
+        return bool(value) or is_set((self._stored.get("status") or {}).get(field))
+
+    def _follow_models(self) -> None:
+        """
+        Add to the patch any edits made to a model after it was assigned to `patch.spec` or `patch.status`.
+
+        A spec or status that has since been replaced or removed is skipped.
+        """
+        for part, (model, before, branch) in self._models.items():
+            if self.get(part, None if before or branch else branch) is branch:
+                _merge_edits(branch, before, self._changes(part, model))
+                if branch:
+                    self[part] = branch
+
+    @property
+    def metadata(self) -> PatchMeta:
+        branch = self.get("metadata")
+        if not isinstance(branch, PatchMeta):
+            dump_as_dict(PatchMeta)
+            branch = self["metadata"] = PatchMeta(branch or {})
+        return branch
+
+    meta = metadata
+
+
+def _merge_edits(patch: dict[str, Any], before: dict[str, Any], after: dict[str, Any]) -> None:
+    """
+    Copy into `patch` the differences between `before` and `after`, except for keys that the handler set in `patch`
+    directly.
+    """
+    for key in {**before, **after}:
+        current, old, new = (one.get(key, ...) for one in (patch, before, after))
+        if current == old and new is ...:
+            del patch[key]
+        elif current == old:
+            patch[key] = new
+        elif isinstance(current, dict) and isinstance(new, dict):
+            _merge_edits(current, old if isinstance(old, dict) else {}, new)

@@ -1,0 +1,101 @@
+"""Warn about a handler that loses status data: by assigning a partial model, or by editing its own copy."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import logging
+from collections.abc import Iterator
+from typing import Any
+
+from opkit._core.api.body import Raw
+from opkit._core.api.patches import merged
+from opkit._core.safe_text import escape_line
+from opkit._crd.objects import as_json
+from opkit._runtime.handlers.run import Run, status_snapshot
+from opkit._runtime.writer.own_writes import as_known
+
+logger = logging.getLogger("opkit.objects")
+
+# The keys of a free-form status are unbounded.
+_MAX_WARNINGS = 1000
+_MAX_PATHS = 5
+
+_ERASED = (
+    "%s erases the stored %s, because the model that it assigns to patch.status has the default there. To change only "
+    "some fields, or to clear one on purpose, edit the model from `patch.edit_status(%s)`."
+)
+_DROPPED = "%s edits %s in its own copy of the object, which is not stored. %s."
+_EDIT_MODEL = "Edit the model from `patch.edit_status({})` instead"
+_EDIT_DICT = "Set it in `patch.status` instead, or in the model from `patch.edit_status(...)`"
+
+Path = tuple[str, ...]
+
+
+class StatusWarnings:
+    """Log each mistake of one controller's handlers once for each status field."""
+
+    def __init__(self) -> None:
+        self._logged: set[tuple[str, str]] = set()
+
+    def check(self, run: Run) -> None:
+        """Warn about the status data that a finished handler call loses."""
+        made = run.__dict__  # holds only the arguments that the handler used
+        model = run.patch._assigned_status() if "patch" in made else None
+        if model is None and "status" not in made and "body" not in made and not run.status_snapshots:
+            return
+        # A user's serializers and comparisons may raise anything, and a warning must not fail the run.
+        with contextlib.suppress(Exception):
+            if model is not None:
+                self._check_defaults(run, model)
+            for before, after, fix in _edited_copies(run, model):
+                self._check_edits(run, before, after, fix)
+
+    def _check_defaults(self, run: Run, model: Any) -> None:
+        from opkit._crd.erased_fields import erased_by_defaults  # loads pydantic
+
+        for path in erased_by_defaults(run.raw.get("status"), run.patch.get("status"), model):
+            self._warn(run, _ERASED, path, path, type(model).__name__)
+
+    def _check_edits(self, run: Run, before: Raw, after: Raw, fix: str) -> None:
+        patch = as_json(run.__dict__.get("patch", {}), nulls=True)
+        result = merged(as_known(run.raw, run.own_writes), patch).get("status")
+        by_field: dict[str, list[str]] = {}
+        for path in _differences(before, after):
+            value = _at(result, path)
+            if value != _at(after, path) and value in (_at(before, path), _at(run.raw.get("status"), path)):
+                by_field.setdefault(path[0], []).append(".".join(("status", *map(str, path))))
+        for field, paths in by_field.items():
+            self._warn(run, _DROPPED, field, ", ".join(paths[:_MAX_PATHS]), fix)
+
+    def _warn(self, run: Run, message: str, field: str, paths: str, fix: str) -> None:
+        if (message, field) not in self._logged and len(self._logged) < _MAX_WARNINGS:
+            self._logged.add((message, field))
+            logger.warning(message, run.handler.name, escape_line(paths), fix, extra=run.log_fields())
+
+
+def _edited_copies(run: Run, assigned: Any) -> Iterator[tuple[Raw, Raw, str]]:
+    """Yield each copy of the status that the handler has edited: as received, as it is now, and the fix."""
+    made = run.__dict__
+    received = run.raw.get("status") or {}
+    for copy in (made.get("status"), made.get("body", {}).get("status")):
+        if isinstance(copy, dict) and copy != received:
+            yield received, copy, _EDIT_DICT
+    for model, before in run.status_snapshots:
+        if model is not assigned and (after := status_snapshot(model)) != before and before and after:
+            fix = _EDIT_DICT if isinstance(model, dict) else _EDIT_MODEL.format(type(model).__name__)
+            yield json.loads(before), json.loads(after), fix
+
+
+def _differences(before: Any, after: Any, path: Path = ()) -> Iterator[Path]:
+    if isinstance(before, dict) and isinstance(after, dict):
+        for key in before | after:
+            yield from _differences(before.get(key), after.get(key), (*path, key))
+    elif before != after:
+        yield path
+
+
+def _at(value: Any, path: Path) -> Any:
+    for key in path:
+        value = value.get(key) if isinstance(value, dict) else None
+    return value

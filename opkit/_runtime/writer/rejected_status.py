@@ -1,0 +1,100 @@
+"""
+Store the valid fields of a status patch that was rejected as a whole (rule 7.3).
+
+One of them may be the only record of something that the handler has done, such as the ID of a snapshot.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any
+
+from opkit._core.api.body import Raw, serialize
+from opkit._core.api.patches import would_change
+from opkit.errors import ApiError
+
+# Enough to find one invalid field among a thousand if the error does not name it.
+_MAX_REQUESTS = 20
+
+Path = tuple[str, ...]
+Fields = dict[Path, Any]
+
+
+def is_about_values(error: ApiError) -> bool:
+    """Return whether validation, an admission webhook or a policy rejected the values in a patch."""
+    is_denied = error.status in (400, 403, 422) and " denied " in error.message and "request" in error.message
+    return is_denied or (error.status == 422 and bool(error.details.get("causes")))
+
+
+async def store_valid_fields(
+    status: Any, known: Raw, error: ApiError | None, send: Callable[[Raw], Awaitable[object]]
+) -> None:
+    """
+    Send the fields of a rejected status that would change the object `known`, without those that the server rejects.
+
+    `error` is the rejection of exactly these fields, if there was one.
+    Raises `ApiError` if a request fails for another reason than its values.
+    """
+    leaves = _leaves(status, ("status",))
+    changed = {path: value for path, value in leaves if _is_json(value) and would_change(known, _patch({path: value}))}
+    if not changed:
+        return
+    waiting = [changed] if error is None else _next_attempts(changed, error)
+    for _ in range(_MAX_REQUESTS):
+        if not waiting:
+            return
+        fields = waiting.pop(0)
+        try:
+            await send(_patch(fields))
+        except ApiError as rejection:
+            if not is_about_values(rejection):
+                raise
+            waiting += _next_attempts(fields, rejection)
+
+
+def _next_attempts(fields: Fields, error: ApiError) -> list[Fields]:
+    """Return what to send after a rejection: the fields that the error does not name, or each half if it names none."""
+    # A map's key may contain dots, so a cause belongs to the longest path that matches.
+    matches = ([path for path in fields if _is_within(cause, path)] for cause in _causes(error))
+    named = {max(paths, key=lambda path: len(".".join(path))) for paths in matches if paths}
+    others = [(path, value) for path, value in fields.items() if path not in named]
+    if named:
+        return [dict(others)] if others else []
+    middle = len(others) // 2
+    return [dict(others[:middle]), dict(others[middle:])] if middle else []
+
+
+def _is_json(value: Any) -> bool:
+    try:
+        serialize(value)
+    except (TypeError, ValueError):
+        return False
+    return True
+
+
+def _causes(error: ApiError) -> list[str]:
+    """Return the fields that an error names, with dots instead of the brackets around indices and keys."""
+    return [str(cause.get("field")).replace("[", ".").replace("]", "") for cause in error.details.get("causes") or ()]
+
+
+def _is_within(cause: str, path: Path) -> bool:
+    return f"{cause}.".startswith(".".join((*path, "")))
+
+
+def _leaves(value: Any, path: Path) -> Iterator[tuple[Path, Any]]:
+    """Yield the smallest parts that a merge patch can write on their own. A list is one part."""
+    if isinstance(value, dict) and value:
+        for key, inner in value.items():
+            yield from _leaves(inner, (*path, key))
+    else:
+        yield path, value
+
+
+def _patch(fields: Fields) -> Raw:
+    patch: Raw = {}
+    for (*parents, name), value in fields.items():
+        parent = patch
+        for key in parents:
+            parent = parent.setdefault(key, {})
+        parent[name] = value
+    return patch

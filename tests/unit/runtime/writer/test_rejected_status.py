@@ -1,0 +1,133 @@
+"""Test that a rejected status field fails the run, and loses no other field."""
+
+import datetime
+import json
+
+import pytest
+
+import opkit
+
+pytestmark = pytest.mark.rule("7.3")
+
+DBS = "dbs.v1.example.com"
+TEXT = {"type": "string"}
+PHASE = {"type": "string", "enum": ["Creating", "Ready"]}
+ANY = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+STATUS = {
+    "type": "object",
+    "x-kubernetes-validations": [{"rule": "!has(self.note) || self.note != 'by rule'"}],
+    "properties": {
+        "snapshot": TEXT,
+        "note": TEXT,
+        "phase": PHASE,
+        "backup": {"type": "object", "required": ["id"], "properties": {"id": TEXT, "phase": PHASE}},
+        "members": {"type": "object", "additionalProperties": PHASE},
+        "history": {"type": "array", "items": PHASE},
+        "conditions": {"type": "array", "items": ANY | {"properties": {"reason": TEXT | {"maxLength": 20}}}},
+    },
+}
+
+# What a handler writes beside the snapshot, and what is stored of that.
+CASES = {
+    "enum": ({"phase": "Queued"}, {}),
+    "two fields": ({"phase": "Queued", "note": 5}, {}),
+    "nested": ({"backup": {"id": "b0", "phase": "Queued"}}, {"backup": {"id": "b0"}}),
+    "required": ({"backup": {"phase": "Ready"}}, {}),
+    "map": ({"members": {"db": "Ready", "db.a": "Queued"}}, {"members": {"db": "Ready"}}),
+    "list": ({"history": ["Ready", "Queued"]}, {}),
+    "rule": ({"note": "by rule", "phase": "Ready"}, {"phase": "Ready"}),
+}
+
+
+def definition(*, has_subresource=True):
+    schema = {"openAPIV3Schema": {"type": "object", "properties": {"status": STATUS}}}
+    version = {"name": "v1", "served": True, "storage": True, "schema": schema}
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": "dbs.example.com"},
+        "spec": {
+            "group": "example.com",
+            "scope": "Namespaced",
+            "names": {"plural": "dbs", "kind": "Db"},
+            "versions": [version | ({"subresources": {"status": {}}} if has_subresource else {})],
+        },
+    }
+
+
+@pytest.fixture
+def operator(event_injector, registry, tmp_path):
+    """Return a function that starts an operator that takes one snapshot, and writes its ID beside other fields."""
+
+    def start(fields, *, reason=None, has_subresource=True, **options):
+        @opkit.reconcile(DBS, registry=registry, **options)
+        async def reconcile(status, patch, conditions, attempt):
+            patch.metadata.labels["seen"] = "yes"
+            patch.status.update(fields, snapshot=status.get("snapshot") or f"snap-{attempt}")
+            if reason:
+                conditions.set("Ready", True, "Done")
+                conditions.set("BackedUp", True, reason)
+
+        (tmp_path / "crd.json").write_text(json.dumps(definition(has_subresource=has_subresource)))
+        return event_injector(registry, crds=[tmp_path / "crd.json"])
+
+    return start
+
+
+@pytest.mark.parametrize("has_subresource", [True, False])
+@pytest.mark.parametrize(("fields", "kept"), CASES.values(), ids=CASES)
+def test_the_other_fields_are_stored_and_each_run_fails(operator, fields, kept, has_subresource):
+    op = operator(fields, has_subresource=has_subresource)
+    db = op.add("dbs", "a")
+    op.advance(60)
+    assert op.get(db).status == {"snapshot": "snap-1", **kept}
+    assert op.get(db).labels == {"seen": "yes"}
+    assert {type(call.error) for call in op.calls()} == {opkit.Invalid}
+    assert 1 < len(op.calls()) < 20
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason", "error_condition", "expected"),
+    [
+        ({"phase": "Queued"}, "Done", None, {"Ready": "True", "BackedUp": "True"}),
+        ({"phase": "Queued"}, "Done", "Ready", {"Ready": "False", "BackedUp": "True"}),
+        ({}, "Long" * 10, None, {}),
+        ({}, "Long" * 10, "Ready", {"Ready": "False"}),
+    ],
+)
+def test_conditions_count_as_one_field(operator, fields, reason, error_condition, expected):
+    op = operator(fields, reason=reason, error_condition=error_condition)
+    db = op.add("dbs", "a")
+    op.drain()
+    status = op.get(db).status
+    assert status["snapshot"] == "snap-1"
+    assert {condition["type"]: condition["status"] for condition in status.get("conditions", [])} == expected
+
+
+def test_a_webhook_need_not_name_the_field(operator, registry):
+    @opkit.validate(DBS, subresource="status", registry=registry)
+    def check(status):
+        if "note" in status:
+            raise opkit.Denied("no")
+
+    op = operator({"note": "x", "phase": "Ready"})
+    db = op.add("dbs", "a")
+    op.drain()
+    assert op.get(db).status == {"snapshot": "snap-1", "phase": "Ready"}
+
+
+@pytest.mark.rule("7.28")
+def test_a_patch_that_is_delivered_late_keeps_its_valid_fields(operator):
+    op = operator({"phase": "Queued"})
+    op.fail("patch_status", "dbs").once(status=503)
+    db = op.add("dbs", "a")
+    op.advance(60)
+    assert op.get(db).status == {"snapshot": "snap-1"}
+
+
+def test_a_value_that_is_not_json_is_left_out(operator):
+    op = operator({"note": datetime.date(2026, 1, 1)})
+    db = op.add("dbs", "a")
+    op.advance(60)
+    assert op.get(db).status == {"snapshot": "snap-1"}
+    assert {type(call.error) for call in op.calls()} == {TypeError}
