@@ -151,6 +151,8 @@ class BlockingCluster:
         namespace: str | None = None,
         label_selector: str | None = None,
         field_selector: str | None = None,
+        *,
+        all_namespaces: bool = False,
     ) -> builtins.list[Typed]: ...
 
     @overload
@@ -160,6 +162,8 @@ class BlockingCluster:
         namespace: str | None = None,
         label_selector: str | None = None,
         field_selector: str | None = None,
+        *,
+        all_namespaces: bool = False,
     ) -> builtins.list[Body]: ...
 
     def list(
@@ -168,8 +172,11 @@ class BlockingCluster:
         namespace: str | None = None,
         label_selector: str | None = None,
         field_selector: str | None = None,
+        *,
+        all_namespaces: bool = False,
     ) -> builtins.list[Any]:
-        found: builtins.list[Any] = self._wait(self._access.list(resource, namespace, label_selector, field_selector))
+        listing = self._access.list(resource, namespace, label_selector, field_selector, all_namespaces=all_namespaces)
+        found: builtins.list[Any] = self._wait(listing)
         return found
 
     def create(

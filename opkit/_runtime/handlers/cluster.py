@@ -30,6 +30,7 @@ from opkit._runtime.cache.store import Origin
 from opkit._runtime.handlers import subresources
 from opkit._runtime.handlers.children import ChildSync, Synced, as_list
 from opkit._runtime.handlers.definitions import Definitions, once_served
+from opkit._runtime.handlers.list_scope import warn_of_all_namespaces
 from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_eviction, manifest_of
 from opkit._runtime.handlers.pruning import Parent
 from opkit._runtime.handlers.run import Calls
@@ -285,6 +286,8 @@ class Cluster:
         namespace: str | None = None,
         label_selector: str | None = None,
         field_selector: str | None = None,
+        *,
+        all_namespaces: bool = False,
     ) -> Coroutine[Any, Any, builtins.list[Typed]]: ...
 
     @overload
@@ -294,6 +297,8 @@ class Cluster:
         namespace: str | None = None,
         label_selector: str | None = None,
         field_selector: str | None = None,
+        *,
+        all_namespaces: bool = False,
     ) -> Coroutine[Any, Any, builtins.list[Body]]: ...
 
     def list(
@@ -302,14 +307,25 @@ class Cluster:
         namespace: str | None = None,
         label_selector: str | None = None,
         field_selector: str | None = None,
+        *,
+        all_namespaces: bool = False,
     ) -> Coroutine[Any, Any, builtins.list[Any]]:
-        """List the objects that match the selectors, in one namespace or in all."""
-        return self._calls.note("list", self._list(resource, namespace, label_selector, field_selector))
+        """
+        List the objects that match the selectors, in `namespace` or, with `all_namespaces=True`, in all namespaces.
+
+        With neither, it also lists **all namespaces**, and logs a warning once if both the handled object and
+        `resource` are namespaced. With both, it raises `ValueError`.
+        """
+        if all_namespaces and namespace is not None:
+            raise ValueError(f"cluster.list() got both namespace={namespace!r} and all_namespaces=True; remove one")
+        return self._calls.note("list", self._list(resource, namespace, label_selector, field_selector, all_namespaces))
 
     async def _list(
-        self, resource: AnyResource, namespace: str | None, labels: str | None, fields: str | None
+        self, resource: AnyResource, namespace: str | None, labels: str | None, fields: str | None, all_namespaces: bool
     ) -> builtins.list[Any]:
         def read(target: Resource) -> Awaitable[Sequence[Raw]]:
+            if namespace is None and not all_namespaces and target.namespaced and self._namespace:
+                warn_of_all_namespaces(self._server, self._manager, target, self._namespace)
             return self._read(target, lambda: self._server.list(target, namespace, labels, fields))
 
         found = await self._request(resource, read)

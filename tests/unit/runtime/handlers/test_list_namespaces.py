@@ -1,0 +1,63 @@
+"""Test which namespaces `cluster.list` covers, and its warning."""
+
+import pytest
+
+import opkit
+
+APPS = "apps.v1.example.com"
+FIX = "or all_namespaces=True"
+
+
+@pytest.mark.parametrize(
+    ("primary", "listed", "options", "count", "warnings"),
+    [
+        (APPS, "secrets", {}, 2, 1),
+        (APPS, "secrets", {"all_namespaces": True}, 2, 0),
+        (APPS, "secrets", {"namespace": "staging"}, 1, 0),
+        (APPS, "nodes", {}, 0, 0),
+        ("nodes", "secrets", {}, 2, 0),
+    ],
+)
+def test_only_an_implied_list_of_all_namespaces_warns(
+    event_injector, registry, caplog, primary, listed, options, count, warnings
+):
+    counts = []
+
+    @opkit.reconcile(primary, registry=registry)
+    def reconcile(cluster):
+        counts.append(len(cluster.list(listed, **options)))
+
+    op = event_injector(registry)
+    for name in ("staging", "production"):
+        op.add("secrets", "password", name)
+        op.add(primary, name)
+    op.drain()
+    assert counts == [count, count]
+    assert caplog.text.count(FIX) == warnings
+
+
+@pytest.mark.parametrize("decorator", [opkit.finalizer, opkit.delete])
+def test_a_cleanup_warns_too(event_injector, registry, caplog, decorator):
+    opkit.reconcile(APPS, registry=registry)(lambda: None)
+
+    @decorator(APPS, registry=registry)
+    async def clean_up(cluster):
+        await cluster.list("secrets")
+
+    op = event_injector(registry)
+    app = op.add("apps", "a")
+    op.drain()
+    op.delete(app)
+    op.drain()
+    assert caplog.text.count(FIX) == 1
+
+
+def test_a_namespace_contradicts_all_namespaces(event_injector, registry):
+    @opkit.reconcile(APPS, registry=registry)
+    async def reconcile(cluster):
+        await cluster.list("secrets", "default", all_namespaces=True)
+
+    op = event_injector(registry)
+    op.add("apps", "a")
+    op.drain()
+    assert "remove one" in str(op.calls()[0].error)
