@@ -238,6 +238,7 @@ class Reflector:
         if self._reported is not None:
             self._reported = None
             logger.info("The watch of %s has recovered.", self.scope)
+            self._on_progress()
 
     async def _end(self, lasted: float, has_events: bool) -> None:
         """Handle a watch that the server ended cleanly. Relist if watches keep ending immediately without events."""

@@ -11,6 +11,8 @@ from opkit._runtime.controller.reconciler import Reconciler, undecodable
 from opkit._runtime.controller.reporter import Reporter
 from opkit._runtime.controller.results import Results
 from opkit._runtime.resource.selection import ControllerSelector, Selection
+from opkit._runtime.scheduling.follow_ups import FollowUps
+from opkit._runtime.scheduling.retry_policy import follow_up
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.sources.polling import Poller
 from opkit._workqueue.requests import RESYNC_ONLY, Request
@@ -28,6 +30,7 @@ class Runner:
         reconciler: Reconciler,
         current: CurrentState,
         results: Results,
+        follow_ups: FollowUps,
         pollers: Sequence[Poller],
         reporter: Reporter,
         leader_state: LeaderState,
@@ -40,6 +43,7 @@ class Runner:
         self._reconciler = reconciler
         self._current = current
         self._results = results
+        self._follow_ups = follow_ups
         self._pollers = pollers
         self._reporter = reporter
         self._leader_state = leader_state
@@ -74,6 +78,8 @@ class Runner:
         self._flush_client_writes()  # so that the history lists them before this reconcile's result
         again = await self._results.settle(request, report)
         now = self._now()
+        if self._follow_ups.is_used and self._follow_ups.finish(request, report):
+            again = follow_up(request, now)
         self._reporter.on_run(request, report, again, now)
         if (body := store.get(uid)) is None:
             self._results.forget(uid)

@@ -22,7 +22,7 @@ from opkit._core.api.children import CreateOnly
 from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.protocol import LogOptions, PatchType, Propagation, is_optional_request
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
-from opkit._core.api.watch import Watch, name_parts
+from opkit._core.api.watch import Watch, WatchOptions, name_parts
 from opkit._crd.library_objects import LibraryObject
 from opkit._crd.objects import Object, ResponseSource, as_json, body_of, selector_of
 from opkit._runtime.cache.progress import version_number
@@ -34,6 +34,7 @@ from opkit._runtime.handlers.list_scope import warn_of_all_namespaces
 from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_eviction, manifest_of
 from opkit._runtime.handlers.pruning import Parent
 from opkit._runtime.handlers.run import Calls
+from opkit._runtime.handlers.secondaries import Query, Secondaries
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.adoption import Owner, reference_to
 from opkit._runtime.writer.delivery import Delivery
@@ -113,6 +114,7 @@ class Cluster:
         calls: Calls | None = None,
         parent: Callable[[], Parent] | None = None,
         owned_caches: Callable[[Resource], Sequence[OwnedCache]] | None = None,
+        secondaries: Secondaries | None = None,
         may_skip: bool = False,
     ) -> None:
         self._server = server
@@ -124,6 +126,7 @@ class Cluster:
         self._calls = calls if calls is not None else Calls()  # an empty `Calls` is falsy
         self._parent = parent
         self._owned_caches = owned_caches
+        self._secondaries = secondaries
         self._may_skip = may_skip
         self._synced: Synced = {}
         self._definitions = Definitions()
@@ -213,10 +216,17 @@ class Cluster:
         is 0.
         """
         # Record the call now, not when it is awaited, to detect a forgotten `await`.
-        return self._calls.note("get", self._get(resource, name, namespace, missing_ok, subresource))
+        return self._calls.note("get", self._get(resource, name, namespace, missing_ok, subresource, by_handler=True))
 
     async def _get(
-        self, resource: AnyResource, name: str, namespace: str | None, missing_ok: bool, subresource: str | None
+        self,
+        resource: AnyResource,
+        name: str,
+        namespace: str | None,
+        missing_ok: bool,
+        subresource: str | None,
+        *,
+        by_handler: bool = False,
     ) -> Any:
         path_segment(name, "name")
         subresources.check_name(subresource)
@@ -235,6 +245,8 @@ class Cluster:
             except NotFound:
                 if self._writer.cached(target, name, where):
                     self._seen[target.kind_name, where, name] = math.inf
+                if by_handler:
+                    self._note_read(target, Query(where, name), ())
                 raise
             return _wrap_response(resource, found)
 
@@ -323,10 +335,12 @@ class Cluster:
     async def _list(
         self, resource: AnyResource, namespace: str | None, labels: str | None, fields: str | None, all_namespaces: bool
     ) -> builtins.list[Any]:
-        def read(target: Resource) -> Awaitable[Sequence[Raw]]:
+        async def read(target: Resource) -> Sequence[Raw]:
             if namespace is None and not all_namespaces and target.namespaced and self._namespace:
                 warn_of_all_namespaces(self._server, self._manager, target, self._namespace)
-            return self._read(target, lambda: self._server.list(target, namespace, labels, fields))
+            listed = await self._read(target, lambda: self._server.list(target, namespace, labels, fields))
+            self._note_read(target, Query(namespace, selectors=WatchOptions(labels or None, fields or None)), listed)
+            return listed
 
         found = await self._request(resource, read)
         return [_wrap_response(resource, raw) for raw in found]
@@ -337,6 +351,14 @@ class Cluster:
             meta = metadata(raw)
             self._seen[resource.kind_name, meta.get("namespace"), meta.get("name", "")] = version_number(raw) or 0
         return found
+
+    def _note_read(self, resource: Resource, query: Query, found: Sequence[Raw]) -> None:
+        if self._secondaries is not None and self._handled is not None:
+            self._secondaries.note_read(self._handled.raw, resource, query, found)
+
+    def _note_missing(self, selector: ResourceSelector) -> None:
+        if self._secondaries is not None and self._handled is not None:
+            self._secondaries.missing_kinds.add(self._handled.uid, selector)
 
     def create(
         self,
@@ -382,7 +404,7 @@ class Cluster:
     async def _send_create(self, target: Resource, prepared: Raw, *, has_owner: bool = False) -> Body:
         namespace = metadata(prepared).get("namespace")
         self._definitions.add(prepared)
-        with _convert_unknown_path_error():
+        with self._handle_unknown_path(target):
             return Body.of(
                 await self._writer.create(
                     target, prepared, namespace, origin=self._origin, manager=self._manager, has_owner=has_owner
@@ -539,7 +561,7 @@ class Cluster:
             )
         except ApiError:
             # Entered only after an error, because most applies are skipped, and take little time.
-            with _convert_unknown_path_error(), _unmask_own_conflict(prepared):
+            with self._handle_unknown_path(target), _unmask_own_conflict(prepared):
                 raise
 
     def _comparison(self, target: Resource, prepared: Raw, manager: str, claim: ApplyOwnership) -> CachedApply | None:
@@ -626,7 +648,7 @@ class Cluster:
         prepared = manifest_of(body, "replace")
         target = await self._complete(prepared, None)
         meta = metadata(prepared)
-        with _convert_unknown_path_error(), _unmask_own_conflict(prepared):
+        with self._handle_unknown_path(target), _unmask_own_conflict(prepared):
             response = await self._writer.replace(
                 target, meta["name"], meta.get("namespace"), prepared, origin=self._origin, manager=self._manager
             )
@@ -770,7 +792,7 @@ class Cluster:
             if error.is_about_an_object:
                 raise
             renewed = await self._resolve(resource)
-            with _convert_unknown_path_error():
+            with self._handle_unknown_path(target):
                 # The same request would get the same response.
                 if renewed.shape == target.shape:
                     raise
@@ -782,7 +804,31 @@ class Cluster:
     async def _resolve(self, resource: AnyResource) -> Resource:
         if isinstance(resource, Resource):
             return resource
-        return await self._server.resolve(_selector(resource))
+        return await self._discover(_selector(resource))
+
+    async def _discover(self, selector: ResourceSelector) -> Resource:
+        try:
+            return await self._server.resolve(selector)
+        except ApiError:
+            self._note_missing(selector)
+            raise
+
+    @contextlib.contextmanager
+    def _handle_unknown_path(self, target: Resource) -> Iterator[None]:
+        """
+        Raise a plain `ApiError` for a 404 about an unknown URL path, which must not be mistaken for a missing object.
+
+        The CRD may have been removed, but a proxy or an API server that is still starting also returns such a 404.
+        """
+        try:
+            yield
+        except NotFound as error:
+            if not error.is_about_an_object:
+                self._note_missing(ResourceSelector(target.plural, target.group))
+            if "path" not in error.details:
+                raise
+            message = f"the server does not serve the path {error.details['path']}: {error.message}"
+            raise ApiError(message, status=404, reason="Unsupported") from None
 
     def _within(self, target: Resource, namespace: str | None) -> str | None:
         if not target.namespaced:
@@ -807,7 +853,7 @@ class Cluster:
     def _resolve_kind(self, manifest: Raw) -> Awaitable[Resource]:
         selector = _selector_of_kind(manifest["apiVersion"], manifest["kind"])
         if self._definitions.of(manifest) is None:
-            return self._server.resolve(selector)
+            return self._discover(selector)
         return once_served(functools.partial(self._server.resolve, selector))
 
     async def _complete(self, prepared: Raw, owner: AnyBody | None) -> Resource:
@@ -841,22 +887,6 @@ def _wrap_response(resource: AnyResource, raw: Raw) -> Any:
     Wrap an object from the API server in the `opkit.Object` subclass that the caller asked for, or else in a `Body`.
     """
     return resource(ResponseSource(raw)) if isinstance(resource, type) else Body.of(raw)
-
-
-@contextlib.contextmanager
-def _convert_unknown_path_error() -> Iterator[None]:
-    """
-    Raise a plain `ApiError` for a 404 about an unknown URL path, which must not be mistaken for a missing object.
-
-    A proxy or an API server that is still starting can return such a 404.
-    """
-    try:
-        yield
-    except NotFound as error:
-        if "path" not in error.details:
-            raise
-        message = f"the server does not serve the path {error.details['path']}: {error.message}"
-        raise ApiError(message, status=404, reason="Unsupported") from None
 
 
 @contextlib.contextmanager

@@ -6,14 +6,16 @@ It never returns an incomplete list, and raises `NotSynced` instead.
 
 from __future__ import annotations
 
+import functools
 import logging
 from collections.abc import Collection, Iterable, Sequence
-from typing import Any, Protocol, cast
+from typing import Any, NamedTuple, Protocol, cast
 
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.api.watch import MetadataBody, Watch, WatchOptions, name_parts
+from opkit._core.api.watch import EVERYTHING, MetadataBody, Watch, WatchOptions, name_parts
+from opkit._core.config.settings import Role
 from opkit._crd.objects import ResponseSource, selector_of
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
@@ -22,6 +24,8 @@ from opkit._runtime.cache.store import Origin, Store
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Secondary
 from opkit._runtime.observers.observer import Write
+from opkit._runtime.scheduling.follow_ups import FollowUps
+from opkit._runtime.scheduling.missing_kinds import MissingKinds
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.writer.no_op_applies import OwnedCache
 from opkit.errors import ApiError, NotSynced
@@ -30,6 +34,24 @@ from opkit.errors import ApiError, NotSynced
 _ALL: Any = object()
 
 logger = logging.getLogger("opkit.secondary")
+
+
+class Query(NamedTuple):
+    """Describe which objects of a resource a handler has asked for. `None` is a wildcard."""
+
+    namespace: str | None
+    name: str | None = None
+    selectors: WatchOptions = EVERYTHING
+
+    def covers(self, raw: Raw) -> bool:
+        """Return whether an object matches the query."""
+        meta = metadata(raw)
+        if self.namespace and meta.get("namespace") not in (None, self.namespace):
+            return False
+        try:
+            return self.name in (None, meta.get("name")) and self.selectors.selects(raw)
+        except ValueError:  # only the API server has checked the selectors
+            return False
 
 
 class ObjectReader(Protocol):
@@ -48,6 +70,8 @@ class ObjectReader(Protocol):
     def read(self, primary: Raw, namespace: str | None = None) -> list[Raw]: ...
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]: ...
+
+    def includes(self, raw: Raw, primary: Raw) -> bool: ...
 
     def is_related(self, raw: Raw) -> bool: ...
 
@@ -110,6 +134,8 @@ class Secondaries:
         By the UID of each object being reconciled: the secondary resources that may be stale for it, each with the
         reason.
         """
+        self.follow_ups = FollowUps()
+        self.missing_kinds = MissingKinds(store, scheduler)
         if self.is_used:
             runtime.writer.listeners.append(self._on_write)
 
@@ -120,6 +146,7 @@ class Secondaries:
     def follow(self, declared: Iterable[ResourceSelector], topology: Topology) -> None:
         """Record which of the declared secondary resources the API server does not serve."""
         self._unserved = {one: topology.unresolved.get(one) for one in declared if topology.resource_for(one) is None}
+        self.missing_kinds.note_unserved(self._unserved)
         self.wake()
 
     def wake(self) -> None:
@@ -133,8 +160,10 @@ class Secondaries:
             reader.invalidate()
 
     def forget(self, uid: str) -> None:
-        """Forget a primary object's pending `NotSynced` retry and its writes with an unknown outcome."""
+        """Forget a primary object's pending triggers and its writes with an unknown outcome."""
         self._scheduler.stop_waiting(uid)
+        self.follow_ups.forget(uid)
+        self.missing_kinds.forget(uid)
         for reader in self._readers:
             reader.forget(uid)
 
@@ -182,6 +211,22 @@ class Secondaries:
             return found if name is _ALL else next(iter(found), None)
 
         return cast(Secondary, secondary)
+
+    def note_read(self, primary: Raw, resource: Resource, query: Query, found: Iterable[Raw]) -> None:
+        """Record the result of a handler's `cluster.get` or `cluster.list`."""
+        readers = [reader for reader in self._readers if reader.resource.kind_key == resource.kind_key]
+        self._note_read(primary, readers, query, found)
+
+    def _note_read(self, primary: Raw, readers: Iterable[ObjectReader], query: Query, found: Iterable[Raw]) -> None:
+        if self._runtime.settings.queue.role is Role.WORK:
+            return  # the process that watches does not know a worker's writes, so they trigger a run anyway
+        uids = set(map(identity, found))
+
+        def was_absent(reader: ObjectReader, raw: Raw) -> bool:
+            return identity(raw) not in uids and query.covers(raw) and reader.includes(raw, primary)
+
+        for reader in readers:
+            self.follow_ups.note_read(identity(primary), reader.resource, functools.partial(was_absent, reader))
 
     def owned(self, handler: Handler) -> list[Watched]:
         """Return the watches of the resources whose objects a handler may write with `cluster.sync`."""
@@ -242,6 +287,8 @@ class Secondaries:
             wanted = options.watch(resource)
             readers = [one for one in readers if one.options == wanted]
         unserved = [one for one in reasons if one.may_equal(selector)]
+        if reasons and all(any(kind.matches_kind(reader.resource) for kind in reasons) for reader in readers):
+            self.missing_kinds.add(identity(primary), selector)
         if not readers and not unserved:
             name = self._plan.name
             watched = sorted({one.resource.plural for one in available} | {one.name for one in reasons})
@@ -278,6 +325,8 @@ class Secondaries:
         found = {(one.resource.kind_key, reference(raw)): raw for one, raw in ranked}
         partial = {id(raw) for one, raw in ranked if one.options.metadata_only}
         narrowed = _narrowed(list(found.values()), primary, child, namespace)
+        if child is _ALL or (child and not narrowed):
+            self._note_read(primary, readers, Query(namespace, None if child is _ALL else child), narrowed)
         return [(MetadataBody if id(raw) in partial else Body).of(raw) for raw in narrowed]
 
     def _on_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
@@ -291,6 +340,10 @@ class Secondaries:
             reader.on_write(write, response, primary)
         if response is not None and write.verb in ("create", "apply") and not write.subresource:
             self._warn_if_hidden(readers, response)
+            if origin is not None and origin[0] == self._scheduler.full_name:
+                self.follow_ups.note_written(origin[1], write.resource, response)
+        elif write.verb == "delete" and uid is not None and uid in self._unrefreshed:
+            self.follow_ups.note_deleted(uid)
 
     def _warn_if_hidden(self, readers: list[ObjectReader], raw: Raw) -> None:
         """Warn once per resource about a written child that the selectors of all its watches exclude."""

@@ -105,6 +105,7 @@ class HandlerTools:
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.
             parent=functools.partial(self._parent, run.handler, run.raw, run.own_writes, writer),
+            secondaries=self._secondaries,
             owned_caches=self._secondaries.caches_of,
             # A finalizer or a delete handler may be the last run, so no later event could correct a stale cache.
             may_skip=run.handler is self._plan.reconcile and Trigger.RESYNC not in run.trigger,

@@ -298,13 +298,18 @@ class Watches:
 
     def _progress(self, watch_key: _WatchKey, served: ServedResource, stream: Reflector) -> None:
         """
-        Update the cache sync state after a watch's list has finished or failed, and unblock the reconciles that wait
+        Update the cache sync state after a watch has listed, failed or recovered, and unblock the reconciles that wait
         for it.
         """
         resource_key, scope = watch_key
         if served.selector_exit is not None and stream.statistics().listed:
             served.selector_exit.on_listed(scope.namespace)
         served.caches.informers[WatchOptions.of(scope)].progress.set_synced(scope.namespace, stream.is_synced)
+        if stream.is_synced and stream.statistics().problem is None:
+            # Discovery can't tell: without the permission to read CRDs, it never reports one as removed.
+            for primary in self:
+                for controller in primary.controllers:
+                    controller.secondaries.missing_kinds.on_served(scope.resource, scope.namespace)
         self._gates.settle(resource_key, scope)
         self._announce()
         if self._cached_shards is not None:

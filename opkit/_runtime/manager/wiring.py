@@ -332,6 +332,7 @@ class Wiring:
             reconciler=reconciler,
             current=current,
             results=results,
+            follow_ups=secondaries.follow_ups,
             pollers=served.pollers,
             reporter=reporter,
             leader_state=runtime.leader_state,

@@ -146,6 +146,11 @@ def rerun(request: Request, raw: Raw, now: float) -> Request:
     return again
 
 
+def follow_up(request: Request, now: float) -> Request:
+    """Return a request to repeat a successful reconcile at once, because it has created a child."""
+    return _request(request, now, Trigger.SECONDARY)
+
+
 def is_throttled(report: Report) -> bool:
     """
     Return whether a reconcile failed because an API call by opkit, not by the handler, got HTTP 429. That costs no

@@ -123,6 +123,10 @@ class SecondaryReader:
     def _belonging(self, raw: Raw, primary: Raw) -> Iterable[Raw]:
         return () if set(self._dependents.keys_of(primary)).isdisjoint(self._dependents.lookup_keys(raw)) else (raw,)
 
+    def includes(self, raw: Raw, primary: Raw) -> bool:
+        """Return whether an object is watched as one of a primary object's secondary objects."""
+        return self.options.selects(raw) and bool(self._belonging(raw, primary))
+
     def is_related(self, raw: Raw) -> bool:
         """Return whether an object of the secondary resource has a primary object."""
         return bool(self._dependents.related(raw))

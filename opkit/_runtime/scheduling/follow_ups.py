@@ -1,0 +1,110 @@
+"""
+Decide whether a reconcile is followed by another, because it created a child that it had found absent (rule 13.4).
+
+A run's own writes trigger nothing, so a handler that takes one step in each run would otherwise wait for the resync.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import logging
+from collections.abc import Callable
+
+from opkit._core.api.body import Raw
+from opkit._core.api.resource import Resource
+from opkit._core.reconcile.report import Outcome, Report
+from opkit._core.reconcile.triggers import Trigger
+from opkit._workqueue.requests import Request
+
+logger = logging.getLogger("opkit.objects")
+
+# Only a limit tells a sequence of steps from a handler that creates another child in every run.
+_MAX_RUNS = 10
+
+WasAbsent = Callable[[Raw], bool]
+"""A function that returns whether a read would have returned an object, but did not."""
+
+
+@dataclasses.dataclass(slots=True)
+class _Run:
+    """Record what the active reconcile has read and written."""
+
+    reads: dict[tuple[str, str], list[WasAbsent]] = dataclasses.field(default_factory=dict)
+    has_created: bool = False
+    has_deleted: bool = False
+
+
+@dataclasses.dataclass(slots=True)
+class _Chain:
+    """Count the runs that have created an absent child since their object last converged."""
+
+    length: int = 0
+    has_deleted: bool = False
+
+    def ends_with(self, run: _Run, request: Request) -> bool:
+        """Return whether a run shows that the object has converged."""
+        # The event of the handler's own deletion may come much later, and lead to the same creation again.
+        may_follow_deletion = self.has_deleted and Trigger.SECONDARY in request.triggers
+        return not (run.has_created or run.has_deleted or may_follow_deletion)
+
+
+class FollowUps:
+    """Compare the reads and writes of one controller's reconciles, by the UID of the reconciled object."""
+
+    def __init__(self) -> None:
+        self._runs: dict[str, _Run] = {}
+        self._chains: dict[str, _Chain] = {}
+        self._has_warned = False
+        self.is_used = False
+        """Whether any read was recorded. Until then, `finish` need not be called."""
+
+    def note_read(self, uid: str, resource: Resource, was_absent: WasAbsent) -> None:
+        """Record a list, or a read by name that found nothing."""
+        self.is_used = True
+        self._runs.setdefault(uid, _Run()).reads.setdefault(resource.kind_key, []).append(was_absent)
+
+    def note_written(self, uid: str, resource: Resource, raw: Raw) -> None:
+        """Record the response to a create or an apply."""
+        if (run := self._runs.get(uid)) is not None and not run.has_created:
+            run.has_created = any(was_absent(raw) for was_absent in reversed(run.reads.get(resource.kind_key, ())))
+
+    def note_deleted(self, uid: str) -> None:
+        """Record that a run has deleted an object."""
+        if self.is_used:
+            self._runs.setdefault(uid, _Run()).has_deleted = True
+
+    def finish(self, request: Request, report: Report) -> bool:
+        """End the record of a run, and return whether another run must follow at once."""
+        uid = request.key
+        if uid not in self._runs and uid not in self._chains:
+            return False
+        run = self._runs.pop(uid, None) or _Run()
+        chain = self._chains.get(uid) or _Chain()
+        chain.has_deleted |= run.has_deleted
+        if report.outcome is not Outcome.SUCCESS or report.finalizing:
+            return False  # the retry policy alone times the next run
+        if chain.ends_with(run, request):
+            self._chains.pop(uid, None)
+        if not run.has_created:
+            return False
+        self._chains[uid] = chain
+        chain.length += 1
+        if chain.length == _MAX_RUNS:
+            self._warn(report)
+        return chain.length < _MAX_RUNS
+
+    def forget(self, uid: str) -> None:
+        """Drop the records of an object that this controller no longer handles."""
+        self._runs.pop(uid, None)
+        self._chains.pop(uid, None)
+
+    def _warn(self, report: Report) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            logger.warning(
+                "%s has created a child in %d runs without converging, so its new children trigger no more runs. "
+                "Create only what is missing, or return opkit.success(requeue_after=...) if more steps remain.",
+                report.handler,
+                _MAX_RUNS,
+                extra=report.log_fields(),
+            )

@@ -1,0 +1,107 @@
+"""Test the run that follows the creation of a child that the handler had found absent."""
+
+import pytest
+
+import opkit
+
+pytestmark = pytest.mark.rule("13.4")
+
+
+def child(name=None):
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name} if name else {"generateName": "c-"}}
+
+
+@pytest.fixture
+def run(event_injector, registry):
+    """Return a function that lets a handler reconcile one object for a minute."""
+
+    def start(handler):
+        opkit.reconcile("apps.v1.example.com", owns=["configmaps"], registry=registry)(handler)
+        op = event_injector(registry)
+        op.add("apps", "a")
+        op.advance(60)
+        return op
+
+    return start
+
+
+READS = {
+    "secondary by name": lambda cluster, secondary, name: secondary("configmaps", name),
+    "secondary": lambda cluster, secondary, name: name in [found.name for found in secondary("configmaps")],
+    "get": lambda cluster, secondary, name: cluster.get("configmaps", name, missing_ok=True),
+    "list": lambda cluster, secondary, name: cluster.list("configmaps", "default", None, f"metadata.name={name}"),
+}
+WRITES = {
+    "create": lambda cluster, body, name: cluster.create(child(name), owner=body),
+    "apply": lambda cluster, body, name: cluster.apply(child(name), owner=body),
+    "sync": lambda cluster, body, name: cluster.sync([child(name)], group=name),
+    "create_only": lambda cluster, body, name: cluster.sync([opkit.create_only(child(name))], group=name),
+}
+
+
+@pytest.mark.parametrize("read", READS)
+@pytest.mark.parametrize("write", WRITES)
+def test_each_step_is_followed_by_one_run(run, read, write):
+    def reconcile(body, cluster, secondary):
+        for name in ("first", "second", "third"):
+            if not READS[read](cluster, secondary, name):
+                WRITES[write](cluster, body, name)
+                return
+
+    op = run(reconcile)
+    assert [call.outcome for call in op.calls()] == ["success"] * 4
+    assert op.exists("configmaps", "third")
+
+
+def test_every_repair_of_a_generated_child_is_followed(run):
+    async def reconcile(body, cluster, secondary):
+        if not secondary("configmaps"):
+            await cluster.create(child(), owner=body)
+
+    op = run(reconcile)
+    for _ in range(12):
+        op.delete(("configmaps", op.list("configmaps")[0].name))
+        op.drain()
+    assert len(op.calls()) == 2 * 13
+
+
+def test_other_writes_trigger_nothing(run):
+    async def reconcile(body, cluster, secondary):
+        secondary("configmaps", "unowned")
+        await cluster.list("configmaps", "default", label_selector="other")
+        await cluster.list("configmaps", "kube-public")
+        await cluster.sync([child("synced"), opkit.create_only(child("once"))])
+        secondary("configmaps")
+        await cluster.apply(child("unowned"))
+        await cluster.apply(child("synced") | {"data": {"new": "value"}}, manager="other")
+
+    assert [call.outcome for call in run(reconcile).calls()] == ["success"]
+
+
+def test_a_new_child_in_every_run_is_no_loop(run, caplog):
+    async def reconcile(body, cluster, secondary):
+        secondary("configmaps")
+        await cluster.create(child(), owner=body)
+        return opkit.success(requeue_after=50)
+
+    assert len(run(reconcile).calls()) == 10 + 1
+    assert caplog.text.count("without converging") == 1
+
+
+def test_creating_and_deleting_in_turn_is_no_loop(run):
+    async def reconcile(body, cluster, secondary):
+        if secondary("configmaps", "c"):
+            await cluster.delete("configmaps", "c")
+        else:
+            await cluster.create(child("c"), owner=body)
+
+    assert len(run(reconcile).calls()) == 10 + 9
+
+
+def test_a_failure_keeps_its_backoff(run):
+    async def reconcile(body, cluster, secondary):
+        secondary("configmaps")
+        await cluster.create(child(), owner=body)
+        raise opkit.TemporaryError("not yet", delay=100)
+
+    assert len(run(reconcile).calls()) == 1
