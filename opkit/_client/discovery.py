@@ -356,7 +356,8 @@ class Discovery:
         self._change_events.add(changed)
         # Start with the previous namespaces, so that they stay watched until the new list arrives.
         namespaces: set[str | None] = {None} if clusterwide else set(self._namespaces.get(patterns, ()))
-        watchers = [asyncio.ensure_future(self._watch_crds(changed))]
+        has_only_roles = not clusterwide and namespace_patterns.exact(patterns) == patterns
+        watchers = [asyncio.ensure_future(self._watch_crds(changed, may_be_forbidden=has_only_roles))]
         try:
             if not clusterwide:
                 known = asyncio.Event()
@@ -560,7 +561,7 @@ class Discovery:
             self._warned.add((what, message))
             logger.warning("%s", message)
 
-    async def _watch_crds(self, changed: asyncio.Event) -> None:
+    async def _watch_crds(self, changed: asyncio.Event, *, may_be_forbidden: bool) -> None:
         """Set the `changed` event whenever a CRD changes. If CRDs can't be watched, make discovery poll instead."""
         backoff = Backoff(INITIAL_BACKOFF, random.random)
         while True:
@@ -575,9 +576,11 @@ class Discovery:
                 pause = backoff.failed(_now() - started)
                 if error.status == 410 and backoff.failures == 1:
                     continue  # the resourceVersion expired: relist immediately
-                self._warn_once(
-                    "crds", f"CustomResourceDefinitions can't be watched, so new ones are noticed more slowly: {error}"
-                )
+                if error.status != 403 or not may_be_forbidden:
+                    message = "CustomResourceDefinitions can't be watched, so new ones are noticed more slowly"
+                    self._warn_once("crds", f"{message}: {error}")
+                elif not self._is_polling:  # no Role can allow this watch
+                    logger.info("CRDs can't be watched, so changes are noticed within %g s.", _RESCAN_DELAYS[-1])
                 if not self._is_polling:
                     self._is_polling = True
                     changed.set()

@@ -130,6 +130,7 @@ def test_leader_election_works_with_namespaced_rbac(site, mode, tmp_path):
     with installed.at_work(tmp_path):
         eventually(lambda: "Caches synced" in log.read_text(), 30)
         eventually(lambda: "update" in verbs(installed.requests)["coordination.k8s.io", "leases"])
+        assert "warn" not in log.read_text().lower()
     # Kubernetes 1.20 writes a watch to the audit log only when it ends.
     eventually(lambda: "watch" in verbs(installed.requests)["coordination.k8s.io", "leases"])
     assert {verb for verb, path in refused(installed.requests) if "customresourcedefinitions" not in path} == set()

@@ -80,6 +80,7 @@ def test_kopf_works_with_the_generated_rbac(site, tmp_path, options):
     with at_work(installed.deployment, project, kubeconfig, tmp_path / "log"):
         statuses = ("get", "shops,zones", "-o", "jsonpath={.items[*].status.create}")
         eventually(lambda: site.kubectl(*statuses) == "done done", 40)
+        assert "warn" not in (tmp_path / "log").read_text().lower()
         events = ("get", "events", "-A", "--field-selector", f"involvedObject.name={options[1]}", "-o")
         eventually(lambda: {"Shop", "Zone"} <= set(site.kubectl(*events, "jsonpath={..involvedObject.kind}").split()))
         site.kubectl("delete", "-f", "-", "--timeout=20s", text=objects)

@@ -167,6 +167,18 @@ def test_forbidden_crd_watch_is_logged_once_and_tolerated(follow, caplog):
     assert caplog.text.count("can't be watched, so new ones are noticed more slowly") == 1
 
 
+def test_forbidden_crd_watch_is_no_warning_with_namespaced_rbac(follow, caplog):
+
+    async def scenario(server, next_one):
+        await next_one()
+        server.batches.put_nowait(Forbidden("no"))
+        assert await next_one() is None
+
+    caplog.set_level("INFO")
+    follow(scenario, frozenset({"shop"}), clusterwide=False)
+    assert [record.levelname for record in caplog.records if "can't be watched" in record.message] == ["INFO"]
+
+
 def test_namespaces_matching_a_pattern_are_added_and_removed(follow):
 
     async def scenario(server, next_one):
