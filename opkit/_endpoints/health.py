@@ -23,6 +23,7 @@ from opkit._core.timing.clock import Clock, LoopClock
 from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._leaderelection.state import ElectionState
+from opkit._runtime.cache.reflector import blocking_readiness
 
 if TYPE_CHECKING:
     import aiohttp.web
@@ -122,9 +123,9 @@ def _phase(operator: Operator) -> Readiness:
         return Readiness(Phase.STARTING, "waiting for the startup handlers to finish and for cluster credentials")
     if operator.unserved() is None:
         return Readiness(Phase.LISTING, "waiting for API discovery")
-    missing = [str(stream.scope) for stream in operator.streams() if not stream.listed]
+    missing = [str(stream.scope) for stream in blocking_readiness(operator.streams())]
     if (kopf := operator._internals.kopf) is not None:
-        missing += kopf.unsynced(ever=True)
+        missing += kopf.blocking_readiness()
     if missing:
         more = f" and {len(missing) - _MAX_NAMES} more" if len(missing) > _MAX_NAMES else ""
         return Readiness(Phase.LISTING, f"waiting for caches to sync: {', '.join(missing[:_MAX_NAMES])}{more}")

@@ -426,10 +426,10 @@ class Operator:
 
     @property
     def is_ready(self) -> bool:
-        """Return whether all caches are synced and the operator is not stopping."""
+        """Return whether the caches are synced, except in forbidden namespaces, and the operator is not stopping."""
         if self._stop_called or self._watches is None or not self._watches.listed:
             return False
-        return (kopf := self._internals.kopf) is None or not kopf.unsynced(ever=True)
+        return (kopf := self._internals.kopf) is None or not kopf.blocking_readiness()
 
     def knows(self, resource: ResourceName, name: str, namespace: str | None = None) -> bool:
         """

@@ -25,7 +25,7 @@ class ProgressListener(Protocol):
     """Receive a call when a watch syncs, delivers events or is reset."""
 
     def on_synced(self) -> None:
-        """Receive notice that the cache of a namespace, or of the whole cluster, has become synced."""
+        """Receive notice that the cache of a namespace, or of the whole cluster, has synced or was denied."""
 
     def on_advanced(self, scope: Scope) -> None:
         """
@@ -47,6 +47,8 @@ class WatchProgress:
     def __init__(self) -> None:
         self.scopes: frozenset[Scope] = frozenset()
         self.synced: set[Scope] = set()
+        self.denied: set[Scope] = set()
+        """The namespaces whose last list the API server has denied."""
         self.versions: dict[Scope, int] = {}
         self.listeners: list[ProgressListener] = []
         self.health_checks: dict[Scope, Callable[[], bool]] = {}
@@ -71,6 +73,7 @@ class WatchProgress:
         removed, self.scopes = self.scopes - scopes, scopes
         for scope in removed:
             self.synced.discard(scope)
+            self.denied.discard(scope)
             self.health_checks.pop(scope, None)
             self._reset(scope)
 
@@ -81,6 +84,15 @@ class WatchProgress:
         elif scope not in self.synced:
             self.synced.add(scope)
             for listener in self.listeners:
+                listener.on_synced()
+
+    def set_denied(self, namespace: str, is_denied: bool) -> None:
+        """Record whether the list of a namespace is denied, so that other namespaces need not wait for it."""
+        if not is_denied:
+            self.denied.discard(namespace)
+        elif namespace not in self.denied:
+            self.denied.add(namespace)
+            for listener in self.listeners if self.synced else ():
                 listener.on_synced()
 
     def advance(self, scope: Scope, batch: Batch) -> None:

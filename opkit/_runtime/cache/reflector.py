@@ -16,7 +16,7 @@ import asyncio
 import contextlib
 import dataclasses
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Literal
 
 from opkit._aliases.loggers import renamed_logger
@@ -68,6 +68,16 @@ class WatchStatistics:
     """
     is_denied: bool = False
     """Whether the server rejects the credentials, or a permission is missing."""
+
+
+def blocking_readiness(watches: Collection[WatchStatistics]) -> list[WatchStatistics]:
+    """Return the watches without a first list, except denied ones whose resource is listed in another namespace."""
+    listed = {watch.scope.resource for watch in watches if watch.listed}
+    return [
+        watch
+        for watch in watches
+        if not watch.listed and not (watch.is_denied and watch.scope.namespace and watch.scope.resource in listed)
+    ]
 
 
 class Reflector:

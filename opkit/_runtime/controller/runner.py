@@ -33,6 +33,7 @@ class Runner:
         follow_ups: FollowUps,
         pollers: Sequence[Poller],
         reporter: Reporter,
+        on_finalizer_error: Callable[[str], None],
         leader_state: LeaderState,
         flush_client_writes: Callable[[], None],
         now: Callable[[], float],
@@ -46,6 +47,7 @@ class Runner:
         self._follow_ups = follow_ups
         self._pollers = pollers
         self._reporter = reporter
+        self._on_finalizer_error = on_finalizer_error
         self._leader_state = leader_state
         self._flush_client_writes = flush_client_writes
         self._now = now
@@ -77,6 +79,8 @@ class Runner:
             raise asyncio.CancelledError  # the failure would only reflect the lost leadership
         self._flush_client_writes()  # so that the history lists them before this reconcile's result
         again = await self._results.settle(request, report)
+        if report.finalizing and report.by_runtime:
+            self._on_finalizer_error(str(report.error))
         now = self._now()
         if self._follow_ups.is_used and self._follow_ups.finish(request, report):
             again = follow_up(request, now)

@@ -687,6 +687,8 @@ class Cluster:
         path_segment(name, "name")
         if propagation not in get_args(Propagation):
             raise ValueError(f"propagation must be one of {', '.join(get_args(Propagation))}, not {propagation!r}")
+        if self._secondaries is not None and self._handled is not None:
+            self._secondaries.check_complete(self._handled.raw)
 
         def send(target: Resource) -> Awaitable[Raw]:
             within = self._within(target, namespace)

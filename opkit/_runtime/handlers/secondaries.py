@@ -1,7 +1,8 @@
 """
 Implement the `secondary` argument of handlers, a function that returns the secondary objects of their object.
 
-It never returns an incomplete list, and raises `NotSynced` instead.
+It raises `NotSynced` instead of returning an incomplete list. The exception is another namespace that is forbidden and
+has no known secondary object: a reconcile goes on without it, but can't delete anything (rule 13.6).
 """
 
 from __future__ import annotations
@@ -71,6 +72,8 @@ class ObjectReader(Protocol):
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]: ...
 
+    def omission(self, primary: Raw) -> NotSynced | None: ...
+
     def includes(self, raw: Raw, primary: Raw) -> bool: ...
 
     def is_related(self, raw: Raw) -> bool: ...
@@ -134,6 +137,9 @@ class Secondaries:
         By the UID of each object being reconciled: the secondary resources that may be stale for it, each with the
         reason.
         """
+        self._omissions: dict[str, tuple[ObjectReader, NotSynced]] = {}
+        """By the UID of each object being handled: why a result of `secondary()` may have been incomplete."""
+        self._has_warned_of_omission = False
         self.follow_ups = FollowUps()
         self.missing_kinds = MissingKinds(store, scheduler)
         if self.is_used:
@@ -191,6 +197,7 @@ class Secondaries:
         """Drop what `prepare` has listed for a handler call."""
         uid = identity(primary)
         self._unrefreshed.pop(uid, None)
+        self._omissions.pop(uid, None)
         for member in self._visible_to(handler):
             for reader in member._readers:
                 reader.release(uid)
@@ -206,11 +213,30 @@ class Secondaries:
             self._callers.add(handler)
             words = name_parts(resource)
             cls = words[0] if words and isinstance(words[0], type) else None
-            bodies = self._runtime.in_loop(self._read, resource, primary, self._visible_to(handler), name, namespace)
+            bodies = self._runtime.in_loop(self._read, resource, primary, handler, name, namespace)
             found = [cls(ResponseSource(body)) if cls else body for body in bodies]
             return found if name is _ALL else next(iter(found), None)
 
         return cast(Secondary, secondary)
+
+    def check_complete(self, primary: Raw) -> None:
+        """Raise `NotSynced` if `secondary()` has left out a forbidden namespace in this call for a primary object."""
+        if (omission := self._omissions.get(identity(primary))) is not None:
+            reader, error = omission
+            self._retry(identity(primary), is_timed=reader.needs_refresh(primary))
+            raise error
+
+    def _note_omissions(self, primary: Raw, handler: Handler, readers: Iterable[ObjectReader]) -> None:
+        """Record that a result lacks a forbidden namespace. A cleanup, which is not repeated, gets `NotSynced`."""
+        for reader in readers:
+            if (error := reader.omission(primary)) is not None:
+                if handler is not self._plan.reconcile:
+                    self._retry(identity(primary), is_timed=reader.needs_refresh(primary))
+                    raise error
+                self._omissions[identity(primary)] = (reader, error)
+                if not self._has_warned_of_omission:
+                    self._has_warned_of_omission = True
+                    logger.warning("Reconciles of %s delete nothing for now, because %s.", reference(primary), error)
 
     def note_read(self, primary: Raw, resource: Resource, query: Query, found: Iterable[Raw]) -> None:
         """Record the result of a handler's `cluster.get` or `cluster.list`."""
@@ -253,6 +279,8 @@ class Secondaries:
         for reader in [reader for member in members for reader in member._readers if reader.is_owned]:
             is_refreshed = uid in self._unrefreshed and reader not in self._unrefreshed[uid]
             try:
+                if self._omissions:
+                    self.check_complete(primary)
                 for raw in await reader.children(primary, labels, is_refreshed=is_refreshed):
                     found[identity(raw)] = (reader.resource, raw)
             except (NotSynced, ApiError) as error:
@@ -276,9 +304,10 @@ class Secondaries:
         return self._group if handler in self._finalizers else [self]
 
     def _read(
-        self, resource: Any, primary: Raw, members: list[Secondaries], child: str | None, namespace: str | None
+        self, resource: Any, primary: Raw, handler: Handler, child: str | None, namespace: str | None
     ) -> list[Body]:
         self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
+        members = self._visible_to(handler)
         available = [reader for member in members for reader in member._readers]
         reasons = {one: reason for member in members for one, reason in member._unserved.items()}
         selector = selector_of(name_parts(resource))
@@ -301,13 +330,13 @@ class Secondaries:
                 raise NotSynced(f"{one} can't be watched yet: {reason}")
         # A list of an object's own Secrets must not also have the credentials of what it refers to.
         direct, chained = [one for one in readers if one.via is None], [one for one in readers if one.via is not None]
-        found = self._read_from(direct or chained, primary, child, namespace)
+        found = self._read_from(direct or chained, primary, handler, child, namespace)
         if not found and direct and chained and child is not _ALL:
-            return self._read_from(chained, primary, child, namespace)
+            return self._read_from(chained, primary, handler, child, namespace)
         return found
 
     def _read_from(
-        self, readers: list[ObjectReader], primary: Raw, child: str | None, namespace: str | None
+        self, readers: list[ObjectReader], primary: Raw, handler: Handler, child: str | None, namespace: str | None
     ) -> list[Body]:
         uid, needed = identity(primary), [one for reader in readers for one in _chain_of(reader)]
         problems = self._unrefreshed.get(uid, {})
@@ -327,6 +356,7 @@ class Secondaries:
         narrowed = _narrowed(list(found.values()), primary, child, namespace)
         if child is _ALL or (child and not narrowed):
             self._note_read(primary, readers, Query(namespace, None if child is _ALL else child), narrowed)
+            self._note_omissions(primary, handler, readers if namespace is None else ())
         return [(MetadataBody if id(raw) in partial else Body).of(raw) for raw in narrowed]
 
     def _on_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:

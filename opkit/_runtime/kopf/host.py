@@ -340,13 +340,25 @@ class KopfHost:
 
     def unsynced(self, *, ever: bool = False) -> list[str]:
         """Describe kopf's watches that are not open now, or with `ever`, that never were. A standby has none."""
+        return self._watches_except(self._listed if ever or not self._reactor else set(self._reactor.session.watching))
+
+    def blocking_readiness(self) -> list[str]:
+        """Describe the watches that were never open, except forbidden ones whose resource is watched elsewhere."""
+        if (reactor := self._reactor) is None:
+            return self._watches_except(())
+        resources = {resource.get_url(namespace=name): resource for resource, name in reactor.engine.scopes()}
+        watched = {resource for path, resource in resources.items() if path in self._listed}
+        return self._watches_except(
+            self._listed | {path for path in reactor.forbidden if resources.get(path) in watched}
+        )
+
+    def _watches_except(self, paths: Collection[str]) -> list[str]:
         if not self._leader_state.is_held:
             return []
         reactor = self._reactor
         if reactor is None or reactor.is_closed or reactor.engine.resources is None:
             return ["kopf's API discovery"]
-        opened = self._listed if ever else set(reactor.session.watching)
-        return [f"kopf's watch of {name}" for path, name in reactor.engine.watches().items() if path not in opened]
+        return [f"kopf's watch of {name}" for path, name in reactor.engine.watches().items() if path not in paths]
 
     def pending(self) -> list[Pending]:
         """Return the objects that kopf is handling or will retry. Daemons, and timers between calls, don't count."""

@@ -23,9 +23,11 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.kopf.calls import Calls
 from opkit._runtime.kopf.executor import CancellingExecutor, has_progress
 from opkit._runtime.kopf.finalizers import FinalizerGuard, may_remove_finalizer
+from opkit._runtime.kopf.forbidden_namespaces import retry_if_forbidden
 from opkit._runtime.kopf.missed_deletions import MISSED, KnownObjects
 from opkit._runtime.kopf.objects import KopfObjects
 from opkit._runtime.kopf.tasks import Tasks, adopting
+from opkit.errors import Forbidden
 
 # Seconds to wait for cancelled tasks at a time.
 _CANCEL_TIMEOUT = 1.0
@@ -68,6 +70,8 @@ class Reactor:
         self.engine = kopf_adapter.Engine(shared)
         self.session = HostedSession(self._send, self._check_write, on_watch)
         self.processing: dict[asyncio.Task[Any], Processing] = {}
+        self.forbidden: set[str] = set()
+        """The URL paths whose list or watch has got a 403."""
         self.is_closed = False
         """Whether a stop has begun, so that no more watch events are processed."""
         self._calls = calls
@@ -108,7 +112,12 @@ class Reactor:
             if may_remove_finalizer(options["payload"]):
                 await self._guard.check(path)
                 self._check_write()  # leadership may have ended meanwhile
-            return await self._cluster.request(method, path, **options)
+            try:
+                return await self._cluster.request(method, path, **options)
+            except Forbidden:
+                if method == "GET":
+                    self.forbidden.add(path)
+                raise
 
     def _check_write(self) -> None:
         if self._interrupted.done():
@@ -123,7 +132,7 @@ class Reactor:
         assert watcher is not None
         watcher.remove_done_callback(self._on_watcher_end)  # it lists again whenever its watch expires
         watcher.add_done_callback(self._on_watcher_end)
-        return self._known.follow(events, resource, namespace)
+        return self._known.follow(retry_if_forbidden(events, resource, namespace), resource, namespace)
 
     def _on_watcher_end(self, _watcher: object) -> None:
         async def forget(bodies: list[Raw]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import logging
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -19,6 +20,7 @@ from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.modes import Mode
 from opkit._runtime.manager.served_resource import Controller, ServedResource
 from opkit._runtime.manager.wiring import secondary_informer
+from opkit._runtime.sources.mapper import Mapper
 from opkit._runtime.sources.protected_references import Hop
 from opkit._runtime.sources.protection import Protector, Referrers
 from opkit._runtime.sources.reader import SecondaryReader
@@ -75,8 +77,8 @@ class Linker:
                 **self._options(link, watch),
             )
         else:
-            relate = _names_from(relation.mapper, link.secondary.served_as, primary, self._runtime)
-            dependents = Dependents(relate=relate, **self._options(link, watch))
+            mapper = Mapper(functools.partial(_call, relation.mapper, link.secondary.served_as, self._runtime), primary)
+            dependents = Dependents(relate=mapper.names, is_local=mapper.is_local, **self._options(link, watch))
         self._attach(link, watch, dependents)
 
     def _connect_reference(self, link: Link, relation: Reference, watch: Informer) -> None:
@@ -101,6 +103,7 @@ class Linker:
         protector = self._protector(referring, link.secondary)
         protector.add(Referrers(referring.served_as, source, index, relation.protect), watch)
         if relation.protect:
+            link.secondary.kind.has_in_use_finalizers = True
             controller.protections.hops.append((dataclasses.replace(hop, informer=watch), protector))
 
     def _protector(self, referring: ServedResource, referenced: ServedResource) -> Protector:
@@ -115,6 +118,7 @@ class Linker:
                 cluster=runtime.cluster,
                 writer=runtime.writer,
                 events=runtime.events,
+                lost_roles=referenced.kind.lost_roles,
                 now=runtime.clock.now,
                 random=runtime.random,
             )
@@ -162,14 +166,19 @@ class Linker:
         }
 
 
+def _call(handler: Handler, resource: TrackedResource, runtime: Runtime, raw: Raw) -> Any:
+    """Call a mapper or a references function for an object."""
+    source = ObjectSource(raw, resource.current, logger=logger, memo=runtime.memo, settings=runtime.settings)
+    return runtime.invoker.call_now(handler, source)
+
+
 def _names_from(
     handler: Handler, given: TrackedResource, returned: TrackedResource, runtime: Runtime
 ) -> Callable[[Raw], Iterator[Name]]:
     """Wrap a user's function that takes an object of the resource `given`, and names objects of `returned`."""
 
     def names(raw: Raw) -> Iterator[Name]:
-        source = ObjectSource(raw, given.current, logger=logger, memo=runtime.memo, settings=runtime.settings)
-        result = runtime.invoker.call_now(handler, source)
+        result = _call(handler, given, runtime, raw)
         yield from named(result, metadata(raw).get("namespace"), namespaced=returned.current.namespaced)
 
     return names

@@ -21,7 +21,7 @@ from opkit._core.api.watch import WatchOptions
 from opkit._core.timing.backoff import Backoff
 from opkit._registry.plan.parts import Poll
 from opkit._registry.plan.plan import Plan
-from opkit._runtime.cache.reflector import Reflector
+from opkit._runtime.cache.reflector import Reflector, blocking_readiness
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.cache_sync import CacheSync
 from opkit._runtime.manager.grouping import ResourceKey, refers_to, resource_key_of
@@ -118,8 +118,13 @@ class Watches:
 
     @property
     def listed(self) -> bool:
-        """Return whether API discovery has succeeded and every watch has completed its initial list."""
-        return self._known and all(stream.statistics().listed for stream in self.streams())
+        """Return whether API discovery has succeeded and the initial lists are complete, where they are allowed."""
+        watches = []
+        for stream in self.streams():
+            watches.append(watch := stream.statistics())
+            if not (watch.listed or watch.is_denied):
+                return False  # early, because this is called after each of possibly thousands of lists
+        return self._known and not blocking_readiness(watches)
 
     async def run(self) -> None:
         """
@@ -302,10 +307,16 @@ class Watches:
         for it.
         """
         resource_key, scope = watch_key
-        if served.selector_exit is not None and stream.statistics().listed:
+        state = stream.statistics()
+        if served.selector_exit is not None and state.listed:
             served.selector_exit.on_listed(scope.namespace)
-        served.caches.informers[WatchOptions.of(scope)].progress.set_synced(scope.namespace, stream.is_synced)
-        if stream.is_synced and stream.statistics().problem is None:
+        progress = served.caches.informers[WatchOptions.of(scope)].progress
+        progress.set_synced(scope.namespace, stream.is_synced)
+        if scope.namespace is not None:
+            progress.set_denied(scope.namespace, state.is_denied and not stream.is_synced)
+        if state.problem is not None and (served.finalizers.declared or served.kind.has_in_use_finalizers):
+            served.kind.lost_roles.report(scope.resource, state.problem)
+        if stream.is_synced and state.problem is None:
             # Discovery can't tell: without the permission to read CRDs, it never reports one as removed.
             for primary in self:
                 for controller in primary.controllers:

@@ -336,6 +336,7 @@ class Wiring:
             pollers=served.pollers,
             reporter=reporter,
             leader_state=runtime.leader_state,
+            on_finalizer_error=lambda message: kind.lost_roles.report(resource.current, message),
             flush_client_writes=runtime.flush_client_writes,
             now=now,
         ).serve

@@ -20,6 +20,7 @@ from opkit._runtime.observers.decision_log import DecisionLog, OtherWrite
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.resource.finalizers import FinalizerResults
 from opkit._runtime.resource.kopf_leftovers import KopfLeftovers
+from opkit._runtime.resource.lost_role import LostRoles
 from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
 from opkit._runtime.writer.unsent import UnsentPatches
@@ -39,6 +40,8 @@ class KindState:
     unsent: UnsentPatches
     undeclared_finalizers: UndeclaredFinalizers
     kopf_leftovers: KopfLeftovers
+    lost_roles: LostRoles = dataclasses.field(default_factory=LostRoles)
+    has_in_use_finalizers: bool = False
     cleanups: FinalizerResults = dataclasses.field(default_factory=FinalizerResults)
     memos: dict[str, Any] = dataclasses.field(default_factory=dict)
     external_fields: set[str] = dataclasses.field(default_factory=set)

@@ -42,6 +42,8 @@ class LiveReader(SecondaryReader):
         """By primary UID: the secondary objects that were listed for the active reconcile."""
         self._listed_for: dict[str, list[str | None]] = {}
         """By primary UID: the namespaces that were listed for the active reconcile."""
+        self._denied_for: dict[str, set[Scope]] = {}
+        """By primary UID: the namespaces whose lists were forbidden in the active reconcile."""
 
     def needs_refresh(self, primary: Raw) -> bool:
         return True
@@ -50,15 +52,18 @@ class LiveReader(SecondaryReader):
         uid, namespaces = identity(primary), self._namespaces(primary)
         snapshot = self._snapshots[uid] = Overlay(Store(), WatchProgress())
         self._listed_for[uid] = namespaces
+        denied = self._denied_for.setdefault(uid, set())
         names = self._dependents.names(primary)
         if self._dependents.crosses_namespaces and (own := metadata(primary).get("namespace")) and namespaces:
             if self.resource.namespaced:
                 await self._list((own, None), snapshot, primary)
             for namespace in namespaces:  # not every object of the kind in the whole cluster
-                await self._list((namespace, None), snapshot, primary, f"{OWNER_LABEL}={uid}")
+                with self._skip_if_forbidden(primary, namespace, denied):
+                    await self._list((namespace, None), snapshot, primary, f"{OWNER_LABEL}={uid}")
         elif names is None:
             for namespace in namespaces:
-                await self._list((namespace, None), snapshot, primary)
+                with self._skip_if_forbidden(primary, namespace, denied):
+                    await self._list((namespace, None), snapshot, primary)
         for name in names or ():
             if name[0] in namespaces:
                 await self._list(name, snapshot)
@@ -66,6 +71,7 @@ class LiveReader(SecondaryReader):
     def release(self, uid: str) -> None:
         self._snapshots.pop(uid, None)
         self._listed_for.pop(uid, None)
+        self._denied_for.pop(uid, None)
         self.forget(uid)
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]:
@@ -73,8 +79,10 @@ class LiveReader(SecondaryReader):
             return self.read(primary)
         found: list[Raw] = []
         options = WatchOptions(both_selectors(self.options.label_selector, labels), self.options.field_selector, True)
+        denied = self._denied_for.setdefault(identity(primary), set())
         for namespace in self._namespaces(primary):
-            await self._stream((namespace, None), options, lambda raw: found.extend(self._belonging(raw, primary)))
+            with self._skip_if_forbidden(primary, namespace, denied):
+                await self._stream((namespace, None), options, lambda raw: found.extend(self._belonging(raw, primary)))
         return found
 
     def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None:
@@ -86,6 +94,9 @@ class LiveReader(SecondaryReader):
         if (snapshot := self._snapshots.get(identity(primary))) is not None:
             return snapshot.merge([], self._dependents.keys_of(primary))
         return super()._read_known(primary, required)
+
+    def _denied_lists(self, primary: Raw) -> set[Scope]:
+        return self._denied_for.get(identity(primary), set())
 
     def _scopes(self, namespace: str | None) -> frozenset[Scope]:
         scopes = self._progress.scopes

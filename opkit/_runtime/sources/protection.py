@@ -28,6 +28,7 @@ from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.resource.foreign_finalizers import edit_command
+from opkit._runtime.resource.lost_role import LostRoles
 from opkit._runtime.sources.references import ReferenceIndex
 from opkit._runtime.sources.secondary import Name, name_of
 from opkit._runtime.writer import finalizer_list
@@ -85,6 +86,7 @@ class Protector:
         cluster: ClusterApi,
         writer: Writer,
         events: EventRecorder,
+        lost_roles: LostRoles,
         now: Callable[[], float],
         random: random.Random,
     ) -> None:
@@ -96,6 +98,7 @@ class Protector:
         self._cluster = cluster
         self._writer = writer
         self._events = events
+        self._lost_roles = lost_roles
         self._now = now
         self._random = random
         self._referrers: list[Referrers] = []
@@ -230,6 +233,7 @@ class Protector:
         what = "/".join(filter(None, name)) + (f" and {len(failures) - 1} more" if len(failures) > 1 else "")
         kind = self._resource.current.kind
         logger.warning("Failed to update the in-use finalizers of %s %s; will retry: %s", kind, what, error)
+        self._lost_roles.report(self._resource.current, str(error))
         delay = self._settings.retry.delay(request.attempt, self._random.random())
         return Request(self._key, self._now() + delay, frozenset({Trigger.RETRY}), attempt=request.attempt + 1)
 

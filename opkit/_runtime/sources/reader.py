@@ -12,7 +12,7 @@ import asyncio
 import contextlib
 import logging
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.names import dns_label_problems
@@ -26,7 +26,7 @@ from opkit._runtime.observers.observer import Write
 from opkit._runtime.sources.overlay import Overlay, is_removed
 from opkit._runtime.sources.secondary import Dependents, name_of
 from opkit._runtime.writer.writer import Writer
-from opkit.errors import ApiError, NotSynced
+from opkit.errors import ApiError, Forbidden, NotSynced, is_not_leading
 
 logger = logging.getLogger("opkit.secondary")
 
@@ -73,6 +73,8 @@ class SecondaryReader:
         The namespaces and names of secondary objects that may be stale in the cache, and must be listed before they are
         read.
         """
+        self._denied: set[Scope] = set()
+        """The namespaces whose last list by `refresh` was forbidden. An open watch outlives its permission."""
         self._unwatched: set[Scope] = set()
         """The unwatched namespaces in which this process has written secondary objects."""
         self._has_warned_of_reference = False
@@ -91,8 +93,51 @@ class SecondaryReader:
             raise NotSynced(
                 f"a write to {kind} failed with an unknown outcome; they are listed again before the next reconcile"
             )
-        is_narrowed = namespace is not None and self._dependents.crosses_namespaces
-        return self._read_known(primary, [namespace] if is_narrowed else None)
+        is_narrowed = namespace is not None and self._spans_namespaces(primary)
+        found = self._read_known(primary, [namespace] if is_narrowed else None)
+        if denied := self._denied_namespaces(primary):
+            # The last known objects of a forbidden namespace may be outdated, but must not look deleted.
+            needed = {namespace} if is_narrowed else {metadata(raw).get("namespace") for raw in found}
+            if needed & denied:
+                raise _forbidden_error(kind, needed & denied)
+        return found
+
+    def omission(self, primary: Raw) -> NotSynced | None:
+        """Return an error if `read` leaves out forbidden namespaces that might have secondary objects."""
+        denied = self._denied_namespaces(primary)
+        return _forbidden_error(self.resource.kind_name, denied) if denied and not self._dependents.is_local() else None
+
+    def _denied_namespaces(self, primary: Raw) -> set[Scope]:
+        """Return the forbidden namespaces that a primary object does not wait for."""
+        denied = self._denied_lists(primary)
+        if not denied or denied >= self._progress.scopes or not self._spans_namespaces(primary):
+            return set()
+        return denied - {metadata(primary).get("namespace")}
+
+    def _denied_lists(self, primary: Raw) -> set[Scope]:
+        return self._denied | self._progress.denied
+
+    def _spans_namespaces(self, primary: Raw) -> bool:
+        """Return whether a primary object's secondary objects can be in any watched namespace."""
+        if not self.resource.namespaced:
+            return False
+        if self.is_owned:
+            return self._dependents.crosses_namespaces or not metadata(primary).get("namespace")
+        return self._dependents.names(primary) is None
+
+    @contextlib.contextmanager
+    def _skip_if_forbidden(self, primary: Raw, namespace: Scope, denied: set[Scope]) -> Iterator[None]:
+        """Record in `denied` whether a list is forbidden, and suppress the error if the primary object can go on."""
+        try:
+            yield
+        except Forbidden as error:
+            if namespace is None or is_not_leading(error):
+                raise
+            denied.add(namespace)
+            if namespace not in self._denied_namespaces(primary):
+                raise
+        else:
+            denied.discard(namespace)
 
     def _read_known(self, primary: Raw, required: list[str | None] | None = None) -> list[Raw]:
         """Return the known secondary objects, if the `required` namespaces, by default all of them, are synced."""
@@ -103,6 +148,8 @@ class SecondaryReader:
         for namespace in required:
             scope = self._progress.scope_of(namespace)
             if scope in self._progress.scopes and scope not in self._progress.synced:
+                if scope in self._denied_namespaces(primary):
+                    continue
                 kind, where = self.resource.kind_name, f" in namespace {scope}" if scope is not None else ""
                 raise NotSynced(
                     f"{kind}{where} have not been listed, or the last list failed; if this persists, check the log for "
@@ -143,7 +190,11 @@ class SecondaryReader:
         uid, namespaces = identity(primary), self._namespaces(primary)
         async with self._refreshing:
             for query in sorted(self._stale, key=str):
-                if None in (query[0], *namespaces) or query[0] in namespaces:
+                if None not in (query[0], *namespaces) and query[0] not in namespaces:
+                    continue
+                if query[0] in self._progress.denied and query[0] in self._denied_namespaces(primary):
+                    continue  # its watch retries the list
+                with self._skip_if_forbidden(primary, query[0], self._denied):
                     self._stale.discard(query)  # first, because it may become stale again during the request
                     try:
                         await self._list(query, self._overlay)
@@ -328,8 +379,18 @@ class SecondaryReader:
         """
         self._overlay.clear(scope)
         if scope not in self._progress.scopes:
+            self._denied.discard(scope)
             for queries in (self._stale, *self._unknown.values()):
                 queries -= {query for query in queries if scope in (None, query[0])}
+
+
+def _forbidden_error(kind: str, namespaces: Iterable[Scope]) -> NotSynced:
+    """Return the error for secondary objects in namespaces that the operator may not list."""
+    return NotSynced(
+        f"the operator may not list {kind} in {', '.join(sorted(map(str, namespaces)))}, where some may belong to this "
+        "object; restore its Role there, remove the namespace from --watch-namespace, or pass another namespace= to "
+        "secondary()"
+    )
 
 
 def both_selectors(one: str | None, other: str | None) -> str | None:

@@ -102,6 +102,7 @@ class Dependents:
         on_filtered: Callable[[FilteredEvent], None],
         owner: str | None = None,
         crosses_namespaces: bool = False,
+        is_local: Callable[[], bool] = lambda: False,
         kopf_state: KopfState | None = None,
     ) -> None:
         """
@@ -118,6 +119,8 @@ class Dependents:
         self.owner = owner
         self.crosses_namespaces = crosses_namespaces
         """Whether children may be in another namespace than their owner, and so have no owner reference."""
+        self.is_local = is_local
+        """A function that returns whether a mapper is known to relate only objects in the same namespace."""
         self._keys: dict[str, tuple[Key, ...]] = {}
         self._uids: dict[Key, set[str]] = {}
         self._tracked: dict[Name, tuple[Key, ...]] = {}
