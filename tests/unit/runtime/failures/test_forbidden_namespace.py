@@ -5,6 +5,7 @@ import pytest
 import opkit
 import opkit.shared_queue
 from opkit._endpoints import health
+from opkit._runtime.manager import takeover
 
 pytestmark = pytest.mark.rule("13.6")
 
@@ -158,3 +159,16 @@ def test_kopf_handlers_continue(start, forbidden, tmp_path, caplog):
     op.advance(60)
     assert op.get(apps[1]).status["created"]
     assert "kopf has stopped" not in caplog.text
+
+
+def test_a_new_leader_works_although_its_open_watch_has_outlived_the_role(start, registry, forbidden):
+    declare(registry, lambda: "a")
+    forbidden.clear()
+    op = start()
+    op.add("secrets", "key")
+    op.drain()
+    forbidden.add("retired")
+    op._loop.call_soon(takeover.resume, op._current.operator._internals.resource(APPS))
+    app = op.add("apps", "a", spec={"keep": []})
+    op.advance(5)
+    assert op.get(app).status == {"secrets": 1}

@@ -5,6 +5,7 @@ import contextlib
 import pytest
 
 import opkit
+from tests.unit.workqueue.backends.group import Group
 
 pytestmark = pytest.mark.rule("13.6")
 
@@ -58,3 +59,20 @@ def test_the_installation_ends_a_backoff(event_injector, registry):
     op.add(*CRD, spec=definition)
     op.drain()
     assert op.exists("routes", "a")
+
+
+def test_the_installation_reaches_the_workers_of_a_shared_queue(registry):
+    @opkit.reconcile(APPS, owns=[ROUTES], registry=registry)
+    async def reconcile(cluster):
+        with contextlib.suppress(opkit.NotFound):
+            await cluster.sync([ROUTE])
+
+    with Group(registry) as group:
+        definition = group.get(*CRD).spec
+        group.delete(CRD)
+        group.start("worker")
+        group.add("apps", "a")
+        group.advance(10)
+        group.add(*CRD, spec=definition)
+        group.advance(10)
+        assert group.exists("routes", "a")
