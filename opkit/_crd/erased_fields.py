@@ -51,7 +51,7 @@ def _defaulted(patch: Raw, fields: Raw, given: Raw, custom: Raw, schema: Schema,
         if isinstance(value, dict) and isinstance(fields[key], dict):
             edited = custom.get(key, {})
             if key in given or key in custom:
-                inner = given.get(key, edited)
+                inner: Raw = given.get(key, edited) or {}
                 yield from _defaulted(value, fields[key], inner, edited, field_schema(schema, key), path)
             else:
                 yield path

@@ -414,7 +414,7 @@ class FakeEventInjector(Harness, Observations):
         Replay the test with the operator killed after each step, and check that the final state is always the same.
 
         This verifies that the handlers are level-triggered. Once the operator is idle, the cluster's objects are
-        compared without UIDs, resource versions, timestamps and the dotted field paths in `ignore`. Injected faults are
+        compared without timestamps, random values such as UIDs, and the dotted paths in `ignore`. Injected faults are
         not replayed, and state outside the cluster is not reset. Raises `AssertionError` with the differences.
         """
         self.settle(allow_requeues=True)

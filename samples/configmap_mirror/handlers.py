@@ -102,7 +102,7 @@ async def find(cluster: Cluster, name: str, namespace: str) -> Body | None:
 
 async def remove_copies(cluster: Cluster, uid: str, keep: Collection[str]) -> None:
     """Delete an original's copies, except in the namespaces to keep."""
-    for copy in await cluster.list(CONFIGMAPS, label_selector=f"{SOURCE}={uid}"):
+    for copy in await cluster.list(CONFIGMAPS, label_selector=f"{SOURCE}={uid}", all_namespaces=True):
         if copy.namespace not in keep:
             try:
                 await cluster.delete(CONFIGMAPS, str(copy.name), copy.namespace, uid=copy.uid)

@@ -9,8 +9,9 @@ from __future__ import annotations
 import dataclasses
 import logging
 from collections.abc import Callable
+from typing import NamedTuple
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.triggers import Trigger
@@ -21,6 +22,15 @@ logger = logging.getLogger("opkit.objects")
 # Only a limit tells a sequence of steps from a handler that creates another child in every run.
 _MAX_RUNS = 10
 
+
+class Child(NamedTuple):
+    """Identify a new child by its name or, if the API server has chosen that, by its `generateName`."""
+
+    kind: str
+    name: str
+    is_generated: bool
+
+
 WasAbsent = Callable[[Raw], bool]
 """A function that returns whether a read would have returned an object, but did not."""
 
@@ -30,7 +40,7 @@ class _Run:
     """Record what the active reconcile has read and written."""
 
     reads: dict[tuple[str, str], list[WasAbsent]] = dataclasses.field(default_factory=dict)
-    has_created: bool = False
+    created: set[Child] = dataclasses.field(default_factory=set)
     has_deleted: bool = False
 
 
@@ -40,12 +50,17 @@ class _Chain:
 
     length: int = 0
     has_deleted: bool = False
+    last_created: set[Child] = dataclasses.field(default_factory=set)
+
+    def is_repeated_by(self, run: _Run) -> bool:
+        """Return whether a run has only added more children with the `generateName` of the previous run."""
+        return all(child.is_generated and child in self.last_created for child in run.created)
 
     def ends_with(self, run: _Run, request: Request) -> bool:
         """Return whether a run shows that the object has converged."""
         # The event of the handler's own deletion may come much later, and lead to the same creation again.
         may_follow_deletion = self.has_deleted and Trigger.SECONDARY in request.triggers
-        return not (run.has_created or run.has_deleted or may_follow_deletion)
+        return not (run.created or run.has_deleted or may_follow_deletion)
 
 
 class FollowUps:
@@ -65,8 +80,11 @@ class FollowUps:
 
     def note_written(self, uid: str, resource: Resource, raw: Raw) -> None:
         """Record the response to a create or an apply."""
-        if (run := self._runs.get(uid)) is not None and not run.has_created:
-            run.has_created = any(was_absent(raw) for was_absent in reversed(run.reads.get(resource.kind_key, ())))
+        if (run := self._runs.get(uid)) is None:
+            return
+        if any(was_absent(raw) for was_absent in reversed(run.reads.get(resource.kind_key, ()))):
+            prefix = metadata(raw).get("generateName")
+            run.created.add(Child(resource.kind_name, prefix or metadata(raw)["name"], is_generated=bool(prefix)))
 
     def note_deleted(self, uid: str) -> None:
         """Record that a run has deleted an object."""
@@ -85,26 +103,29 @@ class FollowUps:
             return False  # the retry policy alone times the next run
         if chain.ends_with(run, request):
             self._chains.pop(uid, None)
-        if not run.has_created:
+        is_repeated = chain.is_repeated_by(run)
+        chain.last_created = run.created
+        if not run.created:
             return False
         self._chains[uid] = chain
         chain.length += 1
-        if chain.length == _MAX_RUNS:
-            self._warn(report)
-        return chain.length < _MAX_RUNS
+        if is_repeated or chain.length >= _MAX_RUNS:
+            self._warn(report, chain.length)
+            return False
+        return True
 
     def forget(self, uid: str) -> None:
         """Drop the records of an object that this controller no longer handles."""
         self._runs.pop(uid, None)
         self._chains.pop(uid, None)
 
-    def _warn(self, report: Report) -> None:
+    def _warn(self, report: Report, runs: int) -> None:
         if not self._has_warned:
             self._has_warned = True
             logger.warning(
                 "%s has created a child in %d runs without converging, so its new children trigger no more runs. "
                 "Create only what is missing, or return opkit.success(requeue_after=...) if more steps remain.",
                 report.handler,
-                _MAX_RUNS,
+                runs,
                 extra=report.log_fields(),
             )

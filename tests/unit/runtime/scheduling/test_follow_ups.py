@@ -78,13 +78,14 @@ def test_other_writes_trigger_nothing(run):
     assert [call.outcome for call in run(reconcile).calls()] == ["success"]
 
 
-def test_a_new_child_in_every_run_is_no_loop(run, caplog):
+@pytest.mark.parametrize(("is_generated", "runs"), [(True, 2), (False, 10)])
+def test_a_new_child_in_every_run_is_no_loop(run, caplog, is_generated, runs):
     async def reconcile(body, cluster, secondary):
-        secondary("configmaps")
-        await cluster.create(child(), owner=body)
+        count = len(secondary("configmaps"))
+        await cluster.create(child(None if is_generated else f"c{count}"), owner=body)
         return opkit.success(requeue_after=50)
 
-    assert len(run(reconcile).calls()) == 10 + 1
+    assert len(run(reconcile).calls()) == runs + 1
     assert caplog.text.count("without converging") == 1
 
 
