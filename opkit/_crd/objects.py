@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import enum
 import functools
 import inspect
 import json
@@ -13,6 +14,7 @@ from typing import Any, ClassVar, Protocol, TypeVar
 
 from opkit._core.api.body import LEAVES, Body, Meta, Raw, clone, without_nulls
 from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.secret_errors import SecretText
 from opkit._crd.library_objects import LibraryObject, is_library_object, library_json, type_meta
 from opkit._crd.model_types import is_model as is_model
 from opkit._crd.status import read_status
@@ -144,7 +146,7 @@ def body_of(value: Mapping[str, Any] | Object | LibraryObject) -> Mapping[str, A
 
 def as_json(value: Any, *, nulls: bool = False) -> Any:
     """
-    Copy a request payload, converting models and secrets to JSON.
+    Copy a request payload, converting models, secrets, enums and subclasses of plain values to JSON.
 
     `nulls` keeps model fields that are `None`, which a merge patch needs in order to remove them. Models of
     the `kubernetes` client never keep them, because there `None` means unset.
@@ -157,8 +159,12 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
         return copied
     if isinstance(value, (list, tuple)):
         return [one if type(one) in LEAVES else as_json(one, nulls=nulls) for one in value]
-    if value is None or isinstance(value, (str, int, float)):
+    if type(value) in LEAVES or type(value) is SecretText:
         return value
+    if isinstance(value, (str, int, float)):
+        return _plain(value)
+    if isinstance(value, enum.Enum):
+        return as_json(value.value, nulls=nulls)
     if is_library_object(value):  # first, because newer `kubernetes` models are pydantic models too
         return as_json(library_json(value), nulls=nulls)
     is_secret = "pydantic" in sys.modules and hasattr(type(value), "get_secret_value")
@@ -173,9 +179,20 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
     return found if nulls else without_nulls(found)
 
 
+def _plain(value: str | float) -> str | float:
+    """Return the plain value that JSON encodes for an instance of a subclass, which may override `str()` or `int()`."""
+    if isinstance(value, str):
+        return str.__str__(value)
+    return int.__int__(value) if isinstance(value, int) else float.__float__(value)
+
+
 def _key(key: Any) -> Any:
     """Return a dict key as JSON would encode it, so that a request body can be compared with the stored object."""
-    return json.dumps(key) if key is None or isinstance(key, (int, float)) else key
+    if isinstance(key, str):
+        return _plain(key)
+    if key is None or isinstance(key, (int, float)):
+        return json.dumps(key)
+    return _key(key.value) if isinstance(key, enum.Enum) else key
 
 
 class ObjectField:

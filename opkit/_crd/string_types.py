@@ -91,12 +91,16 @@ class Quantity(str):
     """
     Represent a Kubernetes quantity, such as `500m`, `2Gi` or `1e3`, as a string with a numeric value.
 
-    `value` is the exact number. `int()`, `float()` and ordering comparisons with quantities and numbers also work, but
-    `==` compares the strings. Raises `ValueError` for an invalid quantity.
+    `value` is the exact number. `int()`, `float()` and ordering comparisons with quantities and numbers also work.
+    Raises `ValueError` for an invalid quantity.
+
+    Two quantities are equal if their values are. A quantity equals a plain string only if it has the same text. Sets
+    and dict keys also go by the text, so use `value` as the key to treat `1Gi` and `1024Mi` as one.
 
     ```python
     memory = opkit.schema.Quantity("512Mi")
     assert memory < opkit.schema.Quantity("1Gi") and int(memory) == 512 * 1024**2
+    assert memory == opkit.schema.Quantity("0.5Gi") and memory == "512Mi" and memory != "0.5Gi"
     ```
     """
 
@@ -115,6 +119,15 @@ class Quantity(str):
 
     def __int__(self) -> int:
         return int(self.value)
+
+    def __eq__(self, other: object) -> bool:
+        return self.value == other.value if isinstance(other, Quantity) else super().__eq__(other)
+
+    def __ne__(self, other: object) -> bool:
+        return self.value != other.value if isinstance(other, Quantity) else super().__ne__(other)
+
+    # No hash fits both equalities. With a hash of the value, a quantity would not find its own text in a dict.
+    __hash__ = str.__hash__
 
     # String comparison would rank 9Mi above 1Gi.
 

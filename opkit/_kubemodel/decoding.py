@@ -250,7 +250,7 @@ def _map_reader(type: str, below: str, go: str) -> Reader:
 
 def _plain_reader(plain: type, go: str) -> Reader:
     def read(value: Any, unknown: list[str]) -> Any:
-        if value.__class__ is plain or (plain is float and value.__class__ is int):
+        if isinstance(value, plain) or (plain is float and value.__class__ is int):
             return value
         raise _TypeMismatch(value, go)
 
@@ -270,7 +270,7 @@ def _string_reader(convert: Callable[[str], str], go: str = "string") -> Reader:
     """Return a decoding function that requires a JSON string and normalizes it with `convert`."""
 
     def read(value: Any, unknown: list[str]) -> str:
-        if value.__class__ is not str:
+        if not isinstance(value, str):
             raise _TypeMismatch(value, go)
         try:
             return convert(value)
@@ -285,7 +285,7 @@ def _quantity_reader(is_resource: bool) -> Reader:
     read_text = _string_reader(functools.partial(quantities.canonical, is_resource=is_resource))
 
     def read(value: Any, unknown: list[str]) -> Any:
-        return read_text(value.strip() if value.__class__ is str else json.dumps(value), unknown)
+        return read_text(value.strip() if isinstance(value, str) else json.dumps(value), unknown)
 
     return read
 
@@ -298,7 +298,7 @@ _read_base64 = _string_reader(scalars.normalize_base64, "[]uint8")
 
 
 def _read_int_or_string(value: Any, unknown: list[str]) -> Any:
-    return value if value.__class__ is str else _read_int32(value, unknown)
+    return value if isinstance(value, str) else _read_int32(value, unknown)
 
 
 def _read_bytes(value: Any, unknown: list[str]) -> Any:

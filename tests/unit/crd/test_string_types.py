@@ -80,3 +80,24 @@ def test_huge_durations_are_validation_errors(text):
 def test_quantities_compare_with_special_floats():
     assert Quantity("1Ei") <= 2.0**60 <= Quantity("1Ei") < float("inf")
     assert not Quantity("1") < float("nan") and not Quantity("1") >= float("nan")
+
+
+@pytest.mark.parametrize(
+    ("other", "is_equal"),
+    [
+        (Quantity("1536Mi"), True),
+        (Quantity("1.5G"), False),
+        ("1.5Gi", True),
+        ("1536Mi", False),
+        ("big", False),
+        (None, False),
+    ],
+)
+def test_quantities_are_equal_by_value_and_equal_strings_by_text(other, is_equal):
+    size = Quantity("1.5Gi")
+    assert (size == other, other == size) == (is_equal, is_equal)
+    assert (size != other, other != size) == (not is_equal, not is_equal)
+
+
+def test_a_quantity_and_its_text_are_the_same_key():
+    assert Quantity("1.5Gi") in {"1.5Gi"} and {Quantity("1.5Gi"): 1}["1.5Gi"] == 1
