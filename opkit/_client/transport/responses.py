@@ -7,6 +7,7 @@ import json
 from collections.abc import Mapping
 
 from opkit._client.decoding import TooDeep
+from opkit._client.transport.retries import is_unparsable
 from opkit.errors import ApiError, Unreachable, is_not_leading
 
 # The maximum length of an error body that is not a Status: proxies send whole HTML pages.
@@ -27,8 +28,8 @@ def response_error(status: int, headers: Mapping[str, str], body: bytes) -> ApiE
 
 
 def is_transient(error: ApiError) -> bool:
-    """Return whether an error is transient: no response, 429 or 5xx."""
-    if is_not_leading(error):
+    """Return whether an error is transient: no response, 429, or a 5xx that the request's body did not cause."""
+    if is_not_leading(error) or is_unparsable(error):
         return False
     return error.status == 0 or error.status == 429 or error.status >= 500
 

@@ -8,16 +8,39 @@ from typing import Any
 from opkit._core.api.body import metadata
 from opkit.errors import ApiError, is_not_leading
 
+# Only its message tells such an error from a failure of the server. A webhook's own text must not count.
+_PARSE_ERRORS = (
+    # An apply that does not fit the schema, or that has a bad quantity, time or base64.
+    r"failed to create typed patch object",
+    r"failed to (?:convert|prune|merge) .*unable to convert unstructured object",
+    # A create or a replace.
+    r'\S+ in \S+ "\S+" cannot be handled as a ',
+    # Invalid JSON, such as NaN.
+    r"the object provided is unrecognized|invalid character |Invalid JSON Patch|the body is not valid JSON",
+    # A patch, or its result.
+    r"error decoding (?:patch|YAML)",
+    r"map: .* does not contain declared merge key",
+    r"list element types are not identical|lists of lists are not supported|unknown patch type|invalid patch format",
+    r' ?"" is invalid: patch: ',
+)
+# A word is redacted if a Secret in the request has it as a value.
+_UNPARSABLE = re.compile(re.sub(r"[A-Za-z]{4,}", r"(?:\g<0>|<redacted>)", "|".join(_PARSE_ERRORS)), re.DOTALL)
+
 
 class ConnectFailed(ConnectionError):
     """Report that no connection was established, so that the request was not sent."""
+
+
+def is_unparsable(error: ApiError) -> bool:
+    """Return whether the server could not parse a request's body. It reports some of these errors as a 500."""
+    return error.status in (400, 422, 500) and _UNPARSABLE.match(error.message) is not None
 
 
 def has_unknown_outcome(error: ApiError) -> bool:
     """Return whether the server may have processed a request that failed with this error."""
     if error._unconfirmed is not None:
         return True
-    if isinstance(error.__cause__, ConnectFailed):
+    if isinstance(error.__cause__, ConnectFailed) or is_unparsable(error):
         return False
     # A 5xx can come from a proxy or an etcd timeout, after the write. Losing leadership aborts requests in flight.
     return error.status == 0 or error.status >= 500 or is_not_leading(error)
