@@ -23,7 +23,7 @@ sys.path.append(str(Path(__file__).parents[1]))
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
-pytest.register_assert_rewrite("tests.support.webhook_cases")
+pytest.register_assert_rewrite("tests.support.manifest_checks", "tests.support.webhook_cases")
 
 # The recorded projects in it have tests of their own, which run in a subprocess.
 collect_ignore = ["compat"]

@@ -112,6 +112,21 @@ def named(name: str) -> Type:
     return Type(name, {**embedded, **own}, {field.number: field for field in found if field.number})
 
 
+def struct_fields(type: str) -> Mapping[str, Field]:
+    """Return the fields of a struct by name, or none for any other type."""
+    return named(type).fields if type in _lines() else {}
+
+
+def field_type(type: str, name: str) -> str:
+    """Return the type of a struct's field or a map's value, or an empty string if it is unknown."""
+    if type.startswith("{}"):
+        return type[2:]
+    if type.startswith("JSONSchemaPropsOr"):
+        type = "apiextensions.v1.JSONSchemaProps"
+    field = struct_fields(type).get(name)
+    return "" if field is None else field.type
+
+
 def kinds() -> Iterator[tuple[str, str]]:
     """Yield the apiVersion and kind of each built-in kind."""
     for name in _lines():

@@ -14,6 +14,7 @@ from opkit._core.api.watch import MetadataBody
 from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import Object, as_json, body_of
 from opkit._runtime.writer.adoption import already_owned, controller_of, has_same_name
+from opkit._runtime.writer.unset_fields import omit_all
 
 
 def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
@@ -46,7 +47,7 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
         raise TypeError(
             f"cluster.{verb}(): the body needs apiVersion and kind; set {' and '.join(missing)} to a string"
         )
-    meta = manifest["metadata"] = manifest.get("metadata") or {}
+    meta = manifest["metadata"] = omit_all(manifest.get("metadata") or {})
     if not isinstance(meta, dict):
         raise TypeError(f"cluster.{verb}(): metadata must be a dict, not a {type(meta).__name__}")
     if _is_list(manifest):
@@ -108,6 +109,9 @@ def encode_string_data(secret: Raw) -> None:
         if re.search("[\ud800-\udfff]", strings[key]):  # a UnicodeEncodeError would contain the value
             raise ValueError(f"stringData[{key!r}] is not valid Unicode; put binary values in `data`, base64-encoded")
         data[key] = base64.b64encode(strings.pop(key).encode()).decode()
+        secret["data"] = data
+    for key in [key for key, value in strings.items() if value is None]:  # the writer omits it from there
+        data.setdefault(key, strings.pop(key))
         secret["data"] = data
     if not strings:
         del secret["stringData"]

@@ -101,6 +101,42 @@ class Collisions:
         ]
         return with_applied(entries, self._manager, self._manifest["apiVersion"], field_sets.only({}, paths))
 
+    def released(self, path: FieldPath) -> list[Raw]:
+        """Return `managedFields` in which the manager does not own a field, so that its next apply leaves it."""
+        kept = field_sets.difference(self._own, field_sets.only(self._own, [path]))
+        return with_applied(self._others, self._manager, self._manifest["apiVersion"], kept)
+
+    def is_only_ours(self, path: FieldPath) -> bool:
+        """Return whether the manager has applied a field, and no other owns it."""
+        return field_sets.node(self._own, path) is not None and not self.is_theirs(path)
+
+    def is_theirs(self, path: FieldPath) -> bool:
+        """Return whether another manager owns a field or a part of it."""
+        return field_sets.node(self._theirs, path) is not None
+
+    def unset_in(self, with_nulls: Raw) -> list[FieldPath]:
+        """Return the stored fields that a manifest sets to `None`."""
+        return MergePreview(self._live, with_nulls, self._own, self._theirs, ()).nulls
+
+    def emptying_patch(self, error: ApiError) -> list[Raw]:
+        """
+        Return a JSON patch that removes the manager's dropped fields from the maps that an error reports as null.
+
+        An apply that removes the last field of a map turns the map into null, which a custom resource rejects.
+        """
+        if 'must be of type object: "null"' not in error.message:
+            return []
+        maps = {_names(place) for place in _places(error)}
+        # With no fields of its own, the manager drops none, so the places are those of the stored object.
+        stored = MergePreview(self._live, self._manifest, {}, field_sets.union(self._own, self._theirs), ())
+        places = [
+            extra.place[:-1] if _is_item(extra.path) else extra.place
+            for extra in stored.extras
+            if self.is_only_ours(extra.path[:-1] if _is_item(extra.path) else extra.path)
+        ]
+        emptied = [place for place in dict.fromkeys(places) if _names(place[:-1]) in maps]
+        return [{"op": "remove", "path": _pointer(place)} for place in emptied]
+
     def explained(self, error: ApiError, paths: list[FieldPath]) -> ApiError:
         """Return a validation error that also names these fields, their managers and the remedy."""
         if not paths:
@@ -162,7 +198,7 @@ async def _needed(
 
 def _is_removable(extra: Extra, error: ApiError) -> bool:
     """Return whether a field may be removed for an error. A list item must have taken the place of one of ours."""
-    if any(cause.get("reason") in ("FieldValueTooLong", "FieldValueTooMany") for cause in _causes(error)):
+    if any(cause.get("reason") in ("FieldValueTooLong", "FieldValueTooMany") for cause in causes_of(error)):
         return False  # never delete other managers' data to meet a size limit
     if not _is_item(extra.path):
         return True
@@ -170,7 +206,7 @@ def _is_removable(extra: Extra, error: ApiError) -> bool:
     # The error is about an item or one of its own fields, such as a duplicate name, but not about a sidecar's mount.
     reasons = [
         cause.get("reason")
-        for place, cause in zip(_places(error), _causes(error) or [{}], strict=False)
+        for place, cause in zip(_places(error), causes_of(error) or [{}], strict=False)
         if place[: depth - 1] == items and depth <= len(place) <= depth + 1
     ]
     if reasons:
@@ -198,7 +234,8 @@ def _is_item(path: FieldPath) -> bool:
     return path[-1][0] != "f"
 
 
-def _causes(error: ApiError) -> list[Raw]:
+def causes_of(error: ApiError) -> list[Raw]:
+    """Return the causes in an error's details."""
     return [one for one in error.details.get("causes") or () if isinstance(one, dict)]
 
 
@@ -206,8 +243,17 @@ def _places(error: ApiError) -> list[Place]:
     """Return the field that each cause of a validation error names, or nothing for another error."""
     if error.status == 500 and "duplicate nodePort" in error.message:  # the allocator runs before the validation
         return [("spec", "ports", "0", "nodePort")]
-    fields = (str(one.get("field") or "").removeprefix("<nil>") for one in _causes(error) if error.status == 422)
+    fields = (str(one.get("field") or "").removeprefix("<nil>") for one in causes_of(error) if error.status == 422)
     return [tuple(index or name for index, name in re.findall(r"\[([^\]]+)\]|([^.\[\]]+)", one)) for one in fields]
+
+
+def _names(place: Place) -> str:
+    """Return a place without its list indexes, which a merge can shift."""
+    return ".".join(step for step in place if not step.isdigit())
+
+
+def _pointer(place: Place) -> str:
+    return "".join("/" + step.replace("~", "~0").replace("/", "~1") for step in place)
 
 
 def _without_index(place: Place) -> Place:

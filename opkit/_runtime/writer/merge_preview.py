@@ -39,6 +39,8 @@ class MergePreview:
         """Merge the bodies. `own` is the FieldsV1 tree of the apply's manager, and `theirs` that of all others."""
         self._own, self._theirs, self._removed = own, theirs, removed
         self.extras: list[Extra] = []
+        self.nulls: list[FieldPath] = []
+        """The stored fields that the manifest sets to null."""
         stored = _content(live)
         merged = dict.fromkeys(stored) | self._value(stored, _content(manifest), (), ())
         meta = merged.pop("metadata") or {}
@@ -58,6 +60,8 @@ class MergePreview:
         ]
         for step, (old, new) in parts.items():
             here, name = (*path, step), str(len(merged)) if is_list else step[2:]
+            if new is None and old is not _MISSING:
+                self.nulls.append(here)
             if new is _MISSING and self._is_gone(here):
                 continue
             if new is _MISSING and wanted is not _MISSING:

@@ -38,8 +38,8 @@ _SCHEMA_LIFETIME = 300.0
 # Bytes. One digest is kept for each child.
 _DIGEST_SIZE = 15
 
-# By default, a Decimal is encoded like its string.
-_ENCODER = msgspec.msgpack.Encoder(decimal_format="number")
+# By default, a Decimal is encoded like its string. The hook encodes a `SecretText`, and rejects all but strings.
+_ENCODER = msgspec.msgpack.Encoder(decimal_format="number", enc_hook=str.__str__)
 
 
 class _Fields(NamedTuple):
@@ -112,6 +112,15 @@ class CachedApply:
             await incomplete.fetch_model(self.resource)
             child, _ = self._compare(has_former_manager)  # the cache may have changed in the meantime
         return child
+
+    def applied_fields(self) -> Raw | None:
+        """Return the FieldsV1 tree of this manager's last apply, or `None` unless a cache has its current state."""
+        meta = self.manifest["metadata"]
+        for cache in self.caches:
+            found = cache.store.applied_child(meta["name"], meta.get("namespace"))
+            if found is not None and (fields := self._fields(found[1].unpack())) is not None:
+                return fields.own
+        return None
 
     def holds_for(self, response: Raw) -> bool:
         """Return whether the apply would also change nothing in the child as a later write has returned it."""

@@ -14,7 +14,7 @@ import dataclasses
 import functools
 from collections.abc import Callable, Iterable, Sequence
 
-from opkit._client.transport.retries import is_version_on_create, own_conflict
+from opkit._client.transport.retries import is_unparsable, is_version_on_create, own_conflict
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import Resource
@@ -56,6 +56,8 @@ class ApplyOwnership:
     """
     is_complete: bool = False
     """Whether the manifest stands for the whole child, as in `cluster.sync`, and so replaces what created it."""
+    with_nulls: Raw | None = None
+    """The manifest before its unset fields were omitted, if it has any."""
 
     def may_stay_unowned(self, resource: Resource, cached: Sequence[Raw]) -> bool:
         """Return whether a cached child lacks its owner reference, and may not get it."""
@@ -134,7 +136,7 @@ class ChildWriter:
         path = resource.path(meta.get("namespace"), meta["name"])
         # Force takes the conflicting fields from a former manager, and with them the evidence that it is ours.
         defers_force = force and claim.handled is not None and (path, manager) not in self._forced
-        applier = Applier(resource, body, manager, claim.handled, claim.is_complete, fence)
+        applier = Applier(resource, body, manager, claim.handled, claim.is_complete, fence, claim.with_nulls)
         # After the apply, nothing shows which of a creator's fields the handler has dropped.
         if entries is not None:
             needs_read = self.takeover.has_creator(applier, entries)
@@ -151,12 +153,14 @@ class ChildWriter:
                 with self.adoption.reporting(plan.decision, body, claim.owner):
                     response = await self._send(resource, plan, manager, force and not defers_force, fence)
             except ApiError as error:
+                if is_unparsable(error):
+                    raise
                 # Fields of a former manager can cause either: a conflict, or an invalid mix of old and new values.
                 if not (error.status in (409, 422) or is_validation_error(error)) or own_conflict(error, body):
                     raise
                 needs_force = defers_force and _is_field_conflict(error)
                 try:
-                    live = await self._read(resource, body, fence)
+                    live = await self.read(resource, body, fence)
                 except ApiError as failure:
                     is_expected = needs_force or (plan.precondition is _IF_ABSENT and error.status == 409)
                     raise failure if is_expected else error from None
@@ -168,7 +172,7 @@ class ChildWriter:
                 elif live is not None and not is_taken and tries_left and is_validation_error(error):
                     is_ours = claim.owner is not None or applied_by(live, manager) is not None
                     may_remove = force and is_ours and plan.decision is not Decision.FOREIGN
-                    read = functools.partial(self._read, resource, body, fence)
+                    read = functools.partial(self.read, resource, body, fence)
                     await self.takeover.of_collisions(applier, live, error, read, may_remove)
                     is_taken = True
                 elif is_rejected or (plan.precondition == tried.precondition and not is_taken):
@@ -186,7 +190,7 @@ class ChildWriter:
 
     async def plan(self, resource: Resource, body: Raw, claim: ApplyOwnership, fence: Callable[[], None]) -> ApplyPlan:
         """Read a child, and plan its apply. Raises `AlreadyOwned`, or another `ApiError`."""
-        return await self._plan_for(resource, body, await self._read(resource, body, fence), claim)
+        return await self._plan_for(resource, body, await self.read(resource, body, fence), claim)
 
     async def _send(
         self, resource: Resource, plan: ApplyPlan, manager: str, force: bool, fence: Callable[[], None]
@@ -204,7 +208,7 @@ class ChildWriter:
                 raise
         # Kubernetes 1.20 rejects this precondition for Services. The lock replaces it within this process.
         async with self._creating:
-            if await self._read(resource, body, fence) is not None:
+            if await self.read(resource, body, fence) is not None:
                 raise Conflict(f"{body.get('kind')} {reference(body)} was created by another request")
             fence()
             return await apply(body)
@@ -250,7 +254,7 @@ class ChildWriter:
             body = without_owner(body, claim.owner, decision)
         return ApplyPlan(body, _pinned(live), decision, live)
 
-    async def _read(self, resource: Resource, body: Raw, fence: Callable[[], None]) -> Raw | None:
+    async def read(self, resource: Resource, body: Raw, fence: Callable[[], None]) -> Raw | None:
         """Return the current state of a child, or `None` if it does not exist."""
         try:
             try:

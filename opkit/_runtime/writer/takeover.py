@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Iterable
 
 from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.protocol import ClusterApi, PatchType
 from opkit._core.api.resource import Resource
 from opkit._runtime.writer.adoption import DATA_KINDS, controlling_uid
 from opkit._runtime.writer.collisions import Collisions, is_validation_error
@@ -41,6 +41,9 @@ _TRIES = 5
 # The most creates to remember. A sync normally follows its create within one run.
 _MAX_CREATED = 10_000
 
+# Admission puts the default class in place of an applied null. The applier then owns a value that it can never remove.
+_STORAGE_CLASS = ("f:spec", "f:storageClassName")
+
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Applier:
@@ -55,6 +58,8 @@ class Applier:
     """Whether the manifest stands for the whole child."""
     fence: Callable[[], None]
     """A function to call before each write. It raises if this replica is no longer the leader."""
+    with_nulls: Raw | None = None
+    """The manifest before its unset fields were omitted, if it has any."""
 
     def controls(self, live: Raw) -> bool:
         """Return whether the reconciled object is a child's controller."""
@@ -112,7 +117,7 @@ class Takeover:
     async def of_collisions(
         self, applier: Applier, live: Raw, error: ApiError, read: Callable[[], Awaitable[Raw | None]], may_remove: bool
     ) -> None:
-        """Take the fields that make an apply invalid, or raise its error with their names."""
+        """Deal with the stored fields that make an apply invalid, or raise its error with their names."""
         meta, collisions = metadata(live), Collisions(live, applier.body, applier.manager)
 
         async def dry_run(patch: list[Raw]) -> ApiError | None:
@@ -126,7 +131,20 @@ class Takeover:
                 return failure
             return None
 
+        unset = collisions.unset_in(applier.with_nulls) if applier.with_nulls is not None else []
+        is_claim = applier.resource.kind_key == ("", "persistentvolumeclaims")
+        if is_claim and _STORAGE_CLASS in unset and collisions.is_only_ours(_STORAGE_CLASS):
+            if await self._write(applier, live, collisions.released(_STORAGE_CLASS)):
+                logger.info("PersistentVolumeClaim %s keeps its storageClassName, which is immutable.", reference(live))
+            return
+        if (removals := collisions.emptying_patch(error)) and await dry_run(collisions.preview().patch) is None:
+            pin = {"op": "replace", "path": "/metadata/resourceVersion", "value": meta.get("resourceVersion")}
+            await self._patch(applier, live, [pin, *removals], "json")
+            return
         paths, are_removable = await collisions.find(error, dry_run)
+        # `None` asks for the removal, so a default needs no force.
+        are_unset = all(path in unset for path in paths)
+        may_remove = may_remove or (are_unset and not any(map(collisions.is_theirs, paths)))
         if not (may_remove and are_removable):
             raise collisions.explained(error, paths) from None
         # The search takes a while. Its result still holds if only the status has changed since.
@@ -134,7 +152,8 @@ class Takeover:
         for _ in range(_TRIES):
             if await self._write(applier, live, collisions.transferred(paths)):
                 what = (live.get("kind"), reference(live), collisions.describe(paths))
-                logger.warning("%s %s: removing %s, which can't be combined with the handler's fields.", *what)
+                level = logging.INFO if are_unset else logging.WARNING
+                logger.log(level, "%s %s: removing %s, which can't be combined with the handler's fields.", *what)
                 return
             if (newer := await read()) is None or identity(newer) != identity(live):
                 return
@@ -189,12 +208,16 @@ class Takeover:
 
     async def _write(self, applier: Applier, live: Raw, entries: list[Raw]) -> bool:
         """Replace a child's `managedFields`. Return `False` if the child has changed since it was read."""
+        patch = {"metadata": {"resourceVersion": metadata(live).get("resourceVersion"), "managedFields": entries}}
+        return await self._patch(applier, live, patch, "merge")
+
+    async def _patch(self, applier: Applier, live: Raw, patch: Raw | list[Raw], type: PatchType) -> bool:
+        """Send a patch with a resource version. Return `False` if the child has changed since it was read."""
         meta = metadata(live)
-        patch = {"metadata": {"resourceVersion": meta.get("resourceVersion"), "managedFields": entries}}
         applier.fence()
         try:
             await self._cluster.patch(
-                applier.resource, meta["name"], meta.get("namespace"), patch, manager=applier.manager
+                applier.resource, meta["name"], meta.get("namespace"), patch, type=type, manager=applier.manager
             )
         except (Conflict, NotFound):
             return False

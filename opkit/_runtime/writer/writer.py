@@ -16,7 +16,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from opkit._client.transport.retries import has_unknown_outcome, own_conflict
+from opkit._client.transport.retries import has_unknown_outcome, is_unparsable, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.patches import accounts_for_changes, would_change
 from opkit._core.api.protocol import ClusterApi, PatchType, Propagation
@@ -31,7 +31,10 @@ from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.writer.adoption import Decision
 from opkit._runtime.writer.field_managers import is_last_writer
 from opkit._runtime.writer.no_op_applies import CachedApply
+from opkit._runtime.writer.null_writes import NullWrites
 from opkit._runtime.writer.ownership import ApplyOwnership, ChildWriter
+from opkit._runtime.writer.parse_errors import as_invalid
+from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null
 from opkit.errors import ApiError, Forbidden, NotFound, not_leading
 
 if TYPE_CHECKING:
@@ -151,7 +154,7 @@ class _PinnedPatch:
             try:
                 return await self._send(self.patch)
             except ApiError as error:
-                if error.status not in (409, 422) or own_conflict(error, write.body):
+                if error.status not in (409, 422) or own_conflict(error, write.body) or is_unparsable(error):
                     raise
                 found = await self._writer.read_after_rejection(error, write.resource, known)
                 if not tries_left or version_of(found) == version_of(known):
@@ -184,6 +187,8 @@ class Writer:
         """
         self._ownership = ownership or ChildWriter(cluster)
         self.adoption, self.takeover = self._ownership.adoption, self._ownership.takeover
+        self._unset = UnsetFields(cluster)
+        self._null_writes = NullWrites(self._unset, self.takeover)
         self.listeners: list[Callable[[Write, Raw | None, Origin | None], None]] = []
         """
         The callbacks to call after each API write. They get the response, or `None` if the write's outcome is unknown.
@@ -371,6 +376,8 @@ class Writer:
         has_owner: bool = False,
     ) -> Raw:
         """Create an object. Raises `AlreadyExists`."""
+        if may_have_null(body):
+            body = await self._unset.omit(resource, body)
         write = Write("create", resource, metadata(body).get("name"), namespace, None, body)
         create = self._ownership.create if has_owner else self._cluster.create
         request = functools.partial(create, resource, body, namespace, manager=manager)
@@ -395,8 +402,36 @@ class Writer:
         Raises `Conflict` if another field manager owns a field. If `claim` names an owner, raises `AlreadyOwned` if
         another object controls the existing one.
         """
-        write = Write("apply", resource, name, namespace, None, body)
         self.takeover.note_manager(manager)
+        if not may_have_null(body):
+            return await self._apply(resource, name, namespace, body, manager, force, origin, claim, comparison)
+        if claim is not None:
+            claim = dataclasses.replace(claim, with_nulls=body)
+
+        def send(form: Raw) -> Awaitable[Raw]:
+            compared = comparison and dataclasses.replace(comparison, manifest=form)
+            return self._apply(resource, name, namespace, form, manager, force, origin, claim, compared)
+
+        read = functools.partial(self._stored, resource, body)
+        if comparison is None:
+            return await self._null_writes.write(resource, body, send, read)
+        watched = self._watched(resource)
+        is_cached = watched is not None and bool(watched.bodies(name, namespace))
+        return await self._null_writes.apply(resource, body, send, read, comparison, is_cached)
+
+    async def _apply(
+        self,
+        resource: Resource,
+        name: str,
+        namespace: str | None,
+        body: Raw,
+        manager: str,
+        force: bool,
+        origin: Origin | None,
+        claim: ApplyOwnership | None,
+        comparison: CachedApply | None,
+    ) -> Raw:
+        write = Write("apply", resource, name, namespace, None, body)
         if comparison is not None and claim is not None:
             has_former_manager = functools.partial(self.takeover.has_former_manager, body, claim.handled)
             if (child := await comparison.unchanged_child(has_former_manager)) is not None:
@@ -439,9 +474,20 @@ class Writer:
         manager: str | None = None,
     ) -> Raw:
         """Replace an object. Raises `Conflict` if it has changed since the body was read."""
-        write = Write("replace", resource, name, namespace, None, body)
-        request = functools.partial(self._cluster.replace, resource, name, namespace, body, manager=manager)
-        return await self._send(write, request, self._watched(resource), origin, manager)
+
+        def send(form: Raw) -> Awaitable[Raw]:
+            write = Write("replace", resource, name, namespace, None, form)
+            request = functools.partial(self._cluster.replace, resource, name, namespace, form, manager=manager)
+            return self._send(write, request, self._watched(resource), origin, manager)
+
+        if not may_have_null(body):
+            return await send(body)
+        return await self._null_writes.write(resource, body, send, functools.partial(self._stored, resource, body))
+
+    def _stored(self, resource: Resource, body: Raw) -> Awaitable[Raw | None]:
+        """Read the object that a manifest names, or return `None` if it does not exist."""
+        fence = functools.partial(self._leader_state.check, self._epoch)
+        return self.bounded(functools.partial(self._ownership.read, resource, body, fence))
 
     async def delete(
         self,
@@ -581,6 +627,8 @@ class Writer:
         except ApiError as error:
             is_rejected = not has_unknown_outcome(error)
             redact_marked(error, write.body)
+            if is_unparsable(error):
+                raise as_invalid(error, write) from None
             raise
         except (TypeError, ValueError):  # could not be serialized
             is_rejected = True

@@ -1,0 +1,53 @@
+"""Report a body that the API server can't parse as `Invalid`, with the field (rule 7.14)."""
+
+from __future__ import annotations
+
+import re
+
+from opkit._runtime.observers.observer import Write
+from opkit.errors import ApiError, Invalid
+
+# As in `.spec.containers[name="web"].env: duplicate entries`, after the message's prefix or on a line of its own.
+_APPLY_PROBLEM = re.compile(r"(?:: |\n  )(\.(?:[^\s\[]|\[[^\]\n]*\])+): (.*)")
+
+_MAX_NAMED = 5
+
+_PREFIX = "the server can't parse"
+
+
+def is_parse_error(error: ApiError) -> bool:
+    """Return whether an error comes from `as_invalid`."""
+    return error.message.startswith(_PREFIX)
+
+
+def as_invalid(error: ApiError, write: Write) -> Invalid:
+    """Convert the error for an unparsable body. Secret data must already be redacted from it."""
+    problems = dict(_APPLY_PROBLEM.findall(error.message))
+    problems = problems or dict.fromkeys(_malformed_fields(error, write), "can't be parsed")
+    causes = [
+        {"reason": "FieldValueInvalid", "field": path.removeprefix("."), "message": problem}
+        for path, problem in problems.items()
+    ]
+    fields = ", ".join(cause["field"] for cause in causes[:_MAX_NAMED])
+    what = f"the {'patch' if write.verb == 'patch' else 'manifest'} of {write.resource.kind} {write.name or ''}".strip()
+    message = f"{_PREFIX} {what}; correct {fields or 'it'}: {error.message.strip()}"
+    details = {**error.details, "causes": [*(error.details.get("causes") or ()), *causes]}
+    if error.status == 400:  # handlers may test for this status, whereas a 500 would ask for a retry
+        return Invalid(message, status=400, reason=error.reason, details=details)
+    return Invalid(message, details=details)
+
+
+def _malformed_fields(error: ApiError, write: Write) -> list[str]:
+    # Imported lazily, so that loading `_kubemodel` does not delay startup.
+    from opkit._kubemodel import malformed, types
+
+    body = write.body
+    builtin = types.kind_type(write.resource.api_version, write.resource.kind)
+    if builtin is None:
+        meta = body.get("metadata") if isinstance(body, dict) else None
+        return list(malformed.fields_in(meta, "meta.v1.ObjectMeta", ".metadata"))
+    if "declared merge key" in error.message:
+        return list(malformed.lists_without_merge_key(body, builtin.name))
+    if isinstance(body, list):
+        return [path for operation in body for path in malformed.fields_in_operation(operation, builtin.name)]
+    return list(malformed.fields_in(body, builtin.name))

@@ -1,0 +1,139 @@
+"""
+Omit the fields that a manifest sets to `None`, unless null is a value there (rule 7.24).
+
+For a custom kind, that takes its OpenAPI schema, which needs no RBAC rule. Where the server publishes none, the nulls
+are sent until it rejects them. `_kubemodel` is imported lazily, so that it does not delay startup.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import logging
+import re
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from opkit._core.api.body import Raw
+from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import Resource
+from opkit._runtime.writer.collisions import causes_of
+from opkit.errors import ApiError
+
+if TYPE_CHECKING:
+    from opkit._kubemodel.structure import SchemaNode
+
+logger = logging.getLogger("opkit.objects")
+
+# Seconds until a write requests a schema again. That of a new CRD is published with a delay.
+_SCHEMA_LIFETIME = 300.0
+_RETRY_INTERVAL = 30.0
+
+_encode = msgspec.msgpack.Encoder(enc_hook=str.__str__).encode
+_NIL = 0xC0
+_EMPTY_MAP = 0x80
+
+
+def may_have_null(value: Any) -> bool:
+    """Return `False` if a value certainly contains no `None`."""
+    return _may_have(_NIL, value)
+
+
+def _may_have(code: int, value: Any) -> bool:
+    """Return whether a value's MessagePack encoding has this byte, which is much faster than searching the value."""
+    try:
+        return code in _encode(value)
+    except (TypeError, ValueError, OverflowError):
+        return True
+
+
+def omit_all(value: Raw) -> Raw:
+    """Return a part of a manifest in which null is never a value, such as its metadata, without any `None`."""
+    if not may_have_null(value):
+        return value
+    from opkit._kubemodel import nulls
+
+    kept: Raw = nulls.omit_by_type(value)
+    return kept
+
+
+async def keep_emptied_structs(
+    resource: Resource, body: Raw, manifest: Raw, owned: Callable[[], Awaitable[Raw]]
+) -> None:
+    """Put those nulls of a manifest back into the body of its apply without which a struct would disappear."""
+    from opkit._kubemodel import nulls, types
+
+    builtin = types.kind_type(resource.api_version, resource.kind)
+    if builtin is not None and _may_have(_EMPTY_MAP, body) and body != manifest:
+        nulls.restore_owned(body, manifest, builtin.name, await owned())
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class _CustomKind:
+    """Hold what is known about the nulls of a kind without a Go type."""
+
+    schema: SchemaNode | None = None
+    expires: float | None = None
+    rejected: set[str] = dataclasses.field(default_factory=set)
+    """The paths at which the server has rejected a null."""
+    fetching: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
+
+
+class UnsetFields:
+    """Remove unset fields from manifests, and keep the schemas that tell them from null values."""
+
+    def __init__(self, cluster: ClusterApi) -> None:
+        self._cluster = cluster
+        self._kinds: dict[Resource, _CustomKind] = {}
+
+    async def omit(self, resource: Resource, manifest: Raw, *, refresh: bool = True) -> Raw:
+        """Return a manifest without its unset fields. Without `refresh`, an expired schema will do."""
+        from opkit._kubemodel import nulls, types
+
+        builtin = types.kind_type(resource.api_version, resource.kind)
+        kept: Raw = nulls.omit_by_type(manifest, builtin.name if builtin is not None else "")
+        # The group of a CRD always has a dot.
+        if builtin is not None or "." not in resource.group or kept == manifest:
+            return kept
+        kind = self._kinds.setdefault(resource, _CustomKind())
+        if refresh or kind.expires is None:
+            await self._fetch(resource, kind)
+        kept = nulls.omit_by_schema(manifest, kind.schema, is_free_form=True)
+        if kind.rejected:
+            kept = nulls.omit_at(kept, kind.rejected)
+        return kept
+
+    def is_expired(self, resource: Resource) -> bool:
+        """Return whether the next write would request the schema of a kind again."""
+        kind = self._kinds.get(resource)
+        return kind is not None and kind.expires is not None and kind.expires < asyncio.get_running_loop().time()
+
+    def omit_rejected(self, resource: Resource, body: Raw, error: ApiError) -> Raw:
+        """Return a body without the nulls that a validation error rejects, and omit them from later manifests too."""
+        from opkit._kubemodel import nulls
+
+        if (kind := self._kinds.get(resource)) is None:
+            return body
+        for cause in causes_of(error):
+            if re.search(r'must be of type [\w,]+: "null"', str(cause.get("message"))):
+                kind.rejected.add(re.sub(r"\[\d+\]", "", f".{cause.get('field')}"))
+        kept: Raw = nulls.omit_at(body, kind.rejected)
+        return kept
+
+    async def _fetch(self, resource: Resource, kind: _CustomKind) -> None:
+        from opkit._kubemodel.structure import SchemaNode
+
+        async with kind.fetching:
+            if kind.expires is not None and not self.is_expired(resource):
+                return
+            try:
+                schema = await self._cluster.schema(resource)
+            except ApiError as error:
+                logger.debug("Can't read the OpenAPI schema of %s to find its nullable fields: %s", resource, error)
+                schema = None
+            if schema is not None:
+                kind.schema = SchemaNode(schema, is_root=True)
+                kind.rejected.clear()
+            kind.expires = asyncio.get_running_loop().time() + (_RETRY_INTERVAL if schema is None else _SCHEMA_LIFETIME)
