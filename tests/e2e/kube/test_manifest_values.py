@@ -1,8 +1,10 @@
 """Test on a real server `None` and unparsable values in the manifests of handlers."""
 
 import pytest
+from packaging.specifiers import SpecifierSet
 
 from opkit._client.transport.http import Transport
+from tests.e2e.requirements import kube_version
 from tests.support import manifest_checks
 from tests.support.client import JSON_PATCH, eventually
 
@@ -14,7 +16,7 @@ class Scene(manifest_checks.Scene):
         super().__init__(registry, f"things.v1.{GROUP}")
         self.things = things
         self.sent = []
-        self.is_old = things.api.minor < 27
+        self.is_old = kube_version() in SpecifierSet("<1.27")
 
     def path(self, child):
         root = "/api/v1" if child["apiVersion"] == "v1" else f"/apis/{child['apiVersion']}"

@@ -91,7 +91,7 @@ WRITES = {
         (datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), TypeError),
         ({1}, TypeError),
         ({(1,): 2}, TypeError),
-        (float("nan"), opkit.ApiError),
+        (float("nan"), opkit.Invalid),
     ],
     ids=lambda value: type(value).__name__,
 )
@@ -102,14 +102,14 @@ def test_bodies_are_serialized_as_for_a_real_server(webapps, verb, value, expect
         try:
             if name == "shop":
                 results.append(WRITES[verb](cluster, value).spec["value"])
-        except (TypeError, opkit.ApiError) as error:
+        except (TypeError, opkit.Invalid) as error:
             results.append(type(error))
 
     op = webapps(reconcile)
     op.add("webapps", "shop")
     op.drain()
     # An apply is read as YAML.
-    assert results == ["NaN" if (verb, expected) == ("apply", opkit.ApiError) else expected]
+    assert results == ["NaN" if (verb, expected) == ("apply", opkit.Invalid) else expected]
 
 
 def test_emoji_are_not_escaped_because_an_apply_is_yaml():
