@@ -100,10 +100,10 @@ class UnsetFields:
         kind = self._kinds.setdefault(resource, _CustomKind())
         if refresh or kind.expires is None:
             await self._fetch(resource, kind)
-        kept = nulls.omit_by_schema(manifest, kind.schema, is_free_form=True)
+        body: Raw = nulls.omit_by_schema(manifest, kind.schema, is_free_form=True)
         if kind.rejected:
-            kept = nulls.omit_at(kept, kind.rejected)
-        return kept
+            body = nulls.omit_at(body, kind.rejected)
+        return body
 
     def is_expired(self, resource: Resource) -> bool:
         """Return whether the next write would request the schema of a kind again."""
