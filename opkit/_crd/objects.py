@@ -230,8 +230,9 @@ class ObjectField:
         return values[self.name]
 
     def __set__(self, instance: Object, value: Any) -> None:
+        edit = "edit the model from patch.edit_status(...), or " if self.name == "status" else ""
         raise AttributeError(
-            f"assigning to {self.name} does not update the object: assign to the handler's patch.{self.name}"
+            f"assigning to {self.name} does not update the object: {edit}assign to the handler's patch.{self.name}"
         )
 
     def read(self, source: BodySource) -> Any:

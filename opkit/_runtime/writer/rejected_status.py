@@ -11,6 +11,7 @@ from typing import Any
 
 from opkit._core.api.body import Raw, serialize
 from opkit._core.api.patches import would_change
+from opkit._runtime.writer.parse_errors import is_parse_error
 from opkit.errors import ApiError
 
 # Enough to find one invalid field among a thousand if the error does not name it.
@@ -21,9 +22,9 @@ Fields = dict[Path, Any]
 
 
 def is_about_values(error: ApiError) -> bool:
-    """Return whether validation, an admission webhook or a policy rejected the values in a patch."""
+    """Return whether parsing, validation, an admission webhook or a policy rejected the values in a patch."""
     is_denied = error.status in (400, 403, 422) and " denied " in error.message and "request" in error.message
-    return is_denied or (error.status == 422 and bool(error.details.get("causes")))
+    return is_denied or is_parse_error(error) or (error.status == 422 and bool(error.details.get("causes")))
 
 
 async def store_valid_fields(

@@ -31,6 +31,7 @@ STATUS = {
 CASES = {
     "enum": ({"phase": "Queued"}, {}),
     "two fields": ({"phase": "Queued", "note": 5}, {}),
+    "nan": ({"note": float("nan")}, {}),
     "nested": ({"backup": {"id": "b0", "phase": "Queued"}}, {"backup": {"id": "b0"}}),
     "required": ({"backup": {"phase": "Ready"}}, {}),
     "map": ({"members": {"db": "Ready", "db.a": "Queued"}}, {"members": {"db": "Ready"}}),
