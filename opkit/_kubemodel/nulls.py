@@ -15,7 +15,8 @@ _FREE_FORM = frozenset({"RawExtension", "FieldsV1", "JSON", "[]JSON"})
 
 def omit_by_type(value: Any, go_type: str = "") -> Any:
     """Return a value without null fields and items, except inside the free-form fields of its Go type, if known."""
-    if go_type in _FREE_FORM:
+    # In a list of strings, null is "". Omitting it would shift arguments, or turn `resourceNames` into "all names".
+    if go_type in _FREE_FORM or go_type == "[]string":
         return value
     if isinstance(value, list):
         return [omit_by_type(item, go_type.removeprefix("[]")) for item in value if item is not None]
@@ -75,7 +76,7 @@ def restore_owned(kept: Any, given: Any, go_type: str, owned: Raw, is_optional: 
     An apply that drops the last field of a struct removes the struct, and the next apply adds it again. In a Pod
     template, each would start a rollout. `kept` is the result of `omit_by_type`, and is changed in place.
     """
-    if isinstance(kept, list) and go_type not in _FREE_FORM:
+    if isinstance(kept, list) and types.struct_fields(go_type.removeprefix("[]")) and go_type not in _FREE_FORM:
         for item, original in zip(kept, (item for item in given if item is not None), strict=True):
             if isinstance(item, dict):
                 restore_owned(item, original, go_type.removeprefix("[]"), _owned_in_item(item, owned))

@@ -113,10 +113,10 @@ class NoneChecks:
         assert stored["data"] == {"a": "YQ=="}
         assert "a" not in stored["metadata"].get("labels", {}) | stored["metadata"].get("annotations", {})
 
-    def test_none_is_omitted_from_lists(self, scene):
+    def test_none_is_omitted_from_lists_except_those_of_strings(self, scene):
         child = deployment(args=["a", None], env=[None, {"name": "A", "value": None}], unknown=None)
         stored = container(scene.write(child))
-        assert (stored["args"], stored["env"]) == (["a"], [{"name": "A"}])
+        assert (stored["args"], stored["env"]) == (["a", ""], [{"name": "A"}])
         assert scene.is_skipped(child)
 
     def test_none_leaves_the_value_of_another_manager(self, scene):

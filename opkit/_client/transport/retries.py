@@ -16,7 +16,8 @@ _PARSE_ERRORS = (
     # A create or a replace.
     r'\S+ in \S+ "\S+" cannot be handled as a ',
     # Invalid JSON, such as NaN.
-    r"the object provided is unrecognized|invalid character |Invalid JSON Patch|the body is not valid JSON",
+    r"the object provided is unrecognized|invalid character |the body is not valid JSON",
+    r"Invalid JSON Patch|invalid JSON patch",
     # A patch, or its result.
     r"error decoding (?:patch|YAML)",
     r"map: .* does not contain declared merge key",

@@ -152,7 +152,7 @@ class BlockingCluster:
         label_selector: str | None = None,
         field_selector: str | None = None,
         *,
-        all_namespaces: bool = False,
+        all_namespaces: bool | None = None,
     ) -> builtins.list[Typed]: ...
 
     @overload
@@ -163,7 +163,7 @@ class BlockingCluster:
         label_selector: str | None = None,
         field_selector: str | None = None,
         *,
-        all_namespaces: bool = False,
+        all_namespaces: bool | None = None,
     ) -> builtins.list[Body]: ...
 
     def list(
@@ -173,7 +173,7 @@ class BlockingCluster:
         label_selector: str | None = None,
         field_selector: str | None = None,
         *,
-        all_namespaces: bool = False,
+        all_namespaces: bool | None = None,
     ) -> builtins.list[Any]:
         listing = self._access.list(resource, namespace, label_selector, field_selector, all_namespaces=all_namespaces)
         found: builtins.list[Any] = self._wait(listing)

@@ -299,7 +299,7 @@ class Cluster:
         label_selector: str | None = None,
         field_selector: str | None = None,
         *,
-        all_namespaces: bool = False,
+        all_namespaces: bool | None = None,
     ) -> Coroutine[Any, Any, builtins.list[Typed]]: ...
 
     @overload
@@ -310,7 +310,7 @@ class Cluster:
         label_selector: str | None = None,
         field_selector: str | None = None,
         *,
-        all_namespaces: bool = False,
+        all_namespaces: bool | None = None,
     ) -> Coroutine[Any, Any, builtins.list[Body]]: ...
 
     def list(
@@ -320,26 +320,33 @@ class Cluster:
         label_selector: str | None = None,
         field_selector: str | None = None,
         *,
-        all_namespaces: bool = False,
+        all_namespaces: bool | None = None,
     ) -> Coroutine[Any, Any, builtins.list[Any]]:
         """
         List the objects that match the selectors, in `namespace` or, with `all_namespaces=True`, in all namespaces.
 
         With neither, it also lists **all namespaces**, and logs a warning once if both the handled object and
-        `resource` are namespaced. With both, it raises `ValueError`.
+        `resource` are namespaced. With both, it raises `ValueError`. `all_namespaces=False` makes `namespace` default
+        to that of the handled object.
         """
         if all_namespaces and namespace is not None:
             raise ValueError(f"cluster.list() got both namespace={namespace!r} and all_namespaces=True; remove one")
         return self._calls.note("list", self._list(resource, namespace, label_selector, field_selector, all_namespaces))
 
     async def _list(
-        self, resource: AnyResource, namespace: str | None, labels: str | None, fields: str | None, all_namespaces: bool
+        self,
+        resource: AnyResource,
+        namespace: str | None,
+        labels: str | None,
+        fields: str | None,
+        all_namespaces: bool | None,
     ) -> builtins.list[Any]:
         async def read(target: Resource) -> Sequence[Raw]:
-            if namespace is None and not all_namespaces and target.namespaced and self._namespace:
+            where = self._within(target, namespace) if all_namespaces is False else namespace
+            if where is None and not all_namespaces and target.namespaced and self._namespace:
                 warn_of_all_namespaces(self._server, self._manager, target, self._namespace)
-            listed = await self._read(target, lambda: self._server.list(target, namespace, labels, fields))
-            self._note_read(target, Query(namespace, selectors=WatchOptions(labels or None, fields or None)), listed)
+            listed = await self._read(target, lambda: self._server.list(target, where, labels, fields))
+            self._note_read(target, Query(where, selectors=WatchOptions(labels or None, fields or None)), listed)
             return listed
 
         found = await self._request(resource, read)

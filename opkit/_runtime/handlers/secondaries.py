@@ -368,7 +368,7 @@ class Secondaries:
         readers = [reader for reader in self._readers if reader.resource.kind_key == write.resource.kind_key]
         for reader in readers:
             reader.on_write(write, response, primary)
-        if response is not None and write.verb in ("create", "apply") and not write.subresource:
+        if response is not None and _may_add_child(write):
             self._warn_if_hidden(readers, response)
             if origin is not None and origin[0] == self._scheduler.full_name:
                 self.follow_ups.note_written(origin[1], write.resource, response)
@@ -389,6 +389,14 @@ class Secondaries:
                 reference(raw),
                 owned[0].options,
             )
+
+
+def _may_add_child(write: Write) -> bool:
+    """Return whether a write can create a child, or adopt one, as `create_only` does with a patch."""
+    if write.subresource:
+        return False
+    is_adoption = write.verb == "patch" and isinstance(write.body, dict) and "ownerReferences" in metadata(write.body)
+    return is_adoption or write.verb in ("create", "apply")
 
 
 def _chain_of(reader: ObjectReader | None) -> list[ObjectReader]:

@@ -27,7 +27,7 @@ _ERASED = (
 )
 _DROPPED = "%s edits %s in its own copy of the object, which is not stored. %s."
 _EDIT_MODEL = "Edit the model from `patch.edit_status({})` instead"
-_EDIT_DICT = "Set it in `patch.status` instead, or in the model from `patch.edit_status(...)`"
+_EDIT_DICT = "Set it in `patch.status`, where None removes a field, or in the model from `patch.edit_status(...)`"
 
 Path = tuple[str, ...]
 

@@ -25,16 +25,19 @@ class LostRoles:
         denied = _DENIED.search(message)
         if denied is not None and denied["namespace"] not in self._reported:
             self._reported.add(denied["namespace"])
-            logger.warning("%s", _remedy(resource.kind_name, denied["namespace"], denied["user"]))
+            logger.warning("%s", _remedy(resource, denied["namespace"], denied["user"]))
 
 
-def _remedy(kind: str, namespace: str, user: str) -> str:
+def _remedy(resource: Resource, namespace: str, user: str) -> str:
+    kind = resource.kind_name
+    resources = f"{kind},{kind}/status" if "status" in resource.subresources else kind
     role = f"finalize-{namespace}-{kind}"
     return (
-        f"The finalizers of {kind} in the namespace {namespace} can't finish without the operator's Role. If that "
+        f"Any finalizers of {kind} in the namespace {namespace} can't finish without the operator's Role. If that "
         "namespace is terminating, it accepts no new Role, so grant a temporary ClusterRole: "
-        f"`kubectl create clusterrole {role} --verb=get,list,watch,patch --resource={kind}` and "
+        f"`kubectl create clusterrole {role} --verb=get,list,watch,patch --resource={resources}` and "
         f"`kubectl create clusterrolebinding {role} --clusterrole={role} --user={shlex.quote(user)}`. "
         "Add any other rules that the cleanup needs, and delete both afterwards. To skip the cleanup instead, remove "
-        f"the finalizers with: kubectl edit {kind} -n {namespace}"
+        f"the finalizers with: kubectl edit {kind} -n {namespace}. If the namespace is already gone, remove it from "
+        "--watch-namespace."
     )

@@ -14,6 +14,7 @@ FIX = "or all_namespaces=True"
         (APPS, "secrets", {}, 2, 1),
         (APPS, "secrets", {"all_namespaces": True}, 2, 0),
         (APPS, "secrets", {"namespace": "staging"}, 1, 0),
+        (APPS, "secrets", {"all_namespaces": False}, 0, 0),
         (APPS, "nodes", {}, 0, 0),
         ("nodes", "secrets", {}, 2, 0),
     ],

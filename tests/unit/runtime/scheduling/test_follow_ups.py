@@ -53,6 +53,22 @@ def test_each_step_is_followed_by_one_run(run, read, write):
     assert op.exists("configmaps", "third")
 
 
+@pytest.mark.parametrize("write", ["apply", "sync", "create_only"])
+def test_a_step_that_adopts_an_orphan_is_followed(run, write):
+    def reconcile(body, cluster, secondary, patch):
+        if secondary("configmaps", "first") is None:
+            WRITES[write](cluster, body, "first")
+        else:
+            patch.status["done"] = True
+
+    op = run(reconcile)
+    op.delete(("apps", "a"), propagation="orphan")
+    op.advance(60)
+    app = op.add("apps", "a")
+    op.advance(60)
+    assert op.get(app).status == {"done": True}
+
+
 def test_every_repair_of_a_generated_child_is_followed(run):
     async def reconcile(body, cluster, secondary):
         if not secondary("configmaps"):
