@@ -37,6 +37,11 @@ def is_unparsable(error: ApiError) -> bool:
     return error.status in (400, 422, 500) and _UNPARSABLE.match(error.message) is not None
 
 
+def is_denied_by_admission(error: ApiError) -> bool:
+    """Return whether an admission webhook or policy has denied a request."""
+    return error.status < 500 and re.search("denied (the )?request", error.message) is not None
+
+
 def has_unknown_outcome(error: ApiError) -> bool:
     """Return whether the server may have processed a request that failed with this error."""
     if error._unconfirmed is not None:

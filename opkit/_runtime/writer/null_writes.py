@@ -10,11 +10,10 @@ from __future__ import annotations
 import collections
 import dataclasses
 import functools
-import re
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from opkit._client.transport.retries import is_transient
+from opkit._client.transport.retries import is_denied_by_admission, is_transient
 from opkit._core.api.body import Raw, reference
 from opkit._core.api.resource import Resource
 from opkit._runtime.writer.collisions import causes_of
@@ -100,8 +99,7 @@ class NullWrites:
 
 def _is_about_content(error: ApiError) -> bool:
     """Return whether validation, a webhook or an admission policy has rejected an object that the server parsed."""
-    is_denied = error.status < 500 and re.search("denied (the )?request", error.message) is not None
-    return is_denied or (error.status == 422 and not is_parse_error(error))
+    return is_denied_by_admission(error) or (error.status == 422 and not is_parse_error(error))
 
 
 def _has_value_at_null(stored: Any, wanted: Any) -> bool:

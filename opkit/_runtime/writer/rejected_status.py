@@ -9,8 +9,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
+from opkit._client.transport.retries import is_denied_by_admission, is_transient
 from opkit._core.api.body import Raw, serialize
 from opkit._core.api.patches import would_change
+from opkit._runtime.writer.collisions import causes_of
 from opkit._runtime.writer.parse_errors import is_parse_error
 from opkit.errors import ApiError
 
@@ -23,8 +25,8 @@ Fields = dict[Path, Any]
 
 def is_about_values(error: ApiError) -> bool:
     """Return whether parsing, validation, an admission webhook or a policy rejected the values in a patch."""
-    is_denied = error.status in (400, 403, 422) and " denied " in error.message and "request" in error.message
-    return is_denied or is_parse_error(error) or (error.status == 422 and bool(error.details.get("causes")))
+    is_denied = is_denied_by_admission(error) and not is_transient(error)
+    return is_denied or is_parse_error(error) or (error.status == 422 and bool(causes_of(error)))
 
 
 async def store_valid_fields(
@@ -75,7 +77,7 @@ def _is_json(value: Any) -> bool:
 
 def _causes(error: ApiError) -> list[str]:
     """Return the fields that an error names, with dots instead of the brackets around indices and keys."""
-    return [str(cause.get("field")).replace("[", ".").replace("]", "") for cause in error.details.get("causes") or ()]
+    return [str(cause.get("field")).replace("[", ".").replace("]", "") for cause in causes_of(error)]
 
 
 def _is_within(cause: str, path: Path) -> bool:

@@ -159,6 +159,11 @@ class UnsentPatches:
         for part in filter(None, (status, missing)):
             try:
                 await send(part)
+            except TypeError as error:  # a value is not JSON
+                if part is not status:
+                    raise
+                await store_valid_fields(status["status"], current, None, send)
+                _warn(patch, "is stored only in part, because it can't be sent: %s", error)
             except ApiError as error:
                 if is_transient(error):
                     raise

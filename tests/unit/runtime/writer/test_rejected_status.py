@@ -1,6 +1,8 @@
 """Test that a rejected status field fails the run, and loses no other field."""
 
+import asyncio
 import datetime
+import itertools
 import json
 
 import pytest
@@ -60,14 +62,17 @@ def definition(*, has_subresource=True):
 def operator(event_injector, registry, tmp_path):
     """Return a function that starts an operator that takes one snapshot, and writes its ID beside other fields."""
 
-    def start(fields, *, reason=None, has_subresource=True, **options):
+    def start(fields, *, reason=None, has_subresource=True, duration=0, **options):
+        numbers = itertools.count(1)
+
         @opkit.reconcile(DBS, registry=registry, **options)
-        async def reconcile(status, patch, conditions, attempt):
+        async def reconcile(status, patch, conditions):
             patch.metadata.labels["seen"] = "yes"
-            patch.status.update(fields, snapshot=status.get("snapshot") or f"snap-{attempt}")
+            patch.status.update(fields, snapshot=status.get("snapshot") or f"snap-{next(numbers)}")
             if reason:
                 conditions.set("Ready", True, "Done")
                 conditions.set("BackedUp", True, reason)
+            await asyncio.sleep(duration)
 
         (tmp_path / "crd.json").write_text(json.dumps(definition(has_subresource=has_subresource)))
         return event_injector(registry, crds=[tmp_path / "crd.json"])
@@ -126,9 +131,13 @@ def test_a_patch_that_is_delivered_late_keeps_its_valid_fields(operator):
     assert op.get(db).status == {"snapshot": "snap-1"}
 
 
-def test_a_value_that_is_not_json_is_left_out(operator):
-    op = operator({"note": datetime.date(2026, 1, 1)})
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_value_that_is_not_json_is_left_out(operator, is_late):
+    op = operator({"note": datetime.date(2026, 1, 1)}, duration=1)
     db = op.add("dbs", "a")
+    if is_late:
+        op.lose_leadership()
+        op.gain_leadership()
     op.advance(60)
     assert op.get(db).status == {"snapshot": "snap-1"}
-    assert {type(call.error) for call in op.calls()} == {TypeError}
+    assert {type(call.error) for call in op.calls() if call.error} == {TypeError}
