@@ -225,6 +225,6 @@ def _learn_random_values(steps: list[Step], fresh: Callable[[], Replayable], ign
         random_values.learn([first], [sample])
         if random_values.differences(first, sample):
             return RandomValues()  # the test took another course, so masking its results could hide a bug
-    # A password that each process generates anew is random too, but it does not converge.
+    # A password that is regenerated after each restart is random too, but it does not converge.
     random_values.unmask_changes(first, restarted)
     return random_values

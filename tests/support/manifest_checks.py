@@ -153,7 +153,7 @@ class NoneChecks:
     @pytest.mark.parametrize("before", [None, {"maxSurge": 2}, {"maxSurge": 2, "maxUnavailable": 0}])
     def test_none_clears_a_colliding_default_or_own_field(self, scene, verb, before, caplog):
         if scene.is_old and before == {"maxSurge": 2}:
-            pytest.skip("the server keeps the default beside a dropped field")
+            pytest.skip("Kubernetes 1.20 keeps the default maxUnavailable, and rejects the apply")
         scene.write(deployment({"strategy": {"type": "RollingUpdate", "rollingUpdate": before}}), verb)
         child = deployment({"strategy": {"type": "Recreate", "rollingUpdate": None}})
         assert scene.write(child, verb)["spec"]["strategy"] == {"type": "Recreate"}
