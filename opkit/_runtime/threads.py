@@ -146,6 +146,8 @@ class ExecutorCalls:
         self._is_closed = True
         with contextlib.suppress(ValueError):  # the garbage collector closes a coroutine in another context
             _current.reset(self._token)
+        if not self._jobs:
+            return []
         jobs = self._jobs.copy().values()  # other threads remove theirs
         for job in jobs:
             if job.awaited.cancelled():

@@ -24,8 +24,8 @@ _PARSE_ERRORS = (
     r"list element types are not identical|lists of lists are not supported|unknown patch type|invalid patch format",
     r' ?"" is invalid: patch: ',
 )
-# A word is redacted if a Secret in the request has it as a value.
-_UNPARSABLE = re.compile(re.sub(r"[A-Za-z]{4,}", r"(?:\g<0>|<redacted>)", "|".join(_PARSE_ERRORS)), re.DOTALL)
+# A word is redacted if a Secret in the request has it as a value. Compiling this here would delay startup.
+_UNPARSABLE = re.sub(r"[A-Za-z]{4,}", r"(?:\g<0>|<redacted>)", "|".join(_PARSE_ERRORS))
 
 
 class ConnectFailed(ConnectionError):
@@ -34,7 +34,7 @@ class ConnectFailed(ConnectionError):
 
 def is_unparsable(error: ApiError) -> bool:
     """Return whether the server could not parse a request's body. It reports some of these errors as a 500."""
-    return error.status in (400, 422, 500) and _UNPARSABLE.match(error.message) is not None
+    return error.status in (400, 422, 500) and re.match(_UNPARSABLE, error.message, re.DOTALL) is not None
 
 
 def is_denied_by_admission(error: ApiError) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import logging
 from collections.abc import Iterator
@@ -40,16 +39,14 @@ class StatusWarnings:
 
     def check(self, run: Run) -> None:
         """Warn about the status data that a finished handler call loses."""
-        made = run.__dict__  # holds only the arguments that the handler used
-        model = run.patch._assigned_status() if "patch" in made else None
-        if model is None and "status" not in made and "body" not in made and not run.status_snapshots:
-            return
-        # A user's serializers and comparisons may raise anything, and a warning must not fail the run.
-        with contextlib.suppress(Exception):
+        model = run.patch._assigned_status() if "patch" in run.__dict__ else None
+        try:
             if model is not None:
                 self._check_defaults(run, model)
             for before, after, fix in _edited_copies(run, model):
                 self._check_edits(run, before, after, fix)
+        except Exception as error:  # a user's serializers may raise anything, and a warning must not fail the run
+            logger.debug("Can't check for lost status edits: %s", type(error).__name__, extra=run.log_fields())
 
     def _check_defaults(self, run: Run, model: Any) -> None:
         from opkit._crd.erased_fields import erased_by_defaults  # loads pydantic
@@ -76,7 +73,7 @@ class StatusWarnings:
 
 def _edited_copies(run: Run, assigned: Any) -> Iterator[tuple[Raw, Raw, str]]:
     """Yield each copy of the status that the handler has edited: as received, as it is now, and the fix."""
-    made = run.__dict__
+    made = run.__dict__  # holds only the arguments that the handler used
     received = run.raw.get("status") or {}
     for copy in (made.get("status"), made.get("body", {}).get("status")):
         if isinstance(copy, dict) and copy != received:
