@@ -34,7 +34,7 @@ from opkit._runtime.writer.no_op_applies import CachedApply
 from opkit._runtime.writer.null_writes import NullWrites
 from opkit._runtime.writer.ownership import ApplyOwnership, ChildWriter
 from opkit._runtime.writer.parse_errors import as_invalid
-from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null
+from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null, warn_of_removed_keys
 from opkit.errors import ApiError, Forbidden, NotFound, not_leading
 
 if TYPE_CHECKING:
@@ -413,11 +413,15 @@ class Writer:
             return self._apply(resource, name, namespace, form, manager, force, origin, claim, compared)
 
         read = functools.partial(self._stored, resource, body)
-        if comparison is None:
-            return await self._null_writes.write(resource, body, send, read)
         watched = self._watched(resource)
-        is_cached = watched is not None and bool(watched.bodies(name, namespace))
-        return await self._null_writes.apply(resource, body, send, read, comparison, is_cached)
+        cached = watched.bodies(name, namespace) if watched is not None else ()
+        if comparison is None:
+            response = await self._null_writes.write(resource, body, send, read)
+        else:
+            response = await self._null_writes.apply(resource, body, send, read, comparison, bool(cached))
+        if cached and version_of(cached[0]) != version_of(response):
+            warn_of_removed_keys(body, cached[0], response)
+        return response
 
     async def _apply(
         self,
