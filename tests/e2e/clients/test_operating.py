@@ -17,10 +17,9 @@ from tests.support.client import eventually
 
 from . import programs
 
-BLOCKS = re.findall(
-    r"^```sh\n(.*?)^```$", (ROOT / "docs/operations/troubleshooting.md").read_text(), re.DOTALL | re.MULTILINE
-)
-START = shlex.split(BLOCKS[0].replace("\\\n", ""))
+GUIDE = (ROOT / "docs/operations/troubleshooting.md").read_text().replace("\\\n", "")
+BLOCKS = re.findall(r"^```sh\n(.*?)^```$", GUIDE, re.DOTALL | re.MULTILINE)
+START = shlex.split(BLOCKS[0])
 # Commands that refer to a Deployment need an operator that runs in a cluster.
 COMMANDS = [line for block in BLOCKS[1:] for line in block.splitlines() if "deploy/" not in line]
 
