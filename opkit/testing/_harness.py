@@ -52,6 +52,8 @@ class Harness(Records, abc.ABC):
         clients: Mapping[str, Any] | None,
         collect_garbage: bool,
         crds: Paths,
+        production_pruning: bool,
+        installation: str | None,
         now: Callable[[], float],
     ) -> None:
         self.seed = seed
@@ -62,6 +64,8 @@ class Harness(Records, abc.ABC):
         self._namespaces = tuple(namespaces)
         self._clients = clients
         self._collect_garbage = collect_garbage
+        self._production_pruning = production_pruning
+        self._initial_installation = installation
         self._now = now
         self._loops: list[VirtualLoop] = []
         self._task_errors: list[BaseException] = []

@@ -50,6 +50,8 @@ class FakeEventInjector(Harness, Observations):
       simulated cluster.
     - `collect_garbage`: whether objects are deleted with their owners and namespaces.
     - `crds`: one or more files or directories with CRDs, such as a Helm chart. They win over those beside the handlers.
+    - `production_pruning`: whether `cluster.sync` allows for another operator with the default name, as in a cluster.
+    - `installation`: the operator's value of `OPKIT_INSTALLATION`. It implies `production_pruning`.
 
     ```python
     def test_creates_a_deployment(event_injector):
@@ -71,8 +73,11 @@ class FakeEventInjector(Harness, Observations):
         clients: Mapping[str, Any] | None = None,
         collect_garbage: bool = True,
         crds: Paths = None,
+        production_pruning: bool = False,
+        installation: str | None = None,
     ) -> None:
         self._gates = Gates()
+        self._current_installation = installation
         loop: VirtualLoop | None = None  # the clock is read during setup, before the loop exists
         super().__init__(
             handlers,
@@ -83,6 +88,8 @@ class FakeEventInjector(Harness, Observations):
             clients=clients,
             collect_garbage=collect_garbage,
             crds=crds,
+            production_pruning=production_pruning,
+            installation=installation,
             now=lambda: 0.0 if loop is None else loop.time(),
         )
         self._loop = loop = self._new_loop(seed)
@@ -159,6 +166,8 @@ class FakeEventInjector(Harness, Observations):
             start=self._start,
             namespaces=self._namespaces,
             clients=self._clients,
+            production_pruning=self._production_pruning,
+            installation=self._current_installation,
         )
         process.on_exit_for_restart(lambda: self._loop.interrupt(self._start_again))
         return process
@@ -170,12 +179,13 @@ class FakeEventInjector(Harness, Observations):
             self._process = self._new_process()
 
     @recorded
-    def restart(self, kill: bool = False) -> None:
+    def restart(self, kill: bool = False, *, installation: str | None = None) -> None:
         """
         Restart the operator against the same cluster, discarding its in-memory state.
 
         The handler modules are executed again (unless a registry was given), and keep the test's mocks and
         monkeypatches. The old process stops gracefully, or with `kill` immediately, without sending any pending write.
+        `installation` changes `OPKIT_INSTALLATION` from now on, as a reinstallation does; an empty string unsets it.
         """
         with self._running() as process:
             self._recorder.note("restart", "killed" if kill else "stopped gracefully")
@@ -183,6 +193,8 @@ class FakeEventInjector(Harness, Observations):
                 process.kill()
             else:
                 process.stop()
+            if installation is not None:
+                self._current_installation = installation
             self._start_process()
 
     def _restart_all(self) -> None:
@@ -434,6 +446,8 @@ class FakeEventInjector(Harness, Observations):
                 clients=self._clients,
                 collect_garbage=self._collect_garbage,
                 crds=self._crds,
+                production_pruning=self._production_pruning,
+                installation=self._initial_installation,
             )
             injector._owns_code = False
             return injector

@@ -107,6 +107,8 @@ class Process:
         pod_identity: PodIdentity | None = None,
         give_up: GiveUp | None = None,
         has_peers: bool = False,
+        production_pruning: bool = False,
+        installation: str | None = None,
     ) -> None:
         self._loop = loop
         self._gates = gates
@@ -134,7 +136,8 @@ class Process:
             pod_identity=pod_identity or PodIdentity("pod"),
             on_stuck=give_up,
         )
-        self.operator._internals.installation, self.operator._internals.is_only_operator = None, True
+        self.operator._internals.installation = installation or None
+        self.operator._internals.is_only_operator = not production_pruning and installation is None
         if self.operator.plan.kopf_handlers:
             loop.number_tasks()  # kopf keeps its tasks in sets
         self._before = asyncio.all_tasks(loop)

@@ -13,6 +13,7 @@ Provide opkit's pytest fixtures and options. Everything else is imported only wh
     --opkit-rbac FILE           record their API requests, for `opkit generate --observed FILE`
 
     opkit_crds = PATH ...       an ini option: CRD files and directories for all event_injector and replicas tests
+    opkit_production_pruning    an ini option: if true, those tests prune children as in a cluster
 """
 
 from __future__ import annotations
@@ -77,6 +78,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "opkit_crds",
         type="paths",
         help="files and directories with the CRDs for the event_injector and replicas fixtures, relative to this file",
+    )
+    parser.addini(
+        "opkit_production_pruning",
+        type="bool",
+        default=False,
+        help="the default of production_pruning for the event_injector and replicas fixtures",
     )
 
 
@@ -208,7 +215,7 @@ def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., ReplicaGr
 
 @contextlib.contextmanager
 def _factory(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
-    """Yield a factory of `kind` objects that uses the test's directory and random seed, and `opkit_crds`."""
+    """Yield a factory of `kind` objects that uses the test's directory and random seed, and the ini options."""
     from opkit.testing._sources import HandlerModules, locate
 
     callspec = getattr(request.node, "callspec", None)
@@ -218,6 +225,7 @@ def _factory(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator
 
     def make(handlers: Any, *args: Any, **options: Any) -> T:
         options.setdefault("seed", seed)
+        options.setdefault("production_pruning", request.config.getini("opkit_production_pruning"))
         options["crds"] = [*locate(options.get("crds"), [request.path.parent]), *request.config.getini("opkit_crds")]
         code = HandlerModules.of(handlers, beside=[request.path.parent], start=options.get("start"))
         one = kind(code, *args, **options)

@@ -260,6 +260,8 @@ class ReplicaGroup(Harness):
         clients: Mapping[str, Any] | None = None,
         collect_garbage: bool = True,
         crds: Paths = None,
+        production_pruning: bool = False,
+        installation: str | None = None,
     ) -> None:
         self._timeline = timeline = Timeline()
         super().__init__(
@@ -271,6 +273,8 @@ class ReplicaGroup(Harness):
             clients=clients,
             collect_garbage=collect_garbage,
             crds=crds,
+            production_pruning=production_pruning,
+            installation=installation,
             now=lambda: timeline.now,
         )
         self._webhook_calls = itertools.count()
@@ -316,6 +320,8 @@ class ReplicaGroup(Harness):
             pod_identity=PodIdentity(replica.name, container_id=f"{replica.name}/main"),
             give_up=replica.give_up,
             has_peers=self._has_peers or replica.name != "pod-0",
+            production_pruning=self._production_pruning,
+            installation=self._initial_installation if replica._installation is None else replica._installation,
         )
         for method in ("gain_lead", "lose_lead") if self._elects else ():
             setattr(process.operator, method, functools.partial(self._set_leadership_manually, replica, method))

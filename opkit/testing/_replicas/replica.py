@@ -48,6 +48,8 @@ class Replica:
         self._timeline = network.timeline
         self._recorder = recorder
         self._make_process = make_process
+        self._installation: str | None = None
+        """The value with which `restart` has replaced the group's installation."""
         self._running = running
         self.ahead = datetime.timedelta(0)
         """The amount by which a test has set this pod's wall clock ahead, on top of any clock drift."""
@@ -251,9 +253,15 @@ class Replica:
         if self.process is process:  # otherwise it was already restarted
             self.restart()
 
-    def restart(self) -> None:
-        """Restart the container in the same pod, killing the process if it is still running."""
+    def restart(self, *, installation: str | None = None) -> None:
+        """
+        Restart the container in the same pod, killing the process if it is still running.
+
+        `installation` changes this replica's `OPKIT_INSTALLATION` from now on; an empty string unsets it.
+        """
         self.kill()
+        if installation is not None:
+            self._installation = installation
         self._note("restarted")
         self.requests.retransmits = True
         self.process = self._new_process()

@@ -1,6 +1,7 @@
 """Test the template files of new projects."""
 
 import configparser
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -33,3 +34,9 @@ def test_projects_with_the_same_kind_get_different_operator_names(typed):
     for project, name in (("alerts", "alerts"), ('Dash "Boards"', "dash-boards")):
         files = project_files(ResourceNames.of(project, "example.org", "Site"), typed=typed)
         assert f'settings.name = "{name}.example.org"' in files["handlers.py"]
+
+
+@pytest.mark.parametrize("typed", [True, False])
+def test_projects_test_with_production_pruning(typed):
+    files = project_files(ResourceNames.of("cake", "bakery.example.org"), typed=typed)
+    assert tomllib.loads(files["pyproject.toml"])["tool"]["pytest"]["ini_options"]["opkit_production_pruning"] is True
