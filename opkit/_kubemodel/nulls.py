@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection, Iterator
 from typing import Any
 
 from opkit._core.api.body import LEAVES, Raw
-from opkit._kubemodel import types
+from opkit._kubemodel import field_sets, types
 from opkit._kubemodel.structure import SchemaNode
 
 _FREE_FORM = frozenset({"RawExtension", "FieldsV1", "JSON", "[]JSON"})
@@ -95,15 +94,15 @@ def restore_owned(kept: Any, given: Any, go_type: str, owned: Raw, is_optional: 
                 restore_owned(item, original, go_type.removeprefix("[]"), _owned_in_item(item, owned))
     elif isinstance(kept, dict) and (fields := types.struct_fields(go_type)):
         if is_optional and not kept:
-            kept.update({name: None for name in given if f"f:{name}" in owned})
+            kept.update({name: None for name in given if field_sets.field(name) in owned})
         for name, value in kept.items():
-            if name in fields and (below := owned.get(f"f:{name}")):
+            if name in fields and (below := owned.get(field_sets.field(name))):
                 restore_owned(value, given[name], fields[name].type, below, fields[name].pointer)
 
 
 def _owned_in_item(item: Raw, owned: Raw) -> Raw:
     """Return the FieldsV1 tree of a list item. A key that the item lacks has a default."""
     for step, below in owned.items():
-        if step.startswith("k:") and all(item.get(name, key) == key for name, key in json.loads(step[2:]).items()):
+        if field_sets.leads_to(step, item):
             return dict(below)
     return {}

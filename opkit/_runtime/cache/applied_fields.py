@@ -16,6 +16,7 @@ import msgspec
 
 from opkit._client.decoding import TooDeep, decode
 from opkit._core.api.body import Raw
+from opkit._kubemodel.field_sets import ENTRY_KEY
 
 # A 4 KiB window and little working memory, because setting up larger ones takes longer than the compression.
 _WINDOW_BITS = 12
@@ -27,14 +28,14 @@ _VARIANTS = 32
 # Stands for the owner's UID. JSON text never contains this byte.
 _OWNER = b"\0"
 
-_KEYS = ("manager", "operation", "apiVersion", "subresource", "fieldsV1")
+_KEYS = ("manager", "operation", "apiVersion", "subresource", ENTRY_KEY)
 
 
 def relevant_entries(managed_fields: Any) -> list[Raw]:
     """Return the entries of `metadata.managedFields` that can affect an apply, or none if nothing was applied."""
     entries, is_applied = [], False
     for entry in managed_fields if isinstance(managed_fields, list) else ():
-        if isinstance(entry, dict) and entry.get("subresource") != "status" and isinstance(entry.get("fieldsV1"), dict):
+        if isinstance(entry, dict) and entry.get("subresource") != "status" and isinstance(entry.get(ENTRY_KEY), dict):
             entries.append({key: entry[key] for key in _KEYS if key in entry})
             is_applied = is_applied or entry.get("operation") == "Apply"
     return entries if is_applied else []

@@ -11,7 +11,7 @@ from opkit._core.api.body import Body
 from opkit._core.api.children import CreateOnly
 from opkit._core.api.protocol import PatchType, Propagation
 from opkit._crd.objects import Object
-from opkit._runtime.handlers.children import as_list
+from opkit._runtime.children.sync import as_list
 from opkit._runtime.handlers.cluster import LOG_LIMIT, AnyBody, AnyResource, Cluster, Manifest, ResourceName, Typed
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
 

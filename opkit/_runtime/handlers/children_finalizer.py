@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from opkit._registry.plan.parts import Finalizer, Handler
+from opkit._runtime.children.cross_namespace import finalizer_name
 from opkit._runtime.handlers.cluster import Cluster
-from opkit._runtime.handlers.remote_children import finalizer_name
 
 
 def children_finalizer(operator: str) -> Finalizer:

@@ -27,12 +27,12 @@ from opkit._crd.library_objects import LibraryObject
 from opkit._crd.objects import Object, ResponseSource, as_json, body_of, selector_of
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
+from opkit._runtime.children.definitions import Definitions, once_served
+from opkit._runtime.children.manifests import add_owner, encode_string_data, is_eviction, manifest_of
+from opkit._runtime.children.pruning import Parent
+from opkit._runtime.children.sync import ChildSync, Synced, as_list
 from opkit._runtime.handlers import subresources
-from opkit._runtime.handlers.children import ChildSync, Synced, as_list
-from opkit._runtime.handlers.definitions import Definitions, once_served
 from opkit._runtime.handlers.list_scope import warn_of_all_namespaces
-from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_eviction, manifest_of
-from opkit._runtime.handlers.pruning import Parent
 from opkit._runtime.handlers.run import Calls
 from opkit._runtime.handlers.secondaries import Query, Secondaries
 from opkit._runtime.writer import finalizer_list

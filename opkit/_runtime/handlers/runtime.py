@@ -16,9 +16,9 @@ from opkit._core.config.settings import Settings
 from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._runtime.children.pruning import PruningState
 from opkit._runtime.handlers.external_attempts import Attempts
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
-from opkit._runtime.handlers.pruning import PruningState
 from opkit._runtime.handlers.run import current_run
 from opkit._runtime.handlers.values import Memo
 from opkit._runtime.observers.observer import Observer

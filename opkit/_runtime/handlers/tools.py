@@ -16,12 +16,12 @@ from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
 from opkit._crd.objects import Object, body_of
 from opkit._registry.plan.parts import ControllerPlan, Handler
+from opkit._runtime.children.cross_namespace import RemoteChildren
+from opkit._runtime.children.pruning import Parent
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster, HandledObject
 from opkit._runtime.handlers.external.argument import BlockingExternal, External
 from opkit._runtime.handlers.external.status_field import Caller
-from opkit._runtime.handlers.pruning import Parent
-from opkit._runtime.handlers.remote_children import RemoteChildren
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries

@@ -33,9 +33,9 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import Handler
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
+from opkit._runtime.children.pruning import PruningState
 from opkit._runtime.controller.current_state import LAST_PATCH
 from opkit._runtime.handlers.invoker import Invoker
-from opkit._runtime.handlers.pruning import PruningState
 from opkit._runtime.handlers.run import Source
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Memo

@@ -22,6 +22,7 @@ from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
 from opkit._runtime.cache.view import View
+from opkit._runtime.children import cross_namespace
 from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.delete_queue import DeleteQueue
 from opkit._runtime.controller.error_condition import ErrorCondition, ErrorConditions
@@ -34,7 +35,6 @@ from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.run_spans import traced
 from opkit._runtime.controller.runner import Runner
 from opkit._runtime.controller.selector_exit import SelectorExit
-from opkit._runtime.handlers import remote_children
 from opkit._runtime.handlers.children_finalizer import children_finalizer
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -146,7 +146,7 @@ class Wiring:
             return self._kinds[resource.kind_key]
         runtime, parallel, kopf = self._runtime, self._runtime.settings.parallel, self._runtime.kopf
         decision_log, kopf_finalizer = DecisionLog(runtime.clock.now), kopf_finalizer_of(runtime.settings)
-        undeclared = UndeclaredFinalizers(kopf_finalizer, own=remote_children.finalizer_name(runtime.settings.name))
+        undeclared = UndeclaredFinalizers(kopf_finalizer, own=cross_namespace.finalizer_name(runtime.settings.name))
         kind = self._kinds[resource.kind_key] = KindState(
             key=resource.kind_key,
             coordinator=Coordinator(

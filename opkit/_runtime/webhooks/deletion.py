@@ -16,6 +16,7 @@ from opkit._core.api.body import Raw, finalizers, is_deleting, metadata
 from opkit._core.api.patches import same
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import Resource
+from opkit._kubemodel import field_sets
 from opkit._kubemodel.structure import SchemaNode
 from opkit._registry.predicates.kopf_state import KopfState
 from opkit._runtime.writer import kopf_cleanups
@@ -64,11 +65,13 @@ def _needs_review(request: Raw, before: Raw, after: Raw) -> bool:
     """Return whether the client has changed an object's content. In doubt, it has if the change would be stored."""
     if not (entries := metadata(request["object"]).get("managedFields")):
         return not same(before, after) and _is_stored(request)
-    clients = [one.get("fieldsV1") or {} for one in entries if _may_be_client(one, request)]
+    clients = [field_sets.tree_of(one) for one in entries if _may_be_client(one, request)]
     if _is_converted(request):
         # The client's entry names the fields of another version, so only the top-level ones can be matched.
-        clients = [{key: below if key == "f:metadata" else {} for key, below in one.items()} for one in clients]
-    changes = list(_client_changes(before, after, clients, [one.get("fieldsV1") or {} for one in entries]))
+        clients = [
+            {key: below if key == field_sets.field("metadata") else {} for key, below in one.items()} for one in clients
+        ]
+    changes = list(_client_changes(before, after, clients, [field_sets.tree_of(one) for one in entries]))
     return any(changes) or (bool(changes) and _is_stored(request))
 
 
@@ -79,7 +82,8 @@ def _client_changes(old: Raw, new: Raw, clients: list[Raw], everyone: list[Raw])
     `everyone` has the field sets (FieldsV1) of all managers after the request, and `clients` those that may be its own.
     """
     for key in old | new:
-        by_client, by_anyone = ([one[f"f:{key}"] for one in sets if f"f:{key}" in one] for sets in (clients, everyone))
+        step = field_sets.field(key)
+        by_client, by_anyone = ([one[step] for one in sets if step in one] for sets in (clients, everyone))
         if key not in new:
             if not by_anyone:  # a field that a webhook removes keeps its managers
                 yield False

@@ -2,8 +2,7 @@
 Work out whether a server-side apply would change an object, without sending it.
 
 It would not if its field manager already owns exactly the manifest's fields, and these have the values that the server
-would store. The manager's FieldsV1 tree guides the comparison: `f:name` is a field, `k:{...}` an item of a keyed list,
-`v:...` a value in a set, and `.` the node itself. Every unclear case counts as a change.
+would store. The manager's FieldsV1 tree guides the comparison. Every unclear case counts as a change.
 
 The merge rules, defaults and normal forms of a kind come from `opkit._kubemodel`.
 """
@@ -15,13 +14,13 @@ import itertools
 from collections.abc import Callable
 from typing import Any
 
-from opkit._client.decoding import decode
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import same
 from opkit._core.api.resource import Resource
-from opkit._kubemodel import decoding, types
+from opkit._kubemodel import decoding, field_sets, types
 from opkit._kubemodel.errors import DecodeError
 from opkit._kubemodel.field_rules import MergeRules, SchemaRules, type_rules
+from opkit._kubemodel.field_sets import FIELD_PREFIX, ITSELF
 from opkit._kubemodel.structure import SchemaNode
 
 _MISSING: Any = object()
@@ -87,7 +86,7 @@ def _ownable(resource: Resource, manifest: Raw, live: Raw, own: Raw) -> Raw:
     meta = dict(sent.pop("metadata"))
     del sent["apiVersion"], sent["kind"], meta["name"]
     meta.pop("namespace", None)
-    if "status" in resource.subresources and "f:status" not in own:
+    if "status" in resource.subresources and field_sets.field("status") not in own:
         sent.pop("status", None)
     for key in ("uid", "creationTimestamp"):
         if key in meta and meta[key] in (None, live["metadata"].get(key)):
@@ -97,7 +96,7 @@ def _ownable(resource: Resource, manifest: Raw, live: Raw, own: Raw) -> Raw:
 
 def _matches(own: Raw, others: list[Raw], sent: Any, stored: Any, live: Any, rules: MergeRules) -> bool:
     """Return whether `own` lists exactly the fields of `sent`, and they have equal values in `stored` and `live`."""
-    owned = len(own) - ("." in own)
+    owned = len(own) - (ITSELF in own)
     if not owned:
         # The server looks for conflicts before it normalizes, so `0.5` takes a shared `500m` from its other owners.
         return _leaf_matches(sent, sent if others else stored, live, rules)
@@ -105,13 +104,13 @@ def _matches(own: Raw, others: list[Raw], sent: Any, stored: Any, live: Any, rul
         return type(sent) is list and _items_match(own, others, sent, stored, live, rules.item())
     ignored = 0
     for name, value in sent.items():
-        below = own.get("f:" + name)
+        below = own.get(FIELD_PREFIX + name)
         if type(value) is str and value == live.get(name) and below == _LEAF:  # the most common case
             continue
         found = live.get(name, _MISSING)
         if type(value) is type(found) in _SCALARS and value == found and below == _LEAF:
             continue
-        shared, normal = others and _below(others, "f:" + name), stored.get(name, _MISSING)
+        shared, normal = others and _below(others, FIELD_PREFIX + name), stored.get(name, _MISSING)
         if below is None and _is_ignored(value, value if shared else normal, found, rules.field(name)):
             ignored += 1
         elif below is None or not _matches(below, shared, value, normal, found, rules.field(name)):
@@ -161,14 +160,14 @@ def _owned_items(own: Raw, live: Any) -> list[tuple[str, Any]] | None:
     for item in live:
         if (step := steps.get(tuple(map(item.get, names)) if names else item)) is not None:
             found.append((step, item))
-    return found if len(found) == len(dict(found)) == len(own) - ("." in own) else None
+    return found if len(found) == len(dict(found)) == len(own) - (ITSELF in own) else None
 
 
 @functools.lru_cache(maxsize=1024)
 def _parse_items(steps: tuple[str, ...]) -> tuple[tuple[str, ...], dict[Any, str]]:
     """Return the names of a list's keys (none for a set), and each item's step by its key values or its value."""
-    items = {step: decode(step[2:].encode()) for step in steps if step != "."}
-    if all(step.startswith("v:") for step in items):
-        return (), {value: step for step, value in items.items()}
+    items = {step: field_sets.keys_of(step) for step in steps if step != ITSELF}
+    if not any(items.values()):
+        return (), {field_sets.value_of(step): step for step in items}
     (names,) = {tuple(key) for key in items.values()}  # raises if an item lacks an optional key
     return names, {tuple(key.values()): step for step, key in items.items()}

@@ -14,14 +14,17 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from typing import Any, NamedTuple
 
 from opkit._core.api.body import Raw
-from opkit._runtime.writer import field_sets
+from opkit._kubemodel import field_sets
+from opkit._kubemodel.field_sets import FieldPath
 from opkit._runtime.writer.field_managers import applied_by, entries_of, with_applied
-from opkit._runtime.writer.field_sets import FieldPath
 from opkit._runtime.writer.merge_preview import Extra, MergePreview, Place
+from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import ApiError
 
 # The most fields to try to remove, beyond one for each cause of the error, and the most to name in a message.
 _MAX_TRIED, _MAX_NAMED = 30, 5
+
+_IMMUTABLE = field_sets.path_of("immutable")
 
 _FREE_FORM = (("labels",), ("annotations",))
 
@@ -54,7 +57,7 @@ class Collisions:
             for entry in entries_of(live)
             if (entry.get("manager"), entry.get("operation")) != (manager, "Apply") or entry.get("subresource")
         ]
-        self._theirs = functools.reduce(field_sets.union, (one.get("fieldsV1") or {} for one in self._others), Raw())
+        self._theirs = functools.reduce(field_sets.union, (field_sets.tree_of(one) for one in self._others), Raw())
 
     def preview(self, removed: Collection[FieldPath] = ()) -> MergePreview:
         """Return the result of the apply without some fields."""
@@ -67,7 +70,7 @@ class Collisions:
             return await dry_run(self.preview(paths).patch)
 
         if "field is immutable" in rejection.message:  # no removal helps, but another manager may have set `immutable`
-            return Culprits([one.path for one in self.preview().extras if one.path == ("f:immutable",)])
+            return Culprits([one.path for one in self.preview().extras if one.path == _IMMUTABLE])
         removed: dict[FieldPath, Any] = {}
         tried: dict[FieldPath, bool] = {}
         if (error := await error_without(removed)) is not None and not _places(error):
@@ -95,9 +98,9 @@ class Collisions:
     def transferred(self, paths: Collection[FieldPath]) -> list[Raw]:
         """Return `managedFields` in which the manager owns these fields alone, so that its next apply removes them."""
         entries = [
-            {**one, "fieldsV1": field_sets.difference(fields, field_sets.only(fields, paths))}
+            field_sets.with_tree(one, field_sets.difference(fields, field_sets.only(fields, paths)))
             for one in entries_of(self._live)
-            for fields in [one.get("fieldsV1") or {}]
+            for fields in [field_sets.tree_of(one)]
         ]
         return with_applied(entries, self._manager, self._manifest["apiVersion"], field_sets.only({}, paths))
 
@@ -142,7 +145,7 @@ class Collisions:
         if not paths:
             return error
         remedy = "correct or remove that with kubectl edit, or change the manifest to fit"
-        if paths == [("f:immutable",)]:
+        if paths == [_IMMUTABLE]:
             remedy = "save what you need and delete the object, so that it is created again"
         message = f"{error.message}. The manifest collides with {self.describe(paths)}; {remedy}"
         return ApiError.of(error.status, error.reason, message, details=error.details)
@@ -150,13 +153,13 @@ class Collisions:
     def describe(self, paths: list[FieldPath]) -> str:
         """Name fields and their managers, as in `.spec.ports[port=81] (set by "kubectl-edit")`."""
         names = [
-            f"{''.join(map(_show, path))} (set by {' and '.join(self._managers(path)) or 'a default or a webhook'})"
+            f"{field_sets.show(path)} (set by {' and '.join(self._managers(path)) or 'a default or a webhook'})"
             for path in paths[:_MAX_NAMED]
         ]
         return ", ".join(names) + (f" and {len(paths) - _MAX_NAMED} more" if len(paths) > _MAX_NAMED else "")
 
     def _managers(self, path: FieldPath) -> list[str]:
-        owners = (one for one in self._others if field_sets.node(one.get("fieldsV1") or {}, path) is not None)
+        owners = (one for one in self._others if field_sets.node(field_sets.tree_of(one), path) is not None)
         return sorted({json.dumps(one.get("manager")) for one in owners})
 
     def _suspects(self, error: ApiError, removed: Collection[FieldPath]) -> list[Extra]:
@@ -186,7 +189,7 @@ async def _needed(
     if await error_without(rest) is None:
         return []
     is_map = not _is_item(path) and isinstance(value, dict) and 0 < len(value) <= _MAX_TRIED
-    parts = {(*path, f"f:{key}"): one for key, one in value.items()} if is_map else {}
+    parts = {(*path, field_sets.field(key)): one for key, one in value.items()} if is_map else {}
     if not parts or await error_without([*rest, *parts]) is not None:
         return [path]
     paths = list(parts)
@@ -211,7 +214,7 @@ def _is_removable(extra: Extra, error: ApiError) -> bool:
     ]
     if reasons:
         return bool(extra.changes) or "FieldValueDuplicate" in reasons
-    keys = json.loads(extra.path[-1][2:]) if extra.path[-1][0] == "k" else {}
+    keys = field_sets.keys_of(extra.path[-1])
     return any(_is_renamed(item, extra.value, keys) for item in extra.changes if isinstance(item, dict))
 
 
@@ -231,12 +234,7 @@ def _contains(stored: Any, wanted: Any) -> bool:
 
 
 def _is_item(path: FieldPath) -> bool:
-    return path[-1][0] != "f"
-
-
-def causes_of(error: ApiError) -> list[Raw]:
-    """Return the causes in an error's details."""
-    return [one for one in error.details.get("causes") or () if isinstance(one, dict)]
+    return not field_sets.is_field(path[-1])
 
 
 def _places(error: ApiError) -> list[Place]:
@@ -262,9 +260,3 @@ def _without_index(place: Place) -> Place:
 
 def _is_within_any(place: Place, scopes: Iterable[Place]) -> bool:
     return any(place[: len(scope)] == scope for scope in scopes)
-
-
-def _show(step: str) -> str:
-    if step[0] == "k":
-        return f"[{','.join(f'{name}={json.dumps(value)}' for name, value in json.loads(step[2:]).items())}]"
-    return f".{step[2:]}" if step[0] == "f" else f"[={step[2:]}]"

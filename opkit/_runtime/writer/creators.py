@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, metadata
-from opkit._runtime.writer import field_sets
+from opkit._kubemodel import field_sets
+from opkit._kubemodel.field_sets import FieldPath
 from opkit._runtime.writer.field_managers import (
     applied_by,
     entries_of,
@@ -23,7 +24,7 @@ from opkit._runtime.writer.field_managers import (
 _PYTHON_CLIENTS = frozenset({"kopf", "OpenAPI-Generator", "Swagger-Codegen", "pykube-ng", "kr8s", "python-httpx"})
 
 # Maps of independent keys, such as a generated password. Unlike defaults, those must outlive the keys around them.
-_INDEPENDENT = ("f:metadata", "f:data", "f:binaryData")
+_INDEPENDENT = tuple(map(field_sets.field, ("metadata", "data", "binaryData")))
 
 
 def without_creators(
@@ -39,7 +40,7 @@ def without_creators(
     created = metadata(live).get("creationTimestamp") or ""
     referrers = managers_of_owner(live, owner) if owner is not None else ()
     for entry in entries_of(live):
-        fields, name = entry.get("fieldsV1") or {}, entry.get("manager") or ""
+        fields, name = field_sets.tree_of(entry), entry.get("manager") or ""
         if entry.get("operation") == "Update" and not entry.get("subresource"):
             is_known = is_ours(name) or name in _PYTHON_CLIENTS
             # Another operator may have the same default name, so only the manager itself needs no further evidence.
@@ -52,14 +53,14 @@ def without_creators(
             elif own is not None and (is_known or is_creator) and field_sets.overlaps(fields, own):
                 # The creator also owns the defaults, which would remain of a dropped probe or container.
                 fields = field_sets.difference({step: fields[step] for step in _INDEPENDENT if step in fields}, own)
-            if fields != (entry.get("fieldsV1") or {}):
-                entry, is_changed = {**entry, "fieldsV1": fields}, True
+            if fields != field_sets.tree_of(entry):
+                entry, is_changed = field_sets.with_tree(entry, fields), True
         entries.append(entry)
     return with_applied(entries, manager, manifest["apiVersion"], inherited) if is_changed else None
 
 
 def _content(fields: Raw) -> Raw:
     """Return the fields that a manifest describes. Finalizers and owners may come from other code of the creator."""
-    meta = {step: one for step, one in fields.get("f:metadata", {}).items() if step in ("f:labels", "f:annotations")}
-    content = {step: one for step, one in fields.items() if step not in ("f:metadata", "f:status")}
-    return {**content, "f:metadata": meta} if meta else content
+    paths: list[FieldPath] = [(step,) for step in fields if field_sets.name_of(step) not in ("metadata", "status")]
+    paths += [field_sets.path_of("metadata", part) for part in ("labels", "annotations")]
+    return field_sets.only(fields, [path for path in paths if field_sets.node(fields, path) is not None])

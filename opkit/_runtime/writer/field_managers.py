@@ -5,11 +5,11 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Collection, Iterator
-from typing import Any
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.children import OWNER_LABEL
-from opkit._runtime.writer.field_sets import union
+from opkit._kubemodel import field_sets
+from opkit._kubemodel.field_sets import FieldPath, field, path_of, union
 
 # The API server's limit.
 _MAX_LENGTH = 128
@@ -36,17 +36,17 @@ def finalizer_manager(operator: str, controller: str, labels: str | None, fields
 
 def managers_of_finalizer(raw: Raw, name: str) -> set[str]:
     """Return the field managers that own a finalizer on an object."""
-    return _managers_of(raw, "f:finalizers", f"v:{json.dumps(name)}")
+    return managers_of(raw, (*path_of("metadata", "finalizers"), field_sets.item_step(name)))
 
 
 def managers_of_label(raw: Raw, key: str) -> set[str]:
     """Return the field managers that own a label on an object."""
-    return _managers_of(raw, "f:labels", f"f:{key}")
+    return managers_of(raw, path_of("metadata", "labels", key))
 
 
 def managers_of_owner(raw: Raw, uid: str) -> set[str]:
     """Return the field managers that own an object's owner reference with this UID, or the label in its place."""
-    found = _managers_of(raw, "f:ownerReferences", f'k:{{"uid":"{uid}"}}')
+    found = managers_of(raw, owner_path(uid))
     # The cached entries of a child come without its labels.
     is_labeled = (metadata(raw).get("labels") or {}).get(OWNER_LABEL, uid) == uid
     return found | managers_of_label(raw, OWNER_LABEL) if is_labeled else found
@@ -54,7 +54,7 @@ def managers_of_owner(raw: Raw, uid: str) -> set[str]:
 
 def managers_of_annotation(raw: Raw, key: str) -> set[str]:
     """Return the field managers that own an annotation on an object."""
-    return _managers_of(raw, "f:annotations", f"f:{key}")
+    return managers_of(raw, path_of("metadata", "annotations", key))
 
 
 def is_last_writer(raw: Raw, manager: str | None) -> bool:
@@ -86,9 +86,9 @@ def former_managers(live: Raw, desired: Raw, owner: str, operator: str, current:
     """
     names = {name for name in managers_of_owner(live, owner) if may_be_former(name, operator, current)}
     applied = {
-        one["manager"]: _significant(one.get("fieldsV1") or {}) for one in entries_of(live) if _is_apply(one, names)
+        one["manager"]: _significant(field_sets.tree_of(one)) for one in entries_of(live) if _is_apply(one, names)
     }
-    return {name: _overlaps(fields, desired) for name, fields in applied.items() if fields}
+    return {name: field_sets.sets_any(desired, fields) for name, fields in applied.items() if fields}
 
 
 def transferred(live: Raw, former: Collection[str], manager: str) -> list[Raw]:
@@ -96,14 +96,14 @@ def transferred(live: Raw, former: Collection[str], manager: str) -> list[Raw]:
     moved = [entry for entry in entries_of(live) if _is_apply(entry, {*former, manager})]
     fields: Raw = {}
     for entry in moved:
-        fields = union(fields, entry.get("fieldsV1") or {})
+        fields = union(fields, field_sets.tree_of(entry))
     kept = [entry for entry in entries_of(live) if entry not in moved]
-    return [*kept, {**moved[-1], "manager": manager, "fieldsV1": fields}]
+    return [*kept, field_sets.with_tree({**moved[-1], "manager": manager}, fields)]
 
 
 def applied_by(live: Raw, manager: str) -> Raw | None:
     """Return the fields that a manager has applied to an object, or `None` if it has no such entry."""
-    return next((one.get("fieldsV1") or {} for one in entries_of(live) if _is_apply(one, [manager])), None)
+    return next((field_sets.tree_of(one) for one in entries_of(live) if _is_apply(one, [manager])), None)
 
 
 def with_applied(entries: list[Raw], manager: str, api_version: str, fields: Raw) -> list[Raw]:
@@ -111,17 +111,15 @@ def with_applied(entries: list[Raw], manager: str, api_version: str, fields: Raw
     if not any(_is_apply(one, [manager]) for one in entries):
         entries = [*entries, {"manager": manager, "operation": "Apply", "apiVersion": api_version}]
     found = [
-        {**one, "fieldsType": "FieldsV1", "fieldsV1": union(one.get("fieldsV1") or {}, fields)}
-        if _is_apply(one, [manager])
-        else one
+        field_sets.with_tree(one, union(field_sets.tree_of(one), fields)) if _is_apply(one, [manager]) else one
         for one in entries
     ]
-    return [one for one in found if one.get("fieldsV1")]
+    return [one for one in found if field_sets.tree_of(one)]
 
 
 def is_about_same_fields(fields: Raw, manifest: Raw) -> bool:
     """Return whether a manifest sets some of a manager's fields, other than those that unrelated managers share."""
-    return _overlaps(_significant(fields), manifest)
+    return field_sets.sets_any(manifest, _significant(fields))
 
 
 def entries_of(raw: Raw) -> Iterator[Raw]:
@@ -133,12 +131,15 @@ def _is_apply(entry: Raw, names: Collection[str]) -> bool:
     return entry.get("manager") in names and entry.get("operation") == "Apply" and not entry.get("subresource")
 
 
-def _managers_of(raw: Raw, field: str, item: str) -> set[str]:
-    return {
-        entry.get("manager", "")
-        for entry in entries_of(raw)
-        if item in (entry.get("fieldsV1") or {}).get("f:metadata", {}).get(field, ())
-    }
+def managers_of(raw: Raw, path: FieldPath) -> set[str]:
+    """Return the field managers that own a field of an object, or a part of it."""
+    entries = (entry for entry in entries_of(raw) if field_sets.node(field_sets.tree_of(entry), path) is not None)
+    return {entry.get("manager", "") for entry in entries}
+
+
+def owner_path(uid: str) -> FieldPath:
+    """Return the path of the owner reference with this UID."""
+    return (*path_of("metadata", "ownerReferences"), field_sets.item_step({"uid": uid}, ["uid"]))
 
 
 def _significant(fields: Raw) -> Raw:
@@ -147,33 +148,13 @@ def _significant(fields: Raw) -> Raw:
 
     Metadata counts only if the manager owns nothing else, because unrelated managers often set the same labels.
     """
-    content = {key: value for key, value in fields.items() if key != "f:metadata"}
-    if content.keys() & {"f:data", "f:stringData", "f:binaryData"}:
+    content = dict(fields)
+    meta = dict(content.pop(field("metadata"), {}))
+    meta.pop(field("ownerReferences"), None)
+    if any(field(name) in content for name in ("data", "stringData", "binaryData")):
         # All writers of a Secret or ConfigMap set these to the same values.
-        content = {key: value for key, value in content.items() if key not in ("f:type", "f:immutable")}
-    if "f:stringData" in content:  # applied as `data` now
-        content["f:data"] = {**content.get("f:data", {}), **content["f:stringData"]}
-    meta = {key: value for key, value in fields.get("f:metadata", {}).items() if key != "f:ownerReferences"}
-    return content or ({"f:metadata": meta} if meta else {})
-
-
-def _overlaps(fields: Raw, value: Any) -> bool:
-    """
-    Return whether a manifest sets any field that a `managedFields` entry (FieldsV1) lists, apart from the keys of list
-    items.
-    """
-    for step, below in fields.items():
-        kind, text = step[:2], step[2:]
-        if kind == "f:" and isinstance(value, dict) and text in value:
-            if not below or _overlaps(below, value[text]):
-                return True
-        elif kind == "v:" and isinstance(value, list) and json.loads(text) in value:
-            return True
-        elif kind == "k:" and isinstance(value, list):
-            key = json.loads(text)
-            rest = {name: one for name, one in below.items() if name[2:] not in key}
-            for item in value:
-                # The server adds defaults to keys, such as the protocol of a port.
-                if isinstance(item, dict) and key.items() <= (key | item).items() and _overlaps(rest, item):
-                    return True
-    return False
+        content.pop(field("type"), None)
+        content.pop(field("immutable"), None)
+    if field("stringData") in content:  # applied as `data` now
+        content[field("data")] = {**content.get(field("data"), {}), **content[field("stringData")]}
+    return content or ({field("metadata"): meta} if meta else {})

@@ -6,13 +6,12 @@ The keys of lists come from `managedFields`, so no schema is needed. The result 
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection
 from typing import Any, NamedTuple
 
 from opkit._core.api.body import Raw, metadata
-from opkit._runtime.writer import field_sets
-from opkit._runtime.writer.field_sets import FieldPath
+from opkit._kubemodel import field_sets
+from opkit._kubemodel.field_sets import FieldPath
 
 Place = tuple[str, ...]
 """A path as validation errors have it: field names and list indexes."""
@@ -59,7 +58,7 @@ class MergePreview:
             if new is not _MISSING and (old is _MISSING or (new != old and not isinstance(new, dict | list)))
         ]
         for step, (old, new) in parts.items():
-            here, name = (*path, step), str(len(merged)) if is_list else step[2:]
+            here, name = (*path, step), str(len(merged)) if is_list else field_sets.name_of(step)
             if new is None and old is not _MISSING:
                 self.nulls.append(here)
             if new is _MISSING and self._is_gone(here):
@@ -81,20 +80,22 @@ class MergePreview:
         if wanted is _MISSING or wanted is None:
             wanted = type(live)() if isinstance(live, dict | list) else None
         if isinstance(live, dict) and isinstance(wanted, dict):
-            return {f"f:{key}": (live.get(key, _MISSING), wanted.get(key, _MISSING)) for key in live | wanted}
+            return {
+                field_sets.field(key): (live.get(key, _MISSING), wanted.get(key, _MISSING)) for key in live | wanted
+            }
         if not (isinstance(live, list) and isinstance(wanted, list)) or (names := self._key_names(path)) is None:
             return None
-        parts = {_step(item, names): (item, _MISSING) for item in live}
+        parts = {field_sets.item_step(item, names): (item, _MISSING) for item in live}
         for item in wanted:
-            step = next((step for step in parts if _is_item(step, item)), _step(item, names))
+            step = next((step for step in parts if field_sets.leads_to(step, item)), field_sets.item_step(item, names))
             parts[step] = (parts.get(step, [_MISSING])[0], item)
         return parts
 
     def _key_names(self, path: FieldPath) -> set[str] | None:
         """Return the names of a list's keys, which are none for a set, or `None` if it is not known to have items."""
         trees = (self._own, self._theirs)
-        steps = [step for tree in trees for step in field_sets.node(tree, path) or () if step != "."]
-        return {name for step in steps if step[0] == "k" for name in json.loads(step[2:])} if steps else None
+        steps = [step for tree in trees for step in field_sets.node(tree, path) or () if step != field_sets.ITSELF]
+        return {name for step in steps for name in field_sets.keys_of(step)} if steps else None
 
 
 def _content(raw: Raw) -> Raw:
@@ -103,19 +104,5 @@ def _content(raw: Raw) -> Raw:
     return {**content, "metadata": {name: metadata(raw).get(name) or {} for name in _METADATA}}
 
 
-def _step(item: Any, names: Collection[str]) -> str:
-    is_keyed = names and isinstance(item, dict)
-    key = {name: item[name] for name in names if name in item} if is_keyed else item
-    return ("k:" if is_keyed else "v:") + json.dumps(key, separators=(",", ":"), sort_keys=True, ensure_ascii=False)
-
-
-def _is_item(step: str, item: Any) -> bool:
-    key = json.loads(step[2:])
-    if step[0] == "k" and isinstance(item, dict):
-        # The server adds defaults to keys. Only that of a port's protocol is known.
-        return bool(key.items() <= (key | {"protocol": "TCP"} | item).items())
-    return bool(key == item)
-
-
 def _is_key(path: FieldPath) -> bool:
-    return len(path) > 1 and path[-2][0] == "k" and path[-1][2:] in json.loads(path[-2][2:])
+    return len(path) > 1 and field_sets.name_of(path[-1]) in field_sets.keys_of(path[-2])

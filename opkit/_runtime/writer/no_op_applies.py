@@ -22,6 +22,7 @@ import msgspec
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
+from opkit._kubemodel import field_sets
 from opkit._runtime.cache.applied_fields import PackedEntries, relevant_entries
 from opkit._runtime.cache.progress import WatchProgress, version_number
 from opkit._runtime.cache.store import Store
@@ -179,7 +180,9 @@ class CachedApply:
         wanted = {"manager": self.manager, "operation": "Apply", "apiVersion": self.resource.api_version}
         for entry in entries:
             if wanted.items() <= entry.items() and "subresource" not in entry:
-                return _Fields(entry["fieldsV1"], [other["fieldsV1"] for other in entries if other is not entry])
+                return _Fields(
+                    field_sets.tree_of(entry), [field_sets.tree_of(other) for other in entries if other is not entry]
+                )
         return None
 
 

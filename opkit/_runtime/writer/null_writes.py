@@ -16,10 +16,9 @@ from typing import Any
 from opkit._client.transport.retries import is_denied_by_admission, is_transient
 from opkit._core.api.body import Raw, reference
 from opkit._core.api.resource import Resource
-from opkit._runtime.writer.collisions import causes_of
 from opkit._runtime.writer.field_managers import applied_by
 from opkit._runtime.writer.no_op_applies import CachedApply
-from opkit._runtime.writer.parse_errors import is_parse_error
+from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
 from opkit._runtime.writer.takeover import Takeover
 from opkit._runtime.writer.unset_fields import UnsetFields, keep_emptied_structs
 from opkit.errors import ApiError

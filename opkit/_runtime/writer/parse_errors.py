@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from opkit._core.api.body import Raw
 from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError, Invalid
 
@@ -13,6 +14,11 @@ _APPLY_PROBLEM = re.compile(r"(?:: |\n  )(\.(?:[^\s\[]|\[[^\]\n]*\])+): (.*)")
 _MAX_NAMED = 5
 
 _PREFIX = "the server can't parse"
+
+
+def causes_of(error: ApiError) -> list[Raw]:
+    """Return the causes in an error's details."""
+    return [cause for cause in error.details.get("causes") or () if isinstance(cause, dict)]
 
 
 def is_parse_error(error: ApiError) -> bool:

@@ -18,6 +18,7 @@ from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.protocol import ClusterApi, PatchType
 from opkit._core.api.resource import Resource
+from opkit._kubemodel import field_sets
 from opkit._runtime.writer.adoption import DATA_KINDS, controlling_uid
 from opkit._runtime.writer.collisions import Collisions, is_validation_error
 from opkit._runtime.writer.creators import without_creators
@@ -42,7 +43,7 @@ _TRIES = 5
 _MAX_CREATED = 10_000
 
 # Admission puts the default class in place of an applied null. The applier then owns a value that it can never remove.
-_STORAGE_CLASS = ("f:spec", "f:storageClassName")
+_STORAGE_CLASS = field_sets.path_of("spec", "storageClassName")
 
 
 @dataclasses.dataclass(eq=False, slots=True)

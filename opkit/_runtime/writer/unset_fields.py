@@ -20,7 +20,7 @@ from opkit._core.api.body import Raw, reference
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.safe_text import escape_line
-from opkit._runtime.writer.collisions import causes_of
+from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import ApiError
 
 if TYPE_CHECKING:

@@ -25,10 +25,10 @@ from opkit._core.api.children import (
 )
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.freshness import UNKNOWN
-from opkit._runtime.handlers.child_failures import Failures
-from opkit._runtime.handlers.definitions import Definitions
-from opkit._runtime.handlers.manifests import add_owner, list_of, manifest_of
-from opkit._runtime.handlers.pruning import Parent, Pruner
+from opkit._runtime.children.definitions import Definitions
+from opkit._runtime.children.failures import Failures
+from opkit._runtime.children.manifests import add_owner, list_of, manifest_of
+from opkit._runtime.children.pruning import Parent, Pruner
 from opkit._runtime.writer.adoption import DATA_KINDS, Decision, Owner, controller_of, has_reference, has_same_name
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import AlreadyExists, ApiError

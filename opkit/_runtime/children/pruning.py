@@ -20,8 +20,8 @@ from opkit._core.api.watch import cached_metadata
 from opkit._registry.plan.parts import Watched
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Origin
-from opkit._runtime.handlers.child_failures import Failures
-from opkit._runtime.handlers.remote_children import FindChildren, RemoteChildren
+from opkit._runtime.children.cross_namespace import FindChildren, RemoteChildren
+from opkit._runtime.children.failures import Failures
 from opkit._runtime.writer.adoption import DATA_KINDS, controlling_uid
 from opkit._runtime.writer.field_managers import managers_of_label, managers_of_owner
 from opkit._runtime.writer.own_writes import OwnWrite, as_known

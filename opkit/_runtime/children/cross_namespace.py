@@ -25,7 +25,7 @@ from opkit._core.config.operator_name import dns_label
 from opkit._registry.plan.parts import ANCHORS, Watched
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Origin
-from opkit._runtime.handlers.child_failures import Failures
+from opkit._runtime.children.failures import Failures
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.adoption import reference_to
 from opkit._runtime.writer.writer import Writer, version_of

@@ -1,0 +1,152 @@
+"""
+Read and combine the FieldsV1 trees in `metadata.managedFields`.
+
+In a tree, `f:name` is a field, `k:{...}` an item of a keyed list, `v:...` a value in a set, and `.` the node itself.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterable, Iterator
+from typing import Any
+
+from opkit._core.api.body import Raw
+
+FieldPath = tuple[str, ...]
+"""The steps from the root of a tree to one node."""
+
+ITSELF = "."
+FIELD_PREFIX = "f:"
+ENTRY_KEY = "fieldsV1"
+"""The key of the tree in an entry of `managedFields`."""
+
+
+def tree_of(entry: Raw) -> Raw:
+    """Return the tree of an entry of `managedFields`."""
+    return entry.get(ENTRY_KEY) or {}
+
+
+def with_tree(entry: Raw, tree: Raw) -> Raw:
+    """Return a copy of an entry of `managedFields` with another tree."""
+    return {**entry, "fieldsType": "FieldsV1", ENTRY_KEY: tree}
+
+
+def field(name: str) -> str:
+    """Return the step to a field."""
+    return f"{FIELD_PREFIX}{name}"
+
+
+def path_of(*names: str) -> FieldPath:
+    """Return the path to a nested field."""
+    return tuple(map(field, names))
+
+
+def item_step(item: Any, key_names: Collection[str] = ()) -> str:
+    """Return the step to an item of a list with these keys, or to a value in a set."""
+    is_keyed = key_names and isinstance(item, dict)
+    key = {name: item[name] for name in key_names if name in item} if is_keyed else item
+    return ("k:" if is_keyed else "v:") + json.dumps(key, separators=(",", ":"), sort_keys=True, ensure_ascii=False)
+
+
+def is_field(step: str) -> bool:
+    """Return whether a step leads to a field, as opposed to a list item."""
+    return step.startswith(FIELD_PREFIX)
+
+
+def name_of(step: str) -> str:
+    """Return the name of the field that a step leads to."""
+    return step.removeprefix(FIELD_PREFIX)
+
+
+def keys_of(step: str) -> Raw:
+    """Return the keys of the list item that a step leads to, or none for any other step."""
+    return json.loads(step[2:]) if step.startswith("k:") else {}
+
+
+def value_of(step: str) -> Any:
+    """Return the value in a set that a step leads to."""
+    return json.loads(step[2:])
+
+
+def leads_to(step: str, item: Any) -> bool:
+    """Return whether a step leads to a list item of a manifest."""
+    if (keys := keys_of(step)) and isinstance(item, dict):
+        # The server adds defaults to keys. Only that of a port's protocol is known.
+        return keys.items() <= (keys | {"protocol": "TCP"} | item).items()
+    return step.startswith("v:") and bool(value_of(step) == item)
+
+
+def show(path: FieldPath) -> str:
+    """Return a path as kubectl prints it, such as `.spec.ports[port=81]`."""
+    return "".join(map(_show_step, path))
+
+
+def _show_step(step: str) -> str:
+    if keys := keys_of(step):
+        return f"[{','.join(f'{name}={json.dumps(value)}' for name, value in keys.items())}]"
+    return f".{step[2:]}" if is_field(step) else f"[={step[2:]}]"
+
+
+def sets_any(value: Any, tree: Raw) -> bool:
+    """Return whether a manifest sets any field of a tree, apart from the keys of list items."""
+    for step, part in _common_steps(tree, value):
+        keys = keys_of(step)
+        below = {inner: node for inner, node in tree[step].items() if name_of(inner) not in keys}
+        if not (keys or below) or sets_any(part, below):
+            return True
+    return False
+
+
+def _common_steps(tree: Raw, value: Any) -> Iterator[tuple[str, Any]]:
+    """Yield each top-level step of a tree that a value also has, with the value's part there."""
+    for step in tree:
+        if isinstance(value, dict) and is_field(step) and name_of(step) in value:
+            yield step, value[name_of(step)]
+        elif isinstance(value, list):
+            yield from ((step, item) for item in value if leads_to(step, item))
+
+
+def union(one: Raw, other: Raw) -> Raw:
+    """Return the fields that either tree has."""
+    merged = {**one, **other}
+    for step in one.keys() & other.keys():
+        # An empty node stands for the field itself.
+        itself: Raw = {".": {}} if bool(one[step]) != bool(other[step]) else {}
+        merged[step] = {**itself, **union(one[step], other[step])}
+    return merged
+
+
+def overlaps(one: Raw, other: Raw) -> bool:
+    """Return whether two trees have a common leaf."""
+    return any(one[step] == other[step] == {} or overlaps(one[step], other[step]) for step in one.keys() & other.keys())
+
+
+def difference(one: Raw, other: Raw) -> Raw:
+    """Return a tree without the leaves of another, and without the nodes that had only those."""
+    left = {}
+    for step, below in one.items():
+        if step not in other or bool(below) != bool(other[step]):
+            left[step] = below
+        elif (rest := difference(below, other[step])).keys() - {"."}:
+            left[step] = rest
+    return left
+
+
+def node(tree: Raw, path: FieldPath) -> Raw | None:
+    """Return the node at a path, or `None` if the tree has no field there."""
+    for step in path:
+        if step not in tree:
+            return None
+        tree = tree[step]
+    return tree
+
+
+def only(tree: Raw, paths: Iterable[FieldPath]) -> Raw:
+    """Return the parts of a tree at these paths, with an empty node for each that it lacks."""
+    found: Raw = {}
+    for path in paths:
+        part = node(tree, path) or {}
+        for step in reversed(path):
+            part = {step: part}
+        found = union(found, part)
+    return found

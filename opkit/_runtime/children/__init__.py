@@ -1,0 +1,1 @@
+"""Write, recognize and prune the children of a handled object."""
