@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from opkit import filter, schema
 from opkit._aliases import modules as _legacy
 from opkit._core.api.body import Body, Meta
-from opkit._core.api.children import CreateOnly, create_only
+from opkit._core.api.children import CreateOnly, Retained, create_only, retain
 from opkit._core.api.conditions import Condition, Conditions
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import Watch, watch
@@ -146,6 +146,7 @@ __all__ = [
     "Requeue",
     "Resource",
     "Result",
+    "Retained",
     "Retry",
     "Role",
     "Scale",
@@ -179,6 +180,7 @@ __all__ = [
     "reconcile",
     "references",
     "resource",
+    "retain",
     "scale",
     "schema",
     "secondary",

@@ -97,6 +97,17 @@ def sets_any(value: Any, tree: Raw) -> bool:
     return False
 
 
+def set_by(value: Any, tree: Raw) -> Raw:
+    """Return the part of a tree that an apply of a manifest would own."""
+    found: Raw = {}
+    for step, part in _common_steps(tree, value):
+        if not tree[step]:
+            found[step] = {}
+        elif below := set_by(part, tree[step]):
+            found[step] = below if is_field(step) or ITSELF not in tree[step] else {ITSELF: {}, **below}
+    return found
+
+
 def _common_steps(tree: Raw, value: Any) -> Iterator[tuple[str, Any]]:
     """Yield each top-level step of a tree that a value also has, with the value's part there."""
     for step in tree:

@@ -25,7 +25,7 @@ _UID_OR_IP = re.compile(rf"{UID.pattern}|\d{{1,3}}(?:\.\d{{1,3}}){{3}}")
 _ALLOCATED = frozenset({"clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"})
 _BOOKKEEPING = re.compile(
     r"metadata\.(name|namespace|uid|resourceVersion|creationTimestamp)$|status\.kopf\."
-    r"|metadata\.annotations\.(opkit/external-|kopf\.|deprecated\.daemonset\.|.*/(last-handled-configuration|touch-dummy|kopf-managed)$)"
+    r"|metadata\.annotations\.(opkit/(external|fields)-|kopf\.|deprecated\.daemonset\.|.*/(last-handled-configuration|touch-dummy|kopf-managed)$)"
 )
 GENERATION = ("metadata", "generation")
 _GENERATE_NAME = ("metadata", "generateName")

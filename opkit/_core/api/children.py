@@ -1,4 +1,4 @@
-"""Mark the child objects that `cluster.sync` writes: with their group, and as create-only."""
+"""Mark the child objects that `cluster.sync` writes: with their group and owner, and as create-only or retained."""
 
 from __future__ import annotations
 
@@ -18,16 +18,24 @@ INSTALLATION_LABEL = "opkit/installation"
 """The label that records which installation manages a child, if its operator has the default name."""
 
 ORIGIN_ANNOTATION = "opkit/origin"
-"""The annotation that records which operator synced a child that is not adopted by default, and for which owner."""
+"""The annotation that records which operator synced a child, and for which owner."""
+
+KEEP_ANNOTATION = "opkit/keep"
+"""The annotation of a child that is neither pruned nor deleted with its owner."""
+
+FIELDS_PREFIX = "opkit/fields-"
+"""The start of the annotation that records which fields a field manager has applied to a child."""
 
 OWNER_LABEL = "opkit/owner"
-"""The label with the owner's UID, on a child that can't have an owner reference because of its namespace."""
+"""The label with the owner's UID, in place of the owner reference of a retained or cross-namespace child."""
 
 CHILDREN_FINALIZER = "opkit/children-of-"
-"""The start of the name of the finalizer that deletes such children."""
+"""The start of the name of the finalizer that deletes cross-namespace children."""
 
 ANCHOR_LABEL = "opkit/anchor"
 """The label of the child whose owner reference shows whether its owner's deletion is an orphan deletion."""
+
+_MARKS = frozenset({GROUP_LABEL, INSTALLATION_LABEL, OWNER_LABEL, ORIGIN_ANNOTATION, KEEP_ANNOTATION})
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -66,6 +74,47 @@ def create_only(body: object) -> CreateOnly | None:
     return body if body is None or isinstance(body, CreateOnly) else CreateOnly(body)
 
 
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Retained:
+    """Wrap the body of a child that `cluster.sync` never prunes, and that outlives its owner."""
+
+    body: Any = dataclasses.field(repr=False)
+
+
+@overload
+def retain(manifest: None) -> None: ...
+
+
+@overload
+def retain(manifest: object) -> Retained: ...
+
+
+def retain(manifest: object) -> Retained | None:
+    """
+    Mark a child for `cluster.sync` to write, watch and repair, but never to prune or to delete with its owner.
+
+    Use it for volumes, and around `create_only` for the passwords that they need. The child has no owner reference, and
+    loses one that it has. An owner that is created again under the same name gets it back. Listing it without `retain`
+    makes it an ordinary child again. `None` is returned unchanged.
+
+    ```python
+    import secrets
+
+
+    @opkit.reconcile("widgets.v1.example.com", owns=["secrets"])
+    async def reconcile(name: str, cluster: opkit.Cluster):
+        token = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}}
+        await cluster.sync([opkit.retain(opkit.create_only({**token, "stringData": {"token": secrets.token_hex()}}))])
+    ```
+    """
+    return manifest if manifest is None or isinstance(manifest, Retained) else Retained(manifest)
+
+
+def is_mark(key: str) -> bool:
+    """Return whether a label or an annotation is one of those that `cluster.sync` adds to a child."""
+    return key in _MARKS or key.startswith(FIELDS_PREFIX)
+
+
 @functools.lru_cache(maxsize=1024)
 def group_label_value(group: str) -> str:
     """Return the label value for a group: its name, or a prefix and a hash if the name is not a valid label value."""
@@ -87,18 +136,18 @@ def installation_of(raw: Raw) -> str | None:
     return labels.get(INSTALLATION_LABEL) if isinstance(labels, dict) else None
 
 
-def origin_of(raw: Raw) -> str:
-    """Return the value of an object's origin annotation, or an empty string."""
+def annotation_of(raw: Raw, key: str) -> str | None:
+    """Return the value of an object's annotation."""
     annotations = metadata(raw).get("annotations")
-    return str(annotations.get(ORIGIN_ANNOTATION) or "") if isinstance(annotations, dict) else ""
+    return annotations.get(key) if isinstance(annotations, dict) else None
 
 
-def remote_owner_of(raw: Raw) -> str | None:
+def labeled_owner_of(raw: Raw) -> str | None:
     """Return the UID in an object's owner label, unless the label was copied from an object with another name."""
     labels = metadata(raw).get("labels")
     if not isinstance(labels, dict) or not (uid := labels.get(OWNER_LABEL)):
         return None
-    origin = origin_of(raw)
+    origin = annotation_of(raw, ORIGIN_ANNOTATION) or ""
     return str(uid) if f":{reference(raw)}:" in origin and origin.endswith(f":{uid}") else None
 
 

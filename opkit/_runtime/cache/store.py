@@ -22,7 +22,7 @@ from typing import Any
 
 from opkit._client.undecodable import UNDECODABLE, reason_of
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.children import remote_owner_of
+from opkit._core.api.children import labeled_owner_of
 from opkit._core.api.protocol import Batch, EventType, Mark, WatchEvent
 from opkit._core.api.watch import cached_metadata
 from opkit._runtime.cache.applied_fields import AppliedFields, PackedEntries
@@ -409,7 +409,7 @@ class Store:
     ) -> None:
         meta = raw["metadata"]
         if self.keeps_applied_fields:
-            is_child = meta.get("ownerReferences") or remote_owner_of(raw)
+            is_child = meta.get("ownerReferences") or labeled_owner_of(raw)
             self._applied.put(uid, raw if is_child else None)
         if not self._keep_managed_fields:
             meta.pop("managedFields", None)

@@ -1,7 +1,7 @@
 """
 Do the garbage collector's work for children that can't have an owner reference (rules 13.27 to 13.30).
 
-Such a *remote* child is in another namespace than its owner, or is cluster-scoped. It has a label with the owner's
+Such a child is in another namespace than its owner, or is cluster-scoped. It has a label with the owner's
 UID, and a finalizer on the owner deletes it.
 
 Once the garbage collector has processed an orphan deletion, the owner no longer shows it. So the owner also gets one
@@ -11,55 +11,49 @@ ordinary child, the *anchor*: the loss of its owner reference is the lasting evi
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import functools
 import logging
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
-from typing import Any
+from collections.abc import Sequence
+from typing import Any, Literal
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
-from opkit._core.api.children import ANCHOR_LABEL, CHILDREN_FINALIZER, OWNER_LABEL, remote_owner_of
-from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.children import ANCHOR_LABEL, CHILDREN_FINALIZER, OWNER_LABEL
 from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import dns_label
-from opkit._registry.plan.parts import ANCHORS, Watched
-from opkit._runtime.cache.freshness import UNKNOWN
-from opkit._runtime.cache.store import Origin
+from opkit._registry.plan.parts import ANCHORS
+from opkit._runtime.children.decisions import (
+    PruneContext,
+    decide_prune,
+)
+from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
+from opkit._runtime.children.marks import is_cross_namespace, read_marks
+from opkit._runtime.children.owner_references import reference_to, references_of
+from opkit._runtime.children.parent import Parent
 from opkit._runtime.writer import finalizer_list
-from opkit._runtime.writer.adoption import reference_to
-from opkit._runtime.writer.writer import Writer, version_of
 from opkit.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound, is_not_leading
 
 logger = logging.getLogger("opkit.objects")
 
-FindChildren = Callable[[str], Awaitable[Sequence[tuple[Resource, Raw]]]]
-"""A function that returns the known children that may match a label selector."""
-
 
 def finalizer_name(operator: str) -> str:
-    """Return the name of the finalizer that deletes an operator's remote children."""
+    """Return the name of the finalizer that deletes an operator's cross-namespace children."""
     return CHILDREN_FINALIZER + dns_label(operator)[:51].rstrip("-")
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class RemoteChildren:
-    """Manage the lifetime of one namespaced object's remote children, during one handler call."""
+class CrossNamespaceChildren:
+    """Manage the lifetime of one object's cross-namespace children, during one handler call."""
 
-    resource: Resource
-    owner: Raw
-    namespaces: Collection[str | None]
-    """The watched namespaces. `None` stands for the whole cluster."""
-    origin: Origin
-    manager: str
-    finalizer_manager: str
-    server: ClusterApi
-    writer: Writer
+    def __init__(self, parent: Parent, executor: Executor) -> None:
+        self._parent = parent
+        self._owner = parent.raw
+        self._executor = executor
+        self._author = executor.state.author
 
     def check_watched(self, child: Raw) -> None:
         """Raise `ApiError` for a child that could be neither repaired nor found again."""
         namespace = metadata(child).get("namespace")
-        if namespace is not None and None not in self.namespaces and namespace not in self.namespaces:
+        if namespace is not None and None not in self._parent.namespaces and namespace not in self._parent.namespaces:
             message = (
                 f"{child['kind']} {reference(child)} is not written, because the operator does not watch that "
                 "namespace; create it, or add it with --watch-namespace"
@@ -68,121 +62,140 @@ class RemoteChildren:
 
     async def prepare(self) -> None:
         """Make sure that the owner has the finalizer and the anchor, before a child is written. Raises `ApiError`."""
-        writer, name = self.writer, finalizer_name(self.writer.adoption.operator)
+        writer = self._executor.writer
+        name = finalizer_name(self._author.operator)
         owner = await finalizer_list.append(
             writer,
-            self.resource,
-            writer.newest(self.resource, self.owner),
+            self._parent.resource,
+            writer.newest(self._parent.resource, self._owner),
             lambda body: [] if name in finalizers(body) else [name],
-            self.finalizer_manager,
+            self._parent.finalizer_manager,
         )
-        if name not in finalizers(owner) or is_deleting(owner) != is_deleting(self.owner):
+        if name not in finalizers(owner) or is_deleting(owner) != is_deleting(self._owner):
             raise self._too_late()
-        anchors, namespace = await self.server.resolve(ANCHORS.resource), metadata(owner)["namespace"]
-        # A new anchor says nothing about a deletion that has already begun.
-        if is_deleting(owner) or writer.cached(anchors, self._anchor_name(), namespace):
+        if not is_deleting(owner):  # a new anchor says nothing about a deletion that has already begun
+            await self._create_anchor()
+
+    async def _create_anchor(self) -> None:
+        anchors = await self._executor.server.resolve(ANCHORS.resource)
+        uid = identity(self._owner)
+        if any(reference_to(anchor, uid) for anchor in self._cached_anchors(anchors, uid)):
             return
-        if await self._read_anchor(anchors) is not None:
-            return
+        if (anchor := await self._read_anchor(anchors)) is not None:
+            if reference_to(anchor, uid) is not None:
+                return
+            # It was restored without its reference, and would make any deletion look like an orphan deletion.
+            await self._check_not_deleting()
+            await self._executor.delete(anchors, anchor)
         with contextlib.suppress(AlreadyExists):
-            await writer.create(anchors, self._anchor(anchors), namespace, origin=self.origin, manager=self.manager)
-        if is_deleting(await writer.refresh(self.resource, owner)):
+            await self._executor.create(anchors, self._anchor(anchors))
+        await self._check_not_deleting()
+
+    async def delete_anchor_of(self, predecessor: str) -> None:
+        """Delete the restored anchor of an earlier object with the owner's name, given that object's UID."""
+        anchors = await self._executor.server.resolve(ANCHORS.resource)
+        for anchor in self._cached_anchors(anchors, predecessor):
+            if not references_of(anchor):
+                with contextlib.suppress(NotFound, Conflict):
+                    await self._executor.delete(anchors, anchor)
+
+    async def _check_not_deleting(self) -> None:
+        if is_deleting(await self._executor.writer.refresh(self._parent.resource, self._owner)):
             raise self._too_late()
 
     def _too_late(self) -> Conflict:
-        return Conflict(f"{reference(self.owner)} is being deleted, so it gets no child outside its namespace")
+        return Conflict(f"{reference(self._owner)} is being deleted, so it gets no child outside its namespace")
 
-    async def is_orphaned(self, live: Raw) -> bool:
-        """Return whether the deletion of the owner, which was just read, keeps its children."""
+    async def read_propagation(self, live: Raw) -> Literal["orphan", "cascade"]:
+        """Return what the deletion of the owner, which was just read, does to its children."""
         if "orphan" in finalizers(live):
-            return True
+            return "orphan"
+        if not (self._parent.crosses_namespaces and self._parent.resource.namespaced):
+            return "cascade"
         # Any other deletion leaves the anchor's owner reference, or deletes the anchor.
-        anchor = await self._read_anchor(await self.server.resolve(ANCHORS.resource))
-        return anchor is not None and reference_to(anchor, identity(live)) is None
+        anchor = await self._read_anchor(await self._executor.server.resolve(ANCHORS.resource))
+        return "orphan" if anchor is not None and reference_to(anchor, identity(live)) is None else "cascade"
 
-    async def finalize(self, owned: Iterable[Watched], known: FindChildren) -> None:
-        """Delete the remote children, or release them in an orphan deletion. `known` returns the cached ones."""
-        if not is_deleting(self.owner):
-            return  # it has only left a selector
+    async def finalize(self) -> None:
+        """Delete the cross-namespace children, or orphan them in an orphan deletion."""
+        if not is_deleting(self._owner) or not (self._parent.crosses_namespaces and self._parent.resource.namespaced):
+            return  # for example, it has only left a selector
         failures = Failures(is_enabled=True)
-        children = await self._list(owned, known, failures)
-        is_orphaned = await self.is_orphaned(await self.writer.fresh(self.resource, self.owner))
+        children = await self._list(failures)
+        propagation = await self.read_propagation(await self._executor.writer.fresh(self._parent.resource, self._owner))
+        context = PruneContext(installation=self._author.installation, is_orphan_deletion=propagation == "orphan")
         for resource, child in children:
+            marks = read_marks(child, self._author.operator, self._owner)
             try:
-                await self.remove(resource, child, is_kept=is_orphaned)
+                await self._executor.prune(resource, child, self._owner, decide_prune(marks, context), marks)
             except ApiError as error:
                 if not (isinstance(error, NotFound) and error.is_about_an_object):
                     failures.add(child, error)
         failures.check()
-        if is_orphaned:  # last, because a repeated call would delete any child that still has its label
-            anchors, namespace = await self.server.resolve(ANCHORS.resource), metadata(self.owner)["namespace"]
+        if context.is_orphan_deletion:  # last, because a repeated call would delete any child that still has its label
+            anchors = await self._executor.server.resolve(ANCHORS.resource)
+            name = self._anchor_name(identity(self._owner))
             with contextlib.suppress(NotFound):
-                await self.writer.delete(anchors, self._anchor_name(), namespace, origin=self.origin)
+                await self._executor.writer.delete(
+                    anchors, name, metadata(self._owner)["namespace"], origin=self._executor.origin
+                )
 
-    async def remove(self, resource: Resource, child: Raw, *, is_kept: bool = False) -> None:
-        """Delete a child as it was just read. If it is kept, or another client has given it an owner, release it."""
-        meta, what = metadata(child), f"{resource.kind} {reference(child)}"
-        if is_kept or self.writer.adoption.has_foreign_owner(child, self.owner, self.manager):
-            patch = {"metadata": {"resourceVersion": version_of(child), "labels": {OWNER_LABEL: None}}}
-            options: Raw = {"origin": self.origin, "manager": self.manager, "seen": UNKNOWN}
-            await self.writer.patch(resource, meta["name"], meta.get("namespace"), patch, **options)
-            logger.info("Released %s, which is kept without %s.", what, reference(self.owner))
-            return
-        options = {"uid": identity(child), "version": version_of(child), "origin": self.origin}
-        await self.writer.delete(resource, meta["name"], meta.get("namespace"), **options)
-        logger.info("Deleted %s, a child of %s.", what, reference(self.owner))
-
-    async def _list(
-        self, owned: Iterable[Watched], known: FindChildren, failures: Failures
-    ) -> list[tuple[Resource, Raw]]:
-        """List the remote children from the API server, because the cache may lack another replica's last write."""
-        uid, found = identity(self.owner), dict[str, tuple[Resource, Raw]]()
-        for selector in dict.fromkeys(one.resource for one in owned if one != ANCHORS):
+    async def _list(self, failures: Failures) -> list[tuple[Resource, Raw]]:
+        """List the children from the API server, because the cache may lack another replica's last write."""
+        found: dict[str, tuple[Resource, Raw]] = {}
+        for selector in dict.fromkeys(owned.resource for owned in self._parent.owned if owned != ANCHORS):
             try:
-                resource = await self.server.resolve(selector)
+                resource = await self._executor.server.resolve(selector)
             except NotFound:
                 continue  # its CRD is not installed
-            for namespace in sorted(self.namespaces, key=str) if resource.namespaced else [None]:
+            for namespace in sorted(self._parent.namespaces, key=str) if resource.namespaced else [None]:
                 try:
-                    listed = await self._list_in(resource, namespace, known)
+                    listed = await self._list_in(resource, namespace)
                 except ApiError as error:
                     failures.add({"kind": resource.kind, "metadata": {"namespace": namespace, "name": "*"}}, error)
                     continue
                 for raw in listed:
-                    if remote_owner_of(raw) == uid and self.writer.adoption.has_created(raw) and not is_deleting(raw):
+                    if is_cross_namespace(self._owner, raw) and not is_deleting(raw):
                         found[identity(raw)] = (resource, raw)
         return list(found.values())
 
-    async def _list_in(self, resource: Resource, namespace: str | None, known: FindChildren) -> Sequence[Raw]:
-        labels = f"{OWNER_LABEL}={identity(self.owner)}"
+    async def _list_in(self, resource: Resource, namespace: str | None) -> Sequence[Raw]:
+        labels = f"{OWNER_LABEL}={identity(self._owner)}"
         try:
-            return await self.writer.bounded(functools.partial(self.server.list, resource, namespace, labels))
+            return await self._executor.writer.bounded(
+                functools.partial(self._executor.server.list, resource, namespace, labels)
+            )
         except Forbidden as error:
             # A deleted namespace takes the operator's Role with it, and must not block every deletion elsewhere.
             is_needed = namespace is None or is_not_leading(error)
-            if is_needed or any(metadata(raw).get("namespace") == namespace for _, raw in await known(labels)):
+            if is_needed or any(
+                metadata(raw).get("namespace") == namespace for _, raw in await self._parent.find(labels)
+            ):
                 raise
         logger.warning(
             "Any %s of %s in the namespace %s are left behind, because the operator may not list them. If that "
-            "namespace was deleted, remove it from --watch-namespace. Otherwise, delete them by the label %s.",
+            "namespace was deleted, remove it from --watch-namespace. Otherwise, you can find them by the label %s.",
             resource.kind_name,
-            reference(self.owner),
+            reference(self._owner),
             namespace,
             labels,
         )
         return ()
 
-    def _anchor_name(self) -> str:
-        return f"{dns_label(self.writer.adoption.operator)}-anchor-{identity(self.owner)}"
+    def _anchor_name(self, uid: str) -> str:
+        return f"{dns_label(self._author.operator)}-anchor-{uid}"
+
+    def _cached_anchors(self, anchors: Resource, uid: str) -> Sequence[Raw]:
+        return self._executor.writer.cached(anchors, self._anchor_name(uid), metadata(self._owner)["namespace"])
 
     def _anchor(self, anchors: Resource) -> Raw:
-        meta = metadata(self.owner)
-        owner: dict[str, Any] = {"apiVersion": self.owner["apiVersion"], "kind": self.owner["kind"]}
+        meta = metadata(self._owner)
+        owner: dict[str, Any] = {"apiVersion": self._owner["apiVersion"], "kind": self._owner["kind"]}
         return {
             "apiVersion": anchors.api_version,
             "kind": anchors.kind,
             "metadata": {
-                "name": self._anchor_name(),
+                "name": self._anchor_name(identity(self._owner)),
                 "namespace": meta["namespace"],
                 "labels": {ANCHOR_LABEL: "true"},
                 "ownerReferences": [{**owner, "name": meta["name"], "uid": meta["uid"]}],
@@ -192,9 +205,11 @@ class RemoteChildren:
         }
 
     async def _read_anchor(self, anchors: Resource) -> Raw | None:
-        namespace = metadata(self.owner)["namespace"]
+        namespace = metadata(self._owner)["namespace"]
         try:
-            return await self.writer.bounded(lambda: self.server.get(anchors, self._anchor_name(), namespace))
+            return await self._executor.writer.bounded(
+                lambda: self._executor.server.get(anchors, self._anchor_name(identity(self._owner)), namespace)
+            )
         except NotFound as error:
             if not error.is_about_an_object:
                 raise

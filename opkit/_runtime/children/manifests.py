@@ -8,12 +8,20 @@ from collections.abc import Mapping
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata, reference
-from opkit._core.api.children import GROUP_LABEL, INSTALLATION_LABEL, CreateOnly, group_of, installation_of
+from opkit._core.api.children import (
+    FIELDS_PREFIX,
+    GROUP_LABEL,
+    INSTALLATION_LABEL,
+    KEEP_ANNOTATION,
+    CreateOnly,
+    Retained,
+)
 from opkit._core.api.resource import path_segment
 from opkit._core.api.watch import MetadataBody
 from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import Object, as_json, body_of
-from opkit._runtime.writer.adoption import already_owned, controller_of, has_same_name
+from opkit._runtime.children.marks import RELEASED, RETAINED, is_cross_namespace
+from opkit._runtime.children.owner_references import already_owned, controller_of, has_same_name
 from opkit._runtime.writer.unset_fields import omit_all
 
 
@@ -25,8 +33,9 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
     """
     if isinstance(body, Object):
         raise TypeError(f"a {type(body).__name__} can't be sent as a whole: use the handler's patch, or send a dict")
-    if isinstance(body, CreateOnly):
-        raise TypeError(f"cluster.{verb}(): opkit.create_only(...) is only for cluster.sync(); pass the body itself")
+    if isinstance(body, (CreateOnly, Retained)):
+        wrapper = "retain" if isinstance(body, Retained) else "create_only"
+        raise TypeError(f"cluster.{verb}(): opkit.{wrapper}(...) is only for cluster.sync(); pass the body itself")
     if overwrites and isinstance(body, MetadataBody) and body.keys() <= {"apiVersion", "kind", "metadata"}:
         raise ValueError(
             f"cluster.{verb}(): {body.get('kind')} {reference(body)} comes from a metadata-only watch, so writing it "
@@ -59,11 +68,21 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
             hint = ", or use cluster.create() for generateName" if verb != "create" and "generateName" in meta else ""
             raise ValueError(f"cluster.{verb}(): the {manifest['kind']} has no name; set metadata.name{hint}")
         path_segment(meta["name"], "name")
-    if verb in ("create", "apply") and group_of(manifest) is not None:
-        del meta["labels"][GROUP_LABEL]  # copied from a synced object; it would get this one pruned
-    if verb in ("create", "apply", "sync") and installation_of(manifest) is not None:
-        del meta["labels"][INSTALLATION_LABEL]
+    if verb != "replace":
+        _remove_copied_marks(meta)
     return manifest
+
+
+def _remove_copied_marks(meta: Raw) -> None:
+    """Remove the marks that a manifest has from a synced object, and that would get this one pruned or kept."""
+    if isinstance(labels := meta.get("labels"), dict):
+        labels.pop(GROUP_LABEL, None)
+        labels.pop(INSTALLATION_LABEL, None)
+    if isinstance(annotations := meta.get("annotations"), dict):
+        for key in [key for key in annotations if str(key).startswith(FIELDS_PREFIX)]:
+            del annotations[key]
+        if annotations.get(KEEP_ANNOTATION) in (RETAINED, RELEASED):
+            del annotations[KEEP_ANNOTATION]
 
 
 def _is_text(value: Any) -> bool:
@@ -117,9 +136,9 @@ def encode_string_data(secret: Raw) -> None:
         del secret["stringData"]
 
 
-def add_owner(child: Raw, owner: Raw) -> Raw:
-    """Add a controller owner reference, so that the child is deleted with the owner. Return the reference."""
-    meta, owning = child["metadata"], metadata(owner)
+def owner_reference(owner: Raw) -> Raw:
+    """Return a reference to a controlling owner. Raises `ValueError` for an object that is not stored."""
+    owning = metadata(owner)
     added = {
         "apiVersion": owner.get("apiVersion"),
         "kind": owner.get("kind"),
@@ -132,7 +151,14 @@ def add_owner(child: Raw, owner: Raw) -> Raw:
     if not all(added.values()):
         missing = [f"metadata.{key}" if key in ("name", "uid") else key for key, value in added.items() if not value]
         raise ValueError(f"the owner has no {', '.join(missing)}; pass the handler's body, or a result of `cluster`")
-    if owning.get("namespace") is not None and owning["namespace"] != meta.get("namespace"):
+    return added
+
+
+def add_owner(child: Raw, owner: Raw, added: Raw) -> None:
+    """Add a result of `owner_reference` to a manifest, so that the child is deleted with the owner."""
+    meta = child["metadata"]
+    owning = owner["metadata"]
+    if is_cross_namespace(owner, child):
         what = f"an object in {meta['namespace']!r}" if meta.get("namespace") else "a cluster-scoped object"
         raise ValueError(
             f"an owner in namespace {owning['namespace']!r} can't own {what}: Kubernetes would garbage-collect it. "
@@ -140,7 +166,6 @@ def add_owner(child: Raw, owner: Raw) -> Raw:
             "@opkit.reconcile"
         )
     meta["ownerReferences"] = [*_other_owners(child, added), added] if meta.get("ownerReferences") else [added]
-    return added
 
 
 def _other_owners(child: Raw, added: Raw) -> list[Raw]:

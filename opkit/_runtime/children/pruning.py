@@ -1,5 +1,5 @@
 """
-Delete the children that `cluster.sync` no longer lists (rules 13.14, 13.15 and 13.21).
+Delete the children that `cluster.sync` no longer lists (rules 13.15 and 13.21).
 
 The cache only proposes children. A deletion can't be undone, so the child and then its owner are read from the API
 server first, and the request names the child's resource version.
@@ -9,29 +9,32 @@ from __future__ import annotations
 
 import dataclasses
 import logging
-from collections.abc import Callable, Collection, Sequence
-from typing import NamedTuple, TypeVar
+import math
+from collections.abc import Callable
 
-from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
-from opkit._core.api.children import GROUP_LABEL, group_of, installation_of, obsolete_label_value, remote_owner_of
+from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
+from opkit._core.api.children import GROUP_LABEL, obsolete_label_value
 from opkit._core.api.patches import same
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import cached_metadata
-from opkit._registry.plan.parts import Watched
-from opkit._runtime.cache.freshness import UNKNOWN
-from opkit._runtime.cache.store import Origin
-from opkit._runtime.children.cross_namespace import FindChildren, RemoteChildren
+from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
+from opkit._runtime.children.decisions import (
+    DATA_KINDS,
+    PruneAction,
+    PruneContext,
+    decide_prune,
+)
+from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
-from opkit._runtime.writer.adoption import DATA_KINDS, controlling_uid
-from opkit._runtime.writer.field_managers import managers_of_label, managers_of_owner
-from opkit._runtime.writer.own_writes import OwnWrite, as_known
-from opkit._runtime.writer.writer import ObjectGone, Writer, version_of
+from opkit._runtime.children.marks import Marks, read_marks
+from opkit._runtime.children.parent import Parent
+from opkit._runtime.children.reports import describe
+from opkit._runtime.children.state import Relabeled, remember
+from opkit._runtime.writer.own_writes import as_known
+from opkit._runtime.writer.writer import ObjectGone, version_of
 from opkit.errors import ApiError, Conflict, NotFound
 
 logger = logging.getLogger("opkit.objects")
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 # Attempts to delete a child that keeps changing.
 _TRIES = 4
@@ -40,264 +43,172 @@ _TRIES = 4
 _CLAIM_PERIOD = 5.0
 
 # Seconds until the next run if the owner has changed. The delay doubles for as long as that repeats.
-_FIRST_DELAY, _LONGEST_DELAY = 1.0, 300.0
+_FIRST_DELAY = 1.0
+_LONGEST_DELAY = 300.0
 
 # The consecutive postponements after which a changing status is ignored, because it may never stand still.
-_RESTLESS = 5
-
-# Forgetting an entry only delays a deletion.
-_MAX_REMEMBERED = 100_000
+_MAX_POSTPONEMENTS = 5
 
 
-class _Mark(NamedTuple):
-    """Describe a child that is marked as obsolete."""
-
-    resource: Resource
-    child: Raw
-    """Its metadata, because the mark may take it out of a watch's selector."""
-    due: float
-    owner_generation: int | None
+class _OwnerChanged(Exception):
+    """Stop pruning, because the handler's list may be outdated, or the user keeps the children."""
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class PruningState:
-    """Store what a process must remember between runs in order to prune."""
-
-    now: Callable[[], float]
-    has_shared_name: bool
-    """Whether another operator may have the same field managers, because `settings.name` has its default value."""
-    has_name_conflict: bool = False
-    """Whether such an operator has claimed a child."""
-    synced: dict[int, None] = dataclasses.field(default_factory=dict)
-    """The hashed UIDs of the children that this process has listed, if the name is shared."""
-    marked: dict[str, dict[str, _Mark]] = dataclasses.field(default_factory=dict)
-    """By the UIDs of owner and child: the children that are deleted unless another operator claims them."""
-    spared: dict[str, None] = dataclasses.field(default_factory=dict)
-    """The UIDs of the children of unknown origin that are kept for their data, and have been logged."""
-    postponed: dict[tuple[str, str], int] = dataclasses.field(default_factory=dict)
-    """By owner UID and group: the number of consecutive runs during which the owner has changed."""
-
-    def note_synced(self, owner: Raw, child: Raw) -> None:
-        """Record that a handler in this process has listed a child."""
-        if self.has_shared_name:
-            _remember(self.synced, hash(identity(child)), None)
-            if self.marked:
-                self.unmark(owner, child)
-
-    def unmark(self, owner: Raw, child: Raw) -> _Mark | None:
-        """Forget and return the record that a child is marked as obsolete."""
-        if (marks := self.marked.get(identity(owner))) is None:
-            return None
-        mark = marks.pop(identity(child), None)
-        if not marks:
-            del self.marked[identity(owner)]
-        return mark
-
-    def was_synced(self, child: Raw) -> bool:
-        """Return whether a handler in this process has listed a child."""
-        return hash(identity(child)) in self.synced
-
-    def has_unknown_origin(self, child: Raw) -> bool:
-        """Return whether another operator with the same name may have written a child."""
-        return self.has_shared_name and not self.was_synced(child) and installation_of(child) is None
-
-
-def _remember(entries: dict[K, V], key: K, value: V) -> None:
-    if len(entries) >= _MAX_REMEMBERED and key not in entries:
-        for oldest in list(entries)[: _MAX_REMEMBERED // 10]:
-            del entries[oldest]
-    entries[key] = value
-
-
-@dataclasses.dataclass(eq=False, slots=True)
-class Parent:
-    """Describe the handled object and its controller, as far as `cluster.sync` needs them."""
-
-    resource: Resource
-    raw: Raw
-    own_writes: Sequence[OwnWrite]
-    controller: str
-    manager: str
-    origin: Origin
-    is_reconciling: bool
-    """Whether the reconcile handler is running, as opposed to a finalizer, a delete handler or `on_invalid`."""
-    owned: Sequence[Watched]
-    other_managers: Callable[[], Collection[str]]
-    """A function that returns the field managers of this operator's other controllers that reconcile the object."""
-    find: FindChildren
-    requeue: Callable[[float], object]
-    pruning: PruningState
-    crosses_namespaces: bool = False
-    remote: RemoteChildren | None = None
-    """Set if the object is namespaced, and may have children outside its namespace."""
-
-    def other_labelers(self, live: Raw) -> set[str]:
-        """Return the field managers of the object's other controllers that have set a child's group label."""
-        if not self.is_reconciling:
-            return set()  # any of the controllers may call a finalizer
-        labelers = managers_of_label(live, GROUP_LABEL)
-        if self.manager in (referrers := managers_of_owner(live, identity(self.raw))):
-            labelers &= referrers  # any other one has only called a finalizer of an earlier owner
-        return labelers.intersection(self.other_managers()) - {self.manager}
-
-
 class Pruner:
     """Prune one group of an object's children."""
 
-    def __init__(self, parent: Parent, writer: Writer, label: str, is_listed: Callable[[Resource, Raw], bool]) -> None:
-        self._parent = parent
-        self._state = parent.pruning
-        self._writer = writer
-        self._label = label
-        self._is_listed = is_listed
+    parent: Parent
+    executor: Executor
+    label: str
+    is_listed: Callable[[Resource, Raw], bool]
 
-    async def candidates(self) -> list[tuple[Resource, Raw]]:
-        """Return the known children of the group that the run has not listed."""
-        found = await self._parent.find(f"{GROUP_LABEL} in ({self._label},{obsolete_label_value(self._label)})")
-        if marks := self._state.marked.get(identity(self._parent.raw)):
-            found = [*(mark[:2] for mark in marks.values()), *found]
-        obsolete = {identity(raw): (kind, raw) for kind, raw in found if self._is_obsolete(kind, raw)}
-        return sorted(obsolete.values(), key=lambda one: (one[0].kind_name, reference(one[1])))
+    async def unlisted(self) -> list[tuple[Resource, Raw]]:
+        """Return the known children that the run has not listed."""
+        found = await self.parent.find(f"{GROUP_LABEL} in ({self.label},{obsolete_label_value(self.label)})")
+        if relabeled := self.executor.state.relabeled.get(identity(self.parent.raw)):
+            found = [*((entry.resource, entry.child) for entry in relabeled.values()), *found]
+        unlisted = {identity(raw): (kind, raw) for kind, raw in found if not self.is_listed(kind, raw)}
+        return sorted(unlisted.values(), key=lambda pair: (pair[0].kind_name, reference(pair[1])))
 
-    def _is_obsolete(self, resource: Resource, raw: Raw) -> bool:
-        return (
-            not self._is_listed(resource, raw)
-            and group_of(raw) in (self._label, obsolete_label_value(self._label))
-            and installation_of(raw) in (None, self._writer.adoption.installation)
-            and controlling_uid(raw) == identity(self._parent.raw)
-            and not is_deleting(raw)
+    def decide(
+        self, resource: Resource, child: Raw, *, is_referred_to: bool = False, may_be_shared: bool = False
+    ) -> tuple[PruneAction, Marks]:
+        """Return the action for a child, and its marks."""
+        author = self.executor.state.author
+        marks = read_marks(child, author.operator, self.parent.raw)
+        if is_deleting(child) or self.is_listed(resource, child):
+            return PruneAction.IGNORE, marks
+        context = PruneContext(
+            group=self.label,
+            installation=author.installation,
+            rivals=self.parent.rivals(marks),
+            holds_data=resource.kind_key in DATA_KINDS,
+            is_referred_to=is_referred_to,
+            may_be_shared=may_be_shared,
         )
+        return decide_prune(marks, context), marks
 
     async def prune(self, failures: Failures) -> None:
         """Delete the group's unlisted children, as far as that is certainly safe. Raises `ApiError`."""
-        state, is_complete = self._state, not failures.errors
-        for resource, raw in await self.candidates():
-            if state.has_unknown_origin(raw) and (state.has_name_conflict or identity(raw) in state.spared):
-                continue
+        is_complete = not failures.errors
+        for resource, cached in await self.unlisted():
             # The child that was not written may be meant to replace this one.
-            if failures.blocks(raw) or (
-                not is_complete and (resource.kind_key in DATA_KINDS or not resource.namespaced)
-            ):
+            is_costly = resource.kind_key in DATA_KINDS or not resource.namespaced
+            if failures.blocks(cached) or (is_costly and not is_complete):
                 continue
             try:
-                if not await self._prune_changing(resource, raw):
-                    return
+                await self._prune_cached(resource, cached)
+            except _OwnerChanged:
+                return
             except ApiError as error:
-                failures.add(raw, error)
-        state.postponed.pop((identity(self._parent.raw), self._label), None)
+                failures.add(cached, error)
+        self.executor.state.postponed.pop((identity(self.parent.raw), self.label), None)
 
-    async def _prune_changing(self, resource: Resource, cached: Raw) -> bool:
-        """Call `_prune`, and again for as long as the child changes between the read and the deletion."""
+    async def _prune_cached(self, resource: Resource, cached: Raw) -> None:
+        """Read and prune a child if the cache proposes that, and again if it changes between the two."""
+        state = self.executor.state
+        if (
+            self.decide(resource, cached)[0] is PruneAction.IGNORE
+            or (names := self.parent.referenced(resource)) is None
+        ):
+            return
+        is_referred_to = (metadata(cached).get("namespace"), metadata(cached)["name"]) in names
+        may_be_shared = self._may_be_shared(cached) and not state.is_only_operator
+        action, marks = self.decide(resource, cached, is_referred_to=is_referred_to, may_be_shared=may_be_shared)
+        if not action.is_write or (action is PruneAction.RELABEL and state.has_name_conflict):
+            state.reports.unlisted(action, cached, marks, state.author.installation)
+            return
         for tries_left in reversed(range(_TRIES)):
             try:
-                return await self._prune(resource, cached)
+                await self._prune_live(resource, await self.executor.writer.fresh(resource, cached), is_referred_to)
+                return
             except ObjectGone:
-                self._state.unmark(self._parent.raw, cached)
-                break
+                state.pop_relabeled(self.parent.raw, cached)
+                return
             except (NotFound, Conflict):
                 if not tries_left:
                     raise
-        return True
 
-    async def _prune(self, resource: Resource, cached: Raw) -> bool:
-        """Delete a child if it is obsolete and this operator's. Return `False` if the owner has changed."""
-        writer, parent = self._writer, self._parent
-        live = await writer.fresh(resource, cached)
-        if not self._is_obsolete(resource, live) or not writer.adoption.has_synced(live) or parent.other_labelers(live):
-            self._state.unmark(parent.raw, live)
-            return True
-        if not await self._is_parent_unchanged():
-            return False
-        if await self._is_unclaimed(resource, live):
-            await self._remove(resource, live)
-            self._state.unmark(parent.raw, live)
-            self._state.synced.pop(hash(identity(live)), None)
-        return True
+    async def _prune_live(self, resource: Resource, live: Raw, is_referred_to: bool) -> None:
+        state = self.executor.state
+        action, marks = self.decide(
+            resource, live, is_referred_to=is_referred_to, may_be_shared=self._may_be_shared(live)
+        )
+        action_if_alone, _ = self.decide(resource, live, is_referred_to=is_referred_to)
+        if action_if_alone.is_write:
+            await self._check_owner()
+        if state.is_only_operator:
+            if action is PruneAction.REPORT_SHARED_NAME:
+                logger.warning(
+                    "This test prunes %s, which an operator with neither settings.name nor OPKIT_INSTALLATION keeps. "
+                    "To test that, pass production_pruning=True.",
+                    describe(live),
+                )
+            action = action_if_alone
+        elif action is PruneAction.RELABEL:
+            if await self._relabel(resource, live, marks) > 0:
+                return
+            action = action_if_alone
+        await self.executor.prune(resource, live, self.parent.raw, action, marks)
+        state.pop_relabeled(self.parent.raw, live)
+        if action.is_write:
+            state.synced.pop(hash(identity(live)), None)
 
-    async def _remove(self, resource: Resource, live: Raw) -> None:
-        """Delete a child. If another client has given it a second owner, leave it to that one."""
-        meta, parent = metadata(live), self._parent
-        if parent.remote is not None and remote_owner_of(live) is not None:
-            await parent.remote.remove(resource, live)
-            return
-        if self._writer.adoption.has_foreign_owner(live, parent.raw, parent.manager):
-            others = [one for one in meta.get("ownerReferences") or () if one["uid"] != identity(parent.raw)]
-            await self._patch(resource, live, {"ownerReferences": others, "labels": {GROUP_LABEL: None}})
-            logger.info("Left %s %s, which is no longer listed, to its other owner.", resource.kind, reference(live))
-            return
-        options: Raw = {"uid": identity(live), "version": version_of(live), "origin": parent.origin}
-        await self._writer.delete(resource, meta["name"], meta.get("namespace"), **options)
-        logger.info("Pruned %s %s, which cluster.sync() no longer lists.", resource.kind, reference(live))
+    def _may_be_shared(self, child: Raw) -> bool:
+        state = self.executor.state
+        # No operator reconciles a terminating object, or could claim its child.
+        may_be_claimed = state.has_name_conflict or not is_deleting(self.parent.raw)
+        return state.has_default_name and may_be_claimed and not state.was_synced(child)
 
-    async def _patch(self, resource: Resource, live: Raw, change: Raw) -> None:
-        """Change a child's metadata, unless the child has changed since it was read."""
-        meta, patch = metadata(live), {"metadata": {"resourceVersion": version_of(live), **change}}
-        options: Raw = {"origin": self._parent.origin, "manager": self._parent.manager, "seen": UNKNOWN}
-        await self._writer.patch(resource, meta["name"], meta.get("namespace"), patch, **options)
-
-    async def _is_parent_unchanged(self) -> bool:
-        """Return whether the handler saw the current object. An older one could lack a child that is wanted now."""
-        parent = self._parent
+    async def _check_owner(self) -> None:
+        """Raise `_OwnerChanged` unless the handler saw the current object. An older one could lack a wanted child."""
+        parent = self.parent
         try:
-            live = await self._writer.refresh(parent.resource, parent.raw)
+            live = await self.executor.writer.refresh(parent.resource, parent.raw)
         except ObjectGone:
-            return False
-        if is_deleting(live) and "orphan" in finalizers(live):
-            return False  # the user keeps the children, and the garbage collector has yet to release them
-        if is_deleting(live) and parent.remote is not None and await parent.remote.is_orphaned(live):
-            return False
-        key = (identity(live), self._label)
-        count = self._state.postponed.get(key, 0)
-        known, current = (_inputs(raw, count < _RESTLESS) for raw in (as_known(parent.raw, parent.own_writes), live))
+            raise _OwnerChanged from None
+        if is_deleting(live) and await CrossNamespaceChildren(parent, self.executor).read_propagation(live) == "orphan":
+            raise _OwnerChanged
+        key = (identity(live), self.label)
+        count = self.executor.state.postponed.get(key, 0)
+        with_status = count < _MAX_POSTPONEMENTS
+        known = as_known(parent.raw, parent.own_writes)
         # With the same version, only the defaults of a changed CRD can differ.
-        if version_of(live) == version_of(parent.raw) or same(known, current):
-            return True
-        _remember(self._state.postponed, key, count + 1)
+        if version_of(live) == version_of(parent.raw) or same(_inputs(known, with_status), _inputs(live, with_status)):
+            return
+        remember(self.executor.state.postponed, key, count + 1)
         logger.info("Not pruning the children of %s yet, because it has changed during the run.", reference(live))
         parent.requeue(min(_FIRST_DELAY * 2 ** min(count, 20), _LONGEST_DELAY))
-        return False
+        raise _OwnerChanged
 
-    async def _is_unclaimed(self, resource: Resource, live: Raw) -> bool:
-        """
-        Return whether no other operator with the same name wants a child.
-
-        Its children look like those of an earlier release of this one. So a child of unknown origin first gets another
-        group label, which any operator that lists it restores.
-        """
-        state, parent, uid = self._state, self._parent, identity(live)
-        if not state.has_unknown_origin(live):
-            return True
-        generation, is_marked = metadata(parent.raw).get("generation"), group_of(live) != self._label
-        if not is_marked and (mark := state.unmark(parent.raw, live)) and mark.owner_generation == generation:
-            self._record_name_conflict(live)
-        if state.has_name_conflict or is_deleting(parent.raw):
-            return not state.has_name_conflict  # no operator reconciles a terminating object, or could claim its child
-        if resource.kind_key in DATA_KINDS:  # the other operator may be down
-            _remember(state.spared, uid, None)
-            logger.warning(
-                "%s %s is no longer listed, but is not pruned, because another operator with the default name may have "
-                "written it. If it is obsolete, delete it. To prevent this, set OPKIT_INSTALLATION.",
-                resource.kind,
-                reference(live),
+    async def _relabel(self, resource: Resource, live: Raw, marks: Marks) -> float:
+        """Label a child as obsolete, and return the seconds that another operator still has to restore its label."""
+        state = self.executor.state
+        owner = self.parent.raw
+        generation = metadata(owner).get("generation")
+        if marks.group == self.label:
+            if (earlier := state.pop_relabeled(owner, live)) and earlier.owner_generation == generation:
+                self._record_name_conflict(live)
+                return math.inf
+            await self.executor.patch_metadata(
+                resource, live, {"labels": {GROUP_LABEL: obsolete_label_value(self.label)}}
             )
-            return False
-        if not is_marked:
-            await self._patch(resource, live, {"labels": {GROUP_LABEL: obsolete_label_value(self._label)}})
-        marks = state.marked.get(identity(parent.raw), {})
-        _remember(state.marked, identity(parent.raw), marks)
-        mark = marks.setdefault(uid, _Mark(resource, cached_metadata(live), state.now() + _CLAIM_PERIOD, generation))
-        if (remaining := mark.due - state.now()) > 0:
-            parent.requeue(remaining)
-        return remaining <= 0
+        children = state.relabeled.get(identity(owner), {})
+        remember(state.relabeled, identity(owner), children)
+        entry = Relabeled(resource, cached_metadata(live), state.now() + _CLAIM_PERIOD, generation)
+        if (remaining := children.setdefault(identity(live), entry).due - state.now()) > 0:
+            self.parent.requeue(remaining)
+        return remaining
 
     def _record_name_conflict(self, live: Raw) -> None:
-        if not self._state.has_name_conflict:
-            self._state.has_name_conflict = True
+        if not self.executor.state.has_name_conflict:
+            self.executor.state.has_name_conflict = True
             logger.warning(
                 "Another operator with the default name also syncs children of %s, such as %s %s. From now on, this "
                 "process prunes only the children that it has synced itself. Give each operator its own "
                 "OPKIT_INSTALLATION, or a new one its own settings.name.",
-                reference(self._parent.raw),
+                reference(self.parent.raw),
                 live.get("kind"),
                 reference(live),
             )

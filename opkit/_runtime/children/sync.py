@@ -7,30 +7,36 @@ See rules 13.13 to 13.19 in docs/specification.md.
 from __future__ import annotations
 
 import dataclasses
-import functools
-from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
-from typing import Any, Protocol
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
 
-from opkit._core.api.body import Body, Raw, identity, metadata, reference
+from opkit._core.api.body import Body, Raw, metadata, reference
 from opkit._core.api.children import (
     GROUP_LABEL,
-    INSTALLATION_LABEL,
-    ORIGIN_ANNOTATION,
-    OWNER_LABEL,
+    KEEP_ANNOTATION,
     CreateOnly,
+    Retained,
+    annotation_of,
     group_label_value,
-    group_of,
-    installation_of,
-    origin_of,
 )
 from opkit._core.api.resource import Resource
-from opkit._runtime.cache.freshness import UNKNOWN
+from opkit._runtime.children.claims import Claim, has_same_marks
+from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
+from opkit._runtime.children.decisions import (
+    DATA_KINDS,
+    Intent,
+    WriteAction,
+    decide_write,
+)
 from opkit._runtime.children.definitions import Definitions
+from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
-from opkit._runtime.children.manifests import add_owner, list_of, manifest_of
-from opkit._runtime.children.pruning import Parent, Pruner
-from opkit._runtime.writer.adoption import DATA_KINDS, Decision, Owner, controller_of, has_reference, has_same_name
-from opkit._runtime.writer.writer import Writer
+from opkit._runtime.children.field_record import record_key
+from opkit._runtime.children.manifests import add_owner, list_of, manifest_of, owner_reference
+from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace, read_marks
+from opkit._runtime.children.parent import Parent
+from opkit._runtime.children.pruning import Pruner
+from opkit._runtime.children.reports import rejection
 from opkit.errors import AlreadyExists, ApiError
 
 _Key = tuple[tuple[str, str], str | None, str]
@@ -40,43 +46,23 @@ Synced = dict[str, set[_Key]]
 """The children that one handler call has passed to `cluster.sync`, by group."""
 
 
-class ManifestWriter(Protocol):
-    """Define the steps of `cluster.apply` and `cluster.create` that `cluster.sync` reuses."""
+class _Listed(NamedTuple):
+    """Pair a manifest with its wrappers."""
 
-    def _place(self, target: Resource, meta: Raw) -> str | None: ...
-
-    def _resolve_kind(self, manifest: Raw) -> Awaitable[Resource]: ...
-
-    async def _send_apply(
-        self, target: Resource, prepared: Raw, owner: Owner | None, *, force: bool, is_complete: bool
-    ) -> Body: ...
-
-    async def _send_create(self, target: Resource, prepared: Raw) -> Body: ...
-
-    async def _is_terminating(self, owner: Raw) -> bool: ...
-
-    async def _get(
-        self, resource: Resource, name: str, namespace: str | None, missing_ok: bool, subresource: None
-    ) -> Any: ...
+    manifest: Raw
+    is_create_only: bool
+    is_retained: bool
 
 
 @dataclasses.dataclass(eq=False, slots=True)
 class _Child:
     resource: Resource
     manifest: Raw
-    is_create_only: bool
+    """The manifest with the marks of a new child."""
     key: _Key
-    owner: Owner
-
-    def has_other_group(self, stored: Raw) -> bool:
-        """Return whether the stored child is labeled with another group."""
-        return group_of(stored) not in (None, self.manifest["metadata"]["labels"][GROUP_LABEL])
-
-    def may_be_foreign(self, stored: Raw) -> bool:
-        """Return whether the stored child seems to belong to another group or owner."""
-        if self.has_other_group(stored):
-            return True
-        return not self.owner.owns(stored) and (self.owner.adopt is False or controller_of(stored) is not None)
+    claim: Claim
+    cached_marks: Marks | None = None
+    """The marks of the cached child, if they differ from the manifest's."""
 
     def __str__(self) -> str:
         return f"{self.resource.kind} {reference(self.manifest)}"
@@ -89,10 +75,12 @@ def as_list(children: Iterable[Any]) -> list[Any]:
     return list(children)
 
 
-def _unpack(body: Any, manifests: list[tuple[Raw, bool]], is_create_only: bool = False) -> Any:
-    """Append the manifests of one argument, each with whether it is create-only. Return it with their indexes."""
+def _unpack(body: Any, manifests: list[_Listed], is_create_only: bool = False, is_retained: bool = False) -> Any:
+    """Append the manifests of one argument to a list. Return the argument with their indexes in their place."""
     if isinstance(body, CreateOnly):
-        body, is_create_only = body.body, True
+        return _unpack(body.body, manifests, True, is_retained)
+    if isinstance(body, Retained):
+        return _unpack(body.body, manifests, is_create_only, True)
     if body is None:
         return None
     if isinstance(body, (list, tuple, bool, str)):
@@ -101,8 +89,8 @@ def _unpack(body: Any, manifests: list[tuple[Raw, bool]], is_create_only: bool =
             "with *, and write `body if condition else None` for an optional child"
         )
     if (found := list_of(body)) is not None:
-        return {**found, "items": [_unpack(one, manifests, is_create_only) for one in found["items"]]}
-    manifests.append((manifest_of(body, "sync", overwrites=not is_create_only), is_create_only))
+        return {**found, "items": [_unpack(item, manifests, is_create_only, is_retained) for item in found["items"]]}
+    manifests.append(_Listed(manifest_of(body, "sync", overwrites=not is_create_only), is_create_only, is_retained))
     return len(manifests) - 1
 
 
@@ -116,12 +104,13 @@ def _pack(layout: Any, stored: Sequence[Body]) -> Body | None:
 class ChildSync:
     """Serve one `cluster.sync` call."""
 
-    def __init__(self, parent: Parent, cluster: ManifestWriter, writer: Writer, synced: Synced) -> None:
+    def __init__(self, parent: Parent, executor: Executor, synced: Synced) -> None:
         self._parent = parent
-        self._cluster = cluster
-        self._writer = writer
+        self._executor = executor
+        self._state = executor.state
         self._synced = synced
-        self._manifests: list[tuple[Raw, bool]] = []
+        self._manifests: list[_Listed] = []
+        self._reference = owner_reference(parent.raw)
         self._earlier_crds = Definitions()
         self._parent_key = _key_of(parent.resource, parent.raw)
 
@@ -139,59 +128,66 @@ class ChildSync:
             )
         label = group_label_value(name)
         layout = [_unpack(body, self._manifests) for body in bodies]
-        children = [await self._prepare(*one, label, adopt) for one in self._manifests]
-        pruner = Pruner(self._parent, self._writer, label, lambda kind, raw: self._is_listed(_key_of(kind, raw)))
+        children = [await self._prepare(listed, label, adopt) for listed in self._manifests]
+        pruner = Pruner(self._parent, self._executor, label, lambda kind, raw: self._is_listed(_key_of(kind, raw)))
         # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
         may_prune = self._parent.is_reconciling or group is not None or not bodies
         if not may_prune:
             await self._reject_pruning(pruner, children)
-        failures, stored = Failures(is_enabled=self._parent.crosses_namespaces), list[Body]()
+        failures = Failures(is_enabled=self._parent.crosses_namespaces)
         for child in children:
             try:
                 await self._reject_foreign(child)
             except ApiError as error:
                 failures.add(child.manifest, error)
         self._reserve(name, children)
-        if self._parent.remote is not None and any(child.owner.is_remote for child in children):
-            await self._parent.remote.prepare()
-        for child in children:
-            try:
-                if not failures.blocks(child.manifest):
-                    stored.append(await self._write(child))
-            except ApiError as error:
-                failures.add(child.manifest, error)
+        stored = await self._write_all(children, failures)
         if may_prune:
             await pruner.prune(failures)
         failures.check()
-        return [_pack(one, stored) for one in layout]
+        return [_pack(part, stored) for part in layout]
 
-    async def _prepare(self, manifest: Raw, is_create_only: bool, label: str, adopt: bool | None) -> _Child:
+    async def _prepare(self, listed: _Listed, label: str, adopt: bool | None) -> _Child:
+        parent = self._parent
+        manifest = listed.manifest
         meta = manifest["metadata"]
-        if not isinstance(labels := meta.get("labels") or {}, dict):
-            raise TypeError(f"cluster.sync(): metadata.labels must be a dict, not a {type(labels).__name__}")
-        meta["labels"] = {**labels, GROUP_LABEL: label}
+        for part in ("labels", "annotations"):
+            if not isinstance(values := meta.get(part) or {}, dict):
+                raise TypeError(f"cluster.sync(): metadata.{part} must be a dict, not a {type(values).__name__}")
         resource = await self._resource_of(manifest)
-        self._cluster._place(resource, meta)
-        child = _Child(
-            resource, manifest, is_create_only, _key_of(resource, manifest), self._add_owner(manifest, adopt)
+        namespace = self._executor.targets.place(resource, meta)
+        # All children of a cluster-scoped object are outside its namespace.
+        is_strict = adopt is None and parent.crosses_namespaces and not parent.resource.namespaced
+        intent = Intent(
+            group=label,
+            adopt=False if is_strict else adopt,
+            holds_data=resource.kind_key in DATA_KINDS,
+            is_create_only=listed.is_create_only,
+            is_retained=listed.is_retained or KEEP_ANNOTATION in (meta.get("annotations") or ()),
+            is_cross_namespace=parent.crosses_namespaces and is_cross_namespace(parent.raw, manifest),
         )
-        if child.key == self._parent_key:
+        if not intent.is_cross_namespace:
+            add_owner(manifest, parent.raw, self._reference)
+        claim = Claim(parent.raw, self._reference, intent, self._state.author)
+        key = (resource.kind_key, namespace, meta["name"])
+        child = _Child(resource, claim.marked(manifest, intent.usual_action), key, claim)
+        if key == self._parent_key:
             raise ValueError(f"cluster.sync(): {child} is the handled object, which can't own itself")
         self._check_watched(child)
+        for cached in self._executor.writer.cached(resource, meta["name"], namespace):
+            self._follow_cached(child, cached)
         return child
 
-    def _add_owner(self, manifest: Raw, adopt: bool | None) -> Owner:
-        """Name the handled object in a manifest: in an owner reference, or in a label if that is impossible."""
-        parent, meta = self._parent, manifest["metadata"]
-        namespace = metadata(parent.raw).get("namespace")
-        is_terminating = functools.partial(self._cluster._is_terminating, parent.raw)
-        if parent.remote is not None and meta.get("namespace") != namespace:
-            meta["labels"][OWNER_LABEL] = identity(parent.raw)
-            named = {"kind": parent.resource.kind, "name": reference(parent.raw), "uid": identity(parent.raw)}
-            return Owner(parent.raw, named, is_terminating, adopt=False, is_remote=True)
-        # All children of a cluster-scoped object are outside its namespace.
-        is_strict = adopt is None and parent.crosses_namespaces and namespace is None
-        return Owner(parent.raw, add_owner(manifest, parent.raw), is_terminating, False if is_strict else adopt)
+    def _follow_cached(self, child: _Child, cached: Raw) -> None:
+        """Complete a child's manifest from its cached body."""
+        if not has_same_marks(child.manifest, cached):
+            child.cached_marks = read_marks(cached, self._state.author.operator, self._parent.raw)
+            child.claim.author = self._state.author_for(cached, child.cached_marks)
+            child.manifest = child.claim.marked(child.manifest, child.claim.intent.usual_action)
+        if not child.claim.intent.is_create_only:
+            # The record changes only with the other fields, so it is computed only for an apply that is sent.
+            key = record_key(self._parent.manager)
+            child.manifest["metadata"]["annotations"][key] = annotation_of(cached, key) or ""
 
     async def _resource_of(self, manifest: Raw) -> Resource:
         """Return the resource of a child. One that an earlier child defines need not be served yet."""
@@ -199,11 +195,11 @@ class ChildSync:
         if (defined := self._earlier_crds.of(manifest)) is not None:
             return defined
         try:
-            return await self._cluster._resolve_kind(manifest)
+            return await self._executor.targets.resolve_kind(manifest)
         except ApiError as error:
             listed = Definitions()
-            for one, _ in self._manifests:
-                listed.add(one)
+            for entry in self._manifests:
+                listed.add(entry.manifest)
             if error.status not in (400, 404) or listed.of(manifest) is None:
                 raise
         raise ValueError(f"cluster.sync(): {manifest['kind']} {reference(manifest)} precedes its CRD; list that first")
@@ -214,7 +210,7 @@ class ChildSync:
         for one in self._parent.owned:
             if one.resource.matches_kind(resource):
                 # An existing create-only child keeps its own labels, so those of the manifest prove nothing.
-                if child.is_create_only or one.watch.selects_labels(child.manifest):
+                if child.claim.intent.is_create_only or one.watch.selects_labels(child.manifest):
                     return
                 unmatched = unmatched or one.watch
         if unmatched is None:
@@ -229,8 +225,8 @@ class ChildSync:
 
     async def _reject_pruning(self, pruner: Pruner, children: Collection[_Child]) -> None:
         keys = {child.key for child in children}
-        for resource, raw in await pruner.candidates():
-            if _key_of(resource, raw) not in keys:
+        for resource, raw in await pruner.unlisted():
+            if _key_of(resource, raw) not in keys and pruner.decide(resource, raw)[0].is_write:
                 raise ValueError(
                     f"cluster.sync() outside the reconcile handler would delete {resource.kind} {reference(raw)}; pass "
                     f"another group= to keep the reconcile handler's children, or group={self._parent.controller!r} to "
@@ -239,19 +235,21 @@ class ChildSync:
 
     async def _reject_foreign(self, child: _Child) -> None:
         """Raise before any write if the cache suggests, and the server confirms, that a child is not ours to write."""
-        if self._parent.remote is not None and child.owner.is_remote:
-            self._parent.remote.check_watched(child.manifest)
-        if any(map(child.may_be_foreign, self._cached(child))) and (live := await self._read(child)) is not None:
+        intent = child.claim.intent
+        if intent.is_cross_namespace:
+            CrossNamespaceChildren(self._parent, self._executor).check_watched(child.manifest)
+        if (marks := child.cached_marks) is None:
+            return
+        is_suspect = marks.group not in (None, intent.group) or decide_write(marks, intent) is WriteAction.REJECT
+        if is_suspect and (live := await self._executor.get(child.resource, child.manifest)) is not None:
             self._check_not_taken(child, live)
 
-    def _cached(self, child: _Child) -> Sequence[Raw]:
-        _, namespace, name = child.key
-        return self._writer.cached(child.resource, name, namespace)
-
     def _check_not_taken(self, child: _Child, live: Raw) -> None:
-        self._writer.adoption.is_foreign(live, child.owner)  # raises for an object that must not be written
+        marks = read_marks(live, self._state.author.operator, self._parent.raw)
+        if decide_write(marks, child.claim.intent) is WriteAction.REJECT:
+            raise rejection(live, marks, child.claim)
         # Each controller would overwrite the label, and so trigger the other, forever.
-        if child.has_other_group(live) and (rivals := self._parent.other_labelers(live)):
+        if marks.group not in (None, child.claim.intent.group) and (rivals := self._parent.rivals(marks)):
             raise ValueError(
                 f"cluster.sync(): {child} is also synced by the controller {min(rivals)}; list it in only one. To move "
                 f"it, remove its label {GROUP_LABEL} while the operator is stopped"
@@ -274,87 +272,52 @@ class ChildSync:
     def _is_listed(self, key: _Key) -> bool:
         return any(key in keys for keys in self._synced.values())
 
-    async def _write(self, child: _Child) -> Body:
-        if self._earlier_crds.of(child.manifest) is not None:
-            child.resource = await self._cluster._resolve_kind(child.manifest)
-        self._add_installation(child)
-        self._add_origin(child)
-        if child.is_create_only:
-            stored = await self._create_once(child)
-        else:
-            stored = await self._cluster._send_apply(
-                child.resource, child.manifest, child.owner, force=True, is_complete=True
-            )
-        self._parent.pruning.note_synced(self._parent.raw, stored)
+    async def _write_all(self, children: Sequence[_Child], failures: Failures) -> list[Body]:
+        if outside := [child for child in children if child.claim.intent.is_cross_namespace]:
+            await self._prepare_owner(outside)
+        stored = []
+        for child in children:
+            try:
+                if not failures.blocks(child.manifest):
+                    stored.append(await self._write(child))
+            except ApiError as error:
+                failures.add(child.manifest, error)
         return stored
 
-    def _add_installation(self, child: _Child) -> None:
-        """Label a child with the installation. Replace another's label only once, or the two would alternate."""
-        state, installation = self._parent.pruning, self._writer.adoption.installation
-        if not state.has_shared_name:
-            return
-        for known in self._cached(child):
-            if installation is None or state.was_synced(known):
-                installation = installation_of(known) or installation
-        if installation is not None:
-            child.manifest["metadata"]["labels"][INSTALLATION_LABEL] = installation
+    async def _prepare_owner(self, outside: Sequence[_Child]) -> None:
+        """Give the owner what deletes its cross-namespace children, in place of what its predecessor had."""
+        lifetime = CrossNamespaceChildren(self._parent, self._executor)
+        if not all(child.claim.intent.is_retained for child in outside):
+            await lifetime.prepare()
+        known = [child.cached_marks for child in outside if child.cached_marks is not None]
+        for uid in sorted(
+            {marks.provenance.uid for marks in known if marks.provenance and marks.synced_for is Relation.PREDECESSOR}
+        ):
+            await lifetime.delete_anchor_of(uid)
 
-    def _add_origin(self, child: _Child) -> None:
-        """Annotate a child whose adoption needs a record. One from an earlier release is not rewritten for that."""
-        needs_record = child.is_create_only or child.resource.kind_key in DATA_KINDS or child.owner.adopt is False
-        if not needs_record:
-            return
-        is_older = any(has_reference(raw, child.owner.reference) and not origin_of(raw) for raw in self._cached(child))
-        meta = child.manifest["metadata"]
-        if (child.is_create_only or not is_older) and isinstance(annotations := meta.get("annotations") or {}, dict):
-            origin = self._writer.adoption.origin(child.manifest, child.owner)
-            meta["annotations"] = {**annotations, ORIGIN_ANNOTATION: origin}
+    async def _write(self, child: _Child) -> Body:
+        if self._earlier_crds.of(child.manifest) is not None:
+            child.resource = await self._executor.targets.resolve_kind(child.manifest)
+        if child.claim.intent.is_create_only:
+            stored = await self._create_once(child)
+        else:
+            stored = await self._executor.apply(child.resource, child.manifest, child.claim, force=True)
+        replaced = child.cached_marks and child.cached_marks.provenance
+        if self._state.has_default_name or (replaced and replaced.operator != self._state.author.operator):
+            self._state.note_synced(self._parent.raw, stored)
+        return stored
 
     async def _create_once(self, child: _Child) -> Body:
         # Read first: a create is a write for admission and quotas, even if the object exists.
-        live = await self._read(child)
+        live = await self._executor.get(child.resource, child.manifest)
         if live is None:
             try:
-                return await self._cluster._send_create(child.resource, child.manifest)
+                return await self._executor.create(child.resource, child.manifest)
             except AlreadyExists:
-                if (live := await self._read(child)) is None:
+                if (live := await self._executor.get(child.resource, child.manifest)) is None:
                     raise
-        return Body.of(await self._keep(child, live))
-
-    async def _read(self, child: _Child) -> Raw | None:
-        _, namespace, name = child.key
-        live: Raw | None = await self._cluster._get(child.resource, name, namespace, True, None)
-        return live
-
-    async def _keep(self, child: _Child, live: Raw) -> Raw:
-        """Return an existing create-only child, after updating its owner reference and opkit's marks."""
         self._check_not_taken(child, live)
-        adoption, wanted = self._writer.adoption, child.owner.reference
-        decision = await adoption.decide(child.resource, live, child.owner, is_create_only=True)
-        if decision in (Decision.FOREIGN, Decision.OMIT):
-            return live
-        meta, changes = metadata(live), dict[str, Any]()
-        # The garbage collector can't follow a reference in an API version that is no longer served.
-        if not child.owner.is_remote and (
-            decision is Decision.ADOPT or (controller_of(live) or {}).get("apiVersion") != wanted["apiVersion"]
-        ):
-            others = [one for one in meta.get("ownerReferences") or () if not has_same_name(one, wanted)]
-            changes["ownerReferences"] = [*others, wanted]
-        if decision is Decision.ADOPT:
-            changes["annotations"] = {ORIGIN_ANNOTATION: origin_of(child.manifest)}
-        labels = {GROUP_LABEL: group_of(child.manifest), INSTALLATION_LABEL: installation_of(child.manifest)}
-        is_labeled = (group_of(live), installation_of(live)) == tuple(labels.values())
-        # A child that `sync` did not write stays unlabeled, and so is never pruned.
-        if not is_labeled and (group_of(live) is not None or (decision is Decision.ADOPT and child.owner.adopt)):
-            changes["labels"] = labels
-        if child.owner.is_remote and not (is_labeled and child.owner.owns(live)):
-            changes["labels"] = {**labels, OWNER_LABEL: wanted["uid"]}
-        if not changes:
-            return live
-        patch = {"metadata": {"resourceVersion": meta.get("resourceVersion"), **changes}}
-        options: Raw = {"origin": self._parent.origin, "manager": self._parent.manager, "seen": UNKNOWN}
-        with adoption.reporting(decision, live, child.owner):
-            return await self._writer.patch(child.resource, meta["name"], meta.get("namespace"), patch, **options)
+        return Body.of(await self._executor.mark(child.resource, live, child.claim))
 
 
 def _key_of(resource: Resource, raw: Raw) -> _Key:

@@ -8,7 +8,7 @@ from collections.abc import Coroutine, Iterable
 from typing import Any, Literal, TypeVar, cast, overload
 
 from opkit._core.api.body import Body
-from opkit._core.api.children import CreateOnly
+from opkit._core.api.children import CreateOnly, Retained
 from opkit._core.api.protocol import PatchType, Propagation
 from opkit._crd.objects import Object
 from opkit._runtime.children.sync import as_list
@@ -191,16 +191,28 @@ class BlockingCluster:
 
     @overload
     def sync(
-        self, children: Iterable[Manifest | CreateOnly], *, group: str | None = None, adopt: bool | None = None
+        self,
+        children: Iterable[Manifest | CreateOnly | Retained],
+        *,
+        group: str | None = None,
+        adopt: bool | None = None,
     ) -> builtins.list[Body]: ...
 
     @overload
     def sync(
-        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None, adopt: bool | None = None
+        self,
+        children: Iterable[Manifest | CreateOnly | Retained | None],
+        *,
+        group: str | None = None,
+        adopt: bool | None = None,
     ) -> builtins.list[Any]: ...
 
     def sync(
-        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None, adopt: bool | None = None
+        self,
+        children: Iterable[Manifest | CreateOnly | Retained | None],
+        *,
+        group: str | None = None,
+        adopt: bool | None = None,
     ) -> builtins.list[Any]:
         # A generator must run in this thread, because it may call `cluster` too.
         stored: builtins.list[Any] = self._wait(self._access.sync(as_list(children), group=group, adopt=adopt))

@@ -8,7 +8,7 @@ from opkit._runtime.handlers.cluster import Cluster
 
 
 def children_finalizer(operator: str) -> Finalizer:
-    """Return the finalizer that deletes an operator's remote children. It must follow the user's finalizers."""
+    """Return the finalizer that deletes cross-namespace children. It must follow the user's finalizers."""
     code = delete_children.__code__
     handler = Handler(
         delete_children, "opkit.delete_children", code.co_filename, code.co_firstlineno, True, frozenset({"cluster"})
@@ -17,5 +17,5 @@ def children_finalizer(operator: str) -> Finalizer:
 
 
 async def delete_children(cluster: Cluster) -> None:
-    """Delete the remote children of the handled object, or release them in an orphan deletion."""
-    await cluster._finalize_remote_children()
+    """Delete the cross-namespace children of the handled object, or release them in an orphan deletion."""
+    await cluster._finalize_children()

@@ -8,40 +8,41 @@ through the `Writer`.
 from __future__ import annotations
 
 import builtins
-import contextlib
-import dataclasses
 import functools
-import math
 import re
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Literal, TypeVar, get_args, overload
 
-from opkit._client.transport.retries import own_conflict
-from opkit._core.api.body import Body, Raw, finalizers, identity, is_deleting, metadata, reference
-from opkit._core.api.children import CreateOnly
+from opkit._core.api.body import Body, Raw, finalizers, identity, metadata
+from opkit._core.api.children import CreateOnly, Retained
 from opkit._core.api.protocol import ClusterApi as Server
-from opkit._core.api.protocol import LogOptions, PatchType, Propagation, is_optional_request
+from opkit._core.api.protocol import LogOptions, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
 from opkit._core.api.watch import Watch, WatchOptions, name_parts
 from opkit._crd.library_objects import LibraryObject
 from opkit._crd.objects import Object, ResponseSource, as_json, body_of, selector_of
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
-from opkit._runtime.children.definitions import Definitions, once_served
-from opkit._runtime.children.manifests import add_owner, encode_string_data, is_eviction, manifest_of
-from opkit._runtime.children.pruning import Parent
+from opkit._runtime.children.claims import Claim
+from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
+from opkit._runtime.children.decisions import DATA_KINDS, Intent
+from opkit._runtime.children.executor import Executor
+from opkit._runtime.children.manager_migration import ManagerMigration
+from opkit._runtime.children.manifests import add_owner, is_eviction, manifest_of, owner_reference
+from opkit._runtime.children.owner_references import reference_to
+from opkit._runtime.children.parent import Parent
+from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.children.sync import ChildSync, Synced, as_list
+from opkit._runtime.children.targets import HandledObject, Targets, unmask_own_conflict
 from opkit._runtime.handlers import subresources
 from opkit._runtime.handlers.list_scope import warn_of_all_namespaces
 from opkit._runtime.handlers.run import Calls
 from opkit._runtime.handlers.secondaries import Query, Secondaries
 from opkit._runtime.writer import finalizer_list
-from opkit._runtime.writer.adoption import Owner, reference_to
 from opkit._runtime.writer.delivery import Delivery
-from opkit._runtime.writer.no_op_applies import CachedApply, OwnedCache
-from opkit._runtime.writer.ownership import ApplyOwnership
+from opkit._runtime.writer.no_op_applies import OwnedCache
 from opkit._runtime.writer.writer import ObjectGone, Writer
-from opkit.errors import ApiError, Conflict, Forbidden, NotFound
+from opkit.errors import Conflict, NotFound
 
 T = TypeVar("T")
 
@@ -61,28 +62,6 @@ LOG_LIMIT = 10 * 2**20
 """The default maximum size of a log in bytes."""
 
 Typed = TypeVar("Typed", bound=Object)
-
-
-@dataclasses.dataclass(eq=False, slots=True)
-class HandledObject:
-    """Describe the object that a handler is called for."""
-
-    resource: Resource
-    raw: Raw
-    uid: str
-    is_wanted: Callable[[Raw], bool]
-    """A function that returns whether any controller of the resource handles an object."""
-    finalizer_manager: str
-    cleanup_record: finalizer_list.CleanupRecord
-
-    def named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
-        """
-        Return the body of the object being reconciled if the arguments name it, so that a write can require its UID.
-        """
-        if resource.kind_key != self.resource.kind_key:
-            return None
-        meta = metadata(self.raw)
-        return self.raw if (name, namespace) == (meta.get("name"), meta.get("namespace")) else None
 
 
 class Cluster:
@@ -116,6 +95,7 @@ class Cluster:
         owned_caches: Callable[[Resource], Sequence[OwnedCache]] | None = None,
         secondaries: Secondaries | None = None,
         may_skip: bool = False,
+        children: ChildrenState | None = None,
     ) -> None:
         self._server = server
         self._writer = writer
@@ -125,17 +105,13 @@ class Cluster:
         self._handled = handled
         self._calls = calls if calls is not None else Calls()  # an empty `Calls` is falsy
         self._parent = parent
-        self._owned_caches = owned_caches
         self._secondaries = secondaries
-        self._may_skip = may_skip
         self._synced: Synced = {}
-        self._definitions = Definitions()
-        self._seen: dict[tuple[str, str | None, str], float] = {}
-        """
-        The resource versions of the watched objects that this handler call has read, by kind, namespace and name.
-
-        The version of a missing object is infinite, because that is newer than any cached body.
-        """
+        self._targets = Targets(server, writer, namespace, functools.partial(_note_missing, secondaries, handled))
+        children = children or ChildrenState(ManagerMigration(server))
+        self._executor = Executor(
+            server, writer, self._targets, children, manager, origin, handled, owned_caches, may_skip
+        )
 
     @overload
     def get(
@@ -216,7 +192,7 @@ class Cluster:
         is 0.
         """
         # Record the call now, not when it is awaited, to detect a forgotten `await`.
-        return self._calls.note("get", self._get(resource, name, namespace, missing_ok, subresource, by_handler=True))
+        return self._calls.note("get", self._get(resource, name, namespace, missing_ok, subresource))
 
     async def _get(
         self,
@@ -225,28 +201,20 @@ class Cluster:
         namespace: str | None,
         missing_ok: bool,
         subresource: str | None,
-        *,
-        by_handler: bool = False,
     ) -> Any:
         path_segment(name, "name")
         subresources.check_name(subresource)
 
         async def read(target: Resource) -> Any:
-            where = self._within(target, namespace)
+            where = self._targets.within(target, namespace)
             if subresource is not None:
                 request = functools.partial(self._server.get, target, name, where, subresource=subresource)
                 return await self._subresource(target, name, where, subresource, lambda: self._writer.bounded(request))
 
-            async def get() -> Sequence[Raw]:
-                return [await self._server.get(target, name, where)]
-
             try:
-                (found,) = await self._read(target, get)
+                found = await self._targets.get(target, name, where)
             except NotFound:
-                if self._writer.cached(target, name, where):
-                    self._seen[target.kind_name, where, name] = math.inf
-                if by_handler:
-                    self._note_read(target, Query(where, name), ())
+                self._note_read(target, Query(where, name), ())
                 raise
             return _wrap_response(resource, found)
 
@@ -286,7 +254,7 @@ class Cluster:
         path_segment(name, "name")
 
         def read(pods: Resource) -> Awaitable[bytes]:
-            where = self._within(pods, namespace)
+            where = self._targets.within(pods, namespace)
             return self._writer.bounded(lambda: self._server.logs(pods, name, where, options))
 
         return (await self._request(("v1", "pods"), read)).decode(errors="replace")
@@ -342,30 +310,19 @@ class Cluster:
         all_namespaces: bool | None,
     ) -> builtins.list[Any]:
         async def read(target: Resource) -> Sequence[Raw]:
-            where = self._within(target, namespace) if all_namespaces is False else namespace
+            where = self._targets.within(target, namespace) if all_namespaces is False else namespace
             if where is None and not all_namespaces and target.namespaced and self._namespace:
                 warn_of_all_namespaces(self._server, self._manager, target, self._namespace)
-            listed = await self._read(target, lambda: self._server.list(target, where, labels, fields))
+            listed = await self._targets.read(target, lambda: self._server.list(target, where, labels, fields))
             self._note_read(target, Query(where, selectors=WatchOptions(labels or None, fields or None)), listed)
             return listed
 
         found = await self._request(resource, read)
         return [_wrap_response(resource, raw) for raw in found]
 
-    async def _read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
-        found = await self._writer.read(resource, request)
-        for raw in found if self._writer.watches(resource) else ():
-            meta = metadata(raw)
-            self._seen[resource.kind_name, meta.get("namespace"), meta.get("name", "")] = version_number(raw) or 0
-        return found
-
     def _note_read(self, resource: Resource, query: Query, found: Sequence[Raw]) -> None:
         if self._secondaries is not None and self._handled is not None:
             self._secondaries.note_read(self._handled.raw, resource, query, found)
-
-    def _note_missing(self, selector: ResourceSelector) -> None:
-        if self._secondaries is not None and self._handled is not None:
-            self._secondaries.missing_kinds.add(self._handled.uid, selector)
 
     def create(
         self,
@@ -404,19 +361,7 @@ class Cluster:
         if resource is not None:
             raise ValueError("cluster.create(): resource= is only for subresources; remove it, or add subresource=")
         target = await self._complete(prepared, owner)
-        if self._handled is not None and reference_to(prepared, identity(self._handled.raw)) is not None:
-            self._writer.takeover.note_created(prepared, self._handled.raw)
-        return await self._send_create(target, prepared, has_owner=owner is not None)
-
-    async def _send_create(self, target: Resource, prepared: Raw, *, has_owner: bool = False) -> Body:
-        namespace = metadata(prepared).get("namespace")
-        self._definitions.add(prepared)
-        with self._handle_unknown_path(target):
-            return Body.of(
-                await self._writer.create(
-                    target, prepared, namespace, origin=self._origin, manager=self._manager, has_owner=has_owner
-                )
-            )
+        return await self._executor.create(target, prepared, has_owner=owner is not None)
 
     async def _post(self, request: Raw, subresource: str, resource: AnyResource | None) -> Body:
         subresources.check_name(subresource)
@@ -426,7 +371,7 @@ class Cluster:
         path_segment(name, "name")
 
         def send(target: Resource) -> Awaitable[Body]:
-            where = self._place(target, meta)
+            where = self._targets.place(target, meta)
             # As in `delete`, the name of the handled object does not mean a recreated one.
             if (handled := self._handled_body_if_named(target, name, where)) is not None:
                 subresources.pin(request, handled)
@@ -450,21 +395,33 @@ class Cluster:
         # A Scale has its object's resource version. A later patch must not be compared with an older cached body.
         if self._writer.watches(target) and (version := version_number(response)):
             key = (target.kind_name, namespace, name)
-            self._seen[key] = max(version, self._seen.get(key, 0))
+            self._targets.seen[key] = max(version, self._targets.seen.get(key, 0))
         return Body.of(response)
 
     @overload
     def sync(
-        self, children: Iterable[Manifest | CreateOnly], *, group: str | None = None, adopt: bool | None = None
+        self,
+        children: Iterable[Manifest | CreateOnly | Retained],
+        *,
+        group: str | None = None,
+        adopt: bool | None = None,
     ) -> Coroutine[Any, Any, builtins.list[Body]]: ...
 
     @overload
     def sync(
-        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None, adopt: bool | None = None
+        self,
+        children: Iterable[Manifest | CreateOnly | Retained | None],
+        *,
+        group: str | None = None,
+        adopt: bool | None = None,
     ) -> Coroutine[Any, Any, builtins.list[Any]]: ...
 
     def sync(
-        self, children: Iterable[Manifest | CreateOnly | None], *, group: str | None = None, adopt: bool | None = None
+        self,
+        children: Iterable[Manifest | CreateOnly | Retained | None],
+        *,
+        group: str | None = None,
+        adopt: bool | None = None,
     ) -> Coroutine[Any, Any, builtins.list[Any]]:
         """
         Make the handled object's children match a list of bodies, and return the stored bodies in the same order.
@@ -472,7 +429,8 @@ class Cluster:
         Each body is applied in turn, with the handled object as its owner and with `force`. `None` is skipped and gives
         `None`; wrap a body in `opkit.create_only` to write it only once. Then the children that an earlier `sync` of
         this object and `group` wrote, and that are no longer listed, are **deleted**. The label `opkit/group` records
-        the group, which defaults to the controller's name.
+        the group, which defaults to the controller's name. A child in `opkit.retain`, or one that the object refers to,
+        is kept instead.
 
         A `List`, or a typed list such as a `ConfigMapList`, stands for its items, and gives a list of the same kind. A
         CRD may be followed by objects of its kind. Another manager's field is removed if it makes a body invalid.
@@ -490,13 +448,12 @@ class Cluster:
         """
         if self._parent is None:
             raise TypeError("cluster.sync() needs a handled object; call it in a reconcile handler or a finalizer")
-        call = ChildSync(self._parent(), self, self._writer, self._synced)
+        call = ChildSync(self._parent(), self._executor, self._synced)
         return self._calls.note("sync", call.sync(as_list(children), group, adopt))
 
-    async def _finalize_remote_children(self) -> None:
+    async def _finalize_children(self) -> None:
         assert self._parent is not None
-        if (parent := self._parent()).remote is not None:
-            await parent.remote.finalize(parent.owned, parent.find)
+        await CrossNamespaceChildren(self._parent(), self._executor).finalize()
 
     def apply(
         self,
@@ -524,90 +481,11 @@ class Cluster:
         target = await self._complete(prepared, owner)
         # A manifest may also name the handled object in an owner reference of its own.
         named = dict(body_of(owner)) if owner is not None else self._handled.raw if self._handled is not None else None
-        known = self._owner(prepared, named) if named is not None else None
-        return await self._send_apply(target, prepared, known, force=force, manager=manager)
-
-    async def _send_apply(
-        self,
-        target: Resource,
-        prepared: Raw,
-        owner: Owner | None,
-        *,
-        force: bool,
-        manager: str | None = None,
-        is_complete: bool = False,
-    ) -> Body:
-        meta, handled = prepared["metadata"], self._handled
-        name, namespace = meta["name"], meta.get("namespace")
-        self._definitions.add(prepared)
-        # A create by the same code for the same spec is not obsolete: it sets initial values, such as replicas.
-        if is_complete and handled is not None and self._writer.takeover.was_created(prepared, handled.raw):
-            is_complete = False
-        if handled is not None and handled.named(target, name, namespace) is not None:
-            # With the UID, the server rejects the apply if the object was recreated.
-            meta.setdefault("uid", handled.uid)
-        # Copy the response only if the cache keeps it too. This is the most common call, so the saving matters.
-        own = Body.of if self._writer.watches(target) else Body.taking
-        if target.kind_key == ("", "secrets"):
-            encode_string_data(prepared)
-        claim = ApplyOwnership(owner, handled.uid if handled and not manager else None, is_complete)
-        manager = manager or self._manager
-        try:
-            return own(
-                await self._writer.apply(
-                    target,
-                    name,
-                    namespace,
-                    prepared,
-                    manager=manager,
-                    force=force,
-                    origin=self._origin,
-                    claim=claim,
-                    comparison=self._comparison(target, prepared, manager, claim),
-                )
-            )
-        except ApiError:
-            # Entered only after an error, because most applies are skipped, and take little time.
-            with self._handle_unknown_path(target), _unmask_own_conflict(prepared):
-                raise
-
-    def _comparison(self, target: Resource, prepared: Raw, manager: str, claim: ApplyOwnership) -> CachedApply | None:
-        if self._handled is None or self._owned_caches is None or not (caches := self._owned_caches(target)):
-            return None
-        meta = prepared["metadata"]
-        return CachedApply(
-            resource=target,
-            manifest=prepared,
-            manager=manager,
-            owner=self._handled.uid,
-            handled=claim.handled,
-            caches=caches,
-            may_skip=self._may_skip and not self._server.has_injected_fault("apply", target),
-            seen=self._seen.get((target.kind_name, meta.get("namespace"), meta["name"]), 0),
-        )
-
-    def _owner(self, prepared: Raw, body: Raw) -> Owner | None:
-        """Describe an object as the owner of a manifest, or return `None` if the manifest has no reference to it."""
-        if (found := reference_to(prepared, identity(body))) is None:
-            return None
-        return Owner(body, found, functools.partial(self._is_terminating, body))
-
-    async def _is_terminating(self, owner: Raw) -> bool:
-        """Read an owner. Raises `ApiError` if it is gone, or its deletion began after the handler received it."""
-        handled = self._handled
-        if handled is not None and identity(owner) == identity(handled.raw):
-            live = await self._writer.refresh(handled.resource, handled.raw)
-            if is_deleting(live) and not is_deleting(handled.raw):
-                raise Conflict(f"{owner['kind']} {reference(live)} is being deleted, so it can't adopt a child")
-            return is_deleting(live)
-        token = is_optional_request.set(True)
-        try:
-            resource = await self._server.resolve(_selector_of_kind(owner["apiVersion"], owner["kind"]))
-            return is_deleting(await self._writer.fresh(resource, owner))
-        except Forbidden:
-            return is_deleting(owner)  # an apply must work with the patch permission alone
-        finally:
-            is_optional_request.reset(token)
+        claim = None
+        if named is not None and (found := reference_to(prepared, identity(named))) is not None:
+            intent = Intent(holds_data=target.kind_key in DATA_KINDS, controls=bool(found.get("controller")))
+            claim = Claim(named, found, intent, self._executor.state.author)
+        return await self._executor.apply(target, prepared, claim, force=force, manager=manager)
 
     def patch(
         self,
@@ -653,13 +531,7 @@ class Cluster:
 
     async def _replace(self, body: Manifest) -> Body:
         prepared = manifest_of(body, "replace")
-        target = await self._complete(prepared, None)
-        meta = metadata(prepared)
-        with self._handle_unknown_path(target), _unmask_own_conflict(prepared):
-            response = await self._writer.replace(
-                target, meta["name"], meta.get("namespace"), prepared, origin=self._origin, manager=self._manager
-            )
-        return Body.of(response)
+        return await self._executor.replace(await self._complete(prepared, None), prepared)
 
     def delete(
         self,
@@ -698,7 +570,7 @@ class Cluster:
             self._secondaries.check_complete(self._handled.raw)
 
         def send(target: Resource) -> Awaitable[Raw]:
-            within = self._within(target, namespace)
+            within = self._targets.within(target, namespace)
             # The handled object's name means that exact object, not a recreated one.
             meant = self._handled_body_if_named(target, name, within) if uid is None else None
             wanted = metadata(meant).get("uid") if meant else uid
@@ -762,12 +634,12 @@ class Cluster:
         has_own_fence = isinstance(wanted, dict) and "resourceVersion" in (wanted.get("metadata") or {})
 
         async def send(target: Resource) -> Body:
-            where = self._within(target, namespace)
+            where = self._targets.within(target, namespace)
             options: dict[str, Any] = {
                 "origin": self._origin,
                 "manager": self._manager,
                 "only": None if has_own_fence else self._handled_body_if_named(target, name, where),
-                "seen": self._seen.get((target.kind_name, where, name), 0),
+                "seen": self._targets.seen.get((target.kind_name, where, name), 0),
             }
             if subresource is not None:
                 request = functools.partial(
@@ -777,7 +649,7 @@ class Cluster:
             delivery = Delivery(self._writer, target, name, where, **options)
             return Body.of(await (delivery.patch_status if is_status else delivery.patch)(wanted, type))
 
-        with _unmask_own_conflict(wanted):
+        with unmask_own_conflict(wanted):
             return await self._request(resource, send)
 
     async def _request_if_present(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T | None:
@@ -801,7 +673,7 @@ class Cluster:
             if error.is_about_an_object:
                 raise
             renewed = await self._resolve(resource)
-            with self._handle_unknown_path(target):
+            with self._targets.handle_unknown_path(target):
                 # The same request would get the same response.
                 if renewed.shape == target.shape:
                     raise
@@ -813,72 +685,21 @@ class Cluster:
     async def _resolve(self, resource: AnyResource) -> Resource:
         if isinstance(resource, Resource):
             return resource
-        return await self._discover(_selector(resource))
-
-    async def _discover(self, selector: ResourceSelector) -> Resource:
-        try:
-            return await self._server.resolve(selector)
-        except ApiError:
-            self._note_missing(selector)
-            raise
-
-    @contextlib.contextmanager
-    def _handle_unknown_path(self, target: Resource) -> Iterator[None]:
-        """
-        Raise a plain `ApiError` for a 404 about an unknown URL path, which must not be mistaken for a missing object.
-
-        The CRD may have been removed, but a proxy or an API server that is still starting also returns such a 404.
-        """
-        try:
-            yield
-        except NotFound as error:
-            if not error.is_about_an_object:
-                self._note_missing(ResourceSelector(target.plural, target.group))
-            if "path" not in error.details:
-                raise
-            message = f"the server does not serve the path {error.details['path']}: {error.message}"
-            raise ApiError(message, status=404, reason="Unsupported") from None
-
-    def _within(self, target: Resource, namespace: str | None) -> str | None:
-        if not target.namespaced:
-            return None
-        if namespace is not None:
-            path_segment(namespace, "namespace")
-            return namespace
-        if self._namespace is None:
-            message = f"{target.kind_name} are namespaced, and this handler has no default namespace; specify one"
-            raise ApiError(message, status=400, reason="BadRequest")
-        return self._namespace
-
-    def _place(self, target: Resource, meta: Raw) -> str | None:
-        """Set the namespace in a manifest's metadata, or remove it for a cluster-scoped resource, and return it."""
-        namespace = self._within(target, meta.get("namespace"))
-        if namespace is None:
-            meta.pop("namespace", None)
-        else:
-            meta["namespace"] = namespace
-        return namespace
-
-    def _resolve_kind(self, manifest: Raw) -> Awaitable[Resource]:
-        selector = _selector_of_kind(manifest["apiVersion"], manifest["kind"])
-        if self._definitions.of(manifest) is None:
-            return self._discover(selector)
-        return once_served(functools.partial(self._server.resolve, selector))
+        return await self._targets.discover(_selector(resource))
 
     async def _complete(self, prepared: Raw, owner: AnyBody | None) -> Resource:
         """Add the namespace and the owner to a manifest, and return its resource."""
-        target = await self._resolve_kind(prepared)
-        self._place(target, prepared["metadata"])
+        target = await self._targets.resolve_kind(prepared)
+        self._targets.place(target, prepared["metadata"])
         if owner is not None:
-            add_owner(prepared, dict(body_of(owner)))
+            owning = dict(body_of(owner))
+            add_owner(prepared, owning, owner_reference(owning))
         return target
 
 
-@functools.lru_cache(maxsize=256)
-def _selector_of_kind(api_version: str, kind: str) -> ResourceSelector:
-    """Return the selector for a manifest, which names its kind but not its plural."""
-    group, _, version = api_version.rpartition("/")
-    return ResourceSelector(name=kind, group=group, version=version)
+def _note_missing(secondaries: Secondaries | None, handled: HandledObject | None, selector: ResourceSelector) -> None:
+    if secondaries is not None and handled is not None:
+        secondaries.missing_kinds.add(handled.uid, selector)
 
 
 def _selector(resource: str | Sequence[str] | type[Object] | Watch) -> ResourceSelector:
@@ -896,18 +717,3 @@ def _wrap_response(resource: AnyResource, raw: Raw) -> Any:
     Wrap an object from the API server in the `opkit.Object` subclass that the caller asked for, or else in a `Body`.
     """
     return resource(ResponseSource(raw)) if isinstance(resource, type) else Body.of(raw)
-
-
-@contextlib.contextmanager
-def _unmask_own_conflict(payload: Any) -> Iterator[None]:
-    """
-    If a retried write conflicts with its own first attempt, raise that attempt's error instead of `Conflict`.
-
-    The first attempt may have succeeded, and after a `Conflict` a handler would make its change a second time.
-    """
-    try:
-        yield
-    except ApiError as error:
-        if (earlier := own_conflict(error, payload)) is None:
-            raise
-        raise earlier from None

@@ -16,7 +16,7 @@ from opkit._core.config.settings import Settings
 from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
-from opkit._runtime.children.pruning import PruningState
+from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.handlers.external_attempts import Attempts
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
 from opkit._runtime.handlers.run import current_run
@@ -53,7 +53,7 @@ class Runtime:
     loop: asyncio.AbstractEventLoop
     observer: Observer
     counters: Counters
-    pruning: PruningState
+    children: ChildrenState
     run_numbers: Iterator[int]
     """The counter that gives each handler call a number, which identifies it in logs and in `opkit explain`."""
     queue_client: QueueClient | None = None

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple, Protocol, cast
 
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
+from opkit._core.api.children import OWNER_LABEL
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.watch import EVERYTHING, MetadataBody, Watch, WatchOptions, name_parts
@@ -29,7 +30,7 @@ from opkit._runtime.scheduling.follow_ups import FollowUps
 from opkit._runtime.scheduling.missing_kinds import MissingKinds
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.writer.no_op_applies import OwnedCache
-from opkit.errors import ApiError, NotSynced
+from opkit.errors import ApiError, NotSynced, PermanentError
 
 # The default of `name`. It is not `None`, which an unset field of a spec would turn into a request for a list.
 _ALL: Any = object()
@@ -71,6 +72,8 @@ class ObjectReader(Protocol):
     def read(self, primary: Raw, namespace: str | None = None) -> list[Raw]: ...
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]: ...
+
+    def referenced(self, primary: Raw) -> Collection[tuple[str | None, str]]: ...
 
     def omission(self, primary: Raw) -> NotSynced | None: ...
 
@@ -291,6 +294,16 @@ class Secondaries:
                 self._retry(uid, is_timed=False)
         return list(found.values())
 
+    def referenced(self, primary: Raw, resource: Resource) -> set[tuple[str | None, str]] | None:
+        """Return the names of a kind that a primary object refers to. If they are unknown, retry, and return `None`."""
+        readers = [reader for reader in self._readers if reader.resource.kind_key == resource.kind_key]
+        try:
+            return {name for reader in readers for name in reader.referenced(primary)}
+        except (NotSynced, PermanentError) as error:
+            logger.info("Not pruning the %s of %s yet: %s", resource.kind_name, reference(primary), error)
+            self._retry(identity(primary), is_timed=isinstance(error, NotSynced))
+            return None
+
     def _retry(self, uid: str, *, is_timed: bool) -> None:
         """Reconcile an object again when a cache has synced, and with `is_timed` also after a delay."""
         if is_timed:
@@ -395,7 +408,8 @@ def _may_add_child(write: Write) -> bool:
     """Return whether a write can create a child, or adopt one, as `create_only` does with a patch."""
     if write.subresource:
         return False
-    is_adoption = write.verb == "patch" and isinstance(write.body, dict) and "ownerReferences" in metadata(write.body)
+    patched = metadata(write.body) if write.verb == "patch" and isinstance(write.body, dict) else {}
+    is_adoption = "ownerReferences" in patched or OWNER_LABEL in (patched.get("labels") or ())
     return is_adoption or write.verb in ("create", "apply")
 
 

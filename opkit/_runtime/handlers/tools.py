@@ -16,10 +16,10 @@ from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
 from opkit._crd.objects import Object, body_of
 from opkit._registry.plan.parts import ControllerPlan, Handler
-from opkit._runtime.children.cross_namespace import RemoteChildren
-from opkit._runtime.children.pruning import Parent
+from opkit._runtime.children.parent import Parent
+from opkit._runtime.children.targets import HandledObject
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
-from opkit._runtime.handlers.cluster import Cluster, HandledObject
+from opkit._runtime.handlers.cluster import Cluster
 from opkit._runtime.handlers.external.argument import BlockingExternal, External
 from opkit._runtime.handlers.external.status_field import Caller
 from opkit._runtime.handlers.run import Run
@@ -33,7 +33,6 @@ from opkit._runtime.resource.kind import KindState
 from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.writer.own_writes import OwnWrite
-from opkit._runtime.writer.writer import Writer
 
 
 class HandlerTools:
@@ -104,11 +103,12 @@ class HandlerTools:
             ),
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.
-            parent=functools.partial(self._parent, run.handler, run.raw, run.own_writes, writer),
+            parent=functools.partial(self._parent, run.handler, run.raw, run.own_writes),
             secondaries=self._secondaries,
             owned_caches=self._secondaries.caches_of,
             # A finalizer or a delete handler may be the last run, so no later event could correct a stale cache.
             may_skip=run.handler is self._plan.reconcile and Trigger.RESYNC not in run.trigger,
+            children=self._runtime.children,
         )
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
@@ -126,35 +126,23 @@ class HandlerTools:
         )
         return (External if run.handler.is_async else BlockingExternal)(caller, run.calls)
 
-    def _parent(self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite], writer: Writer) -> Parent:
-        uid, crosses = identity(raw), self._secondaries.crosses_namespaces(handler)
+    def _parent(self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite]) -> Parent:
+        uid = identity(raw)
         return Parent(
             resource=self._resource.current,
             raw=raw,
             own_writes=own_writes,
             controller=self._plan.name,
             manager=self._selector.field_manager,
-            origin=(self._full_name, uid),
+            finalizer_manager=self._selector.finalizer_manager,
             is_reconciling=handler is self._plan.reconcile,
             owned=self._secondaries.owned(handler),
             other_managers=functools.partial(self._other_managers, raw),
             find=functools.partial(self._secondaries.children, handler, raw),
             requeue=lambda after: self._scheduler.schedule(uid, after, Trigger.REQUEUE),
-            pruning=self._runtime.pruning,
-            crosses_namespaces=crosses,
-            remote=self._remote_children(raw, writer) if crosses and self._resource.current.namespaced else None,
-        )
-
-    def _remote_children(self, raw: Raw, writer: Writer) -> RemoteChildren:
-        return RemoteChildren(
-            resource=self._resource.current,
-            owner=raw,
+            referenced=functools.partial(self._secondaries.referenced, raw),
             namespaces=self._selection.namespaces,
-            origin=(self._full_name, identity(raw)),
-            manager=self._selector.field_manager,
-            finalizer_manager=self._selector.finalizer_manager,
-            server=self._runtime.cluster,
-            writer=writer,
+            crosses_namespaces=self._secondaries.crosses_namespaces(handler),
         )
 
     def _other_managers(self, raw: Raw) -> list[str]:

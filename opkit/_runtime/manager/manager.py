@@ -33,7 +33,9 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import Handler
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
-from opkit._runtime.children.pruning import PruningState
+from opkit._runtime.children.claims import Author
+from opkit._runtime.children.manager_migration import ManagerMigration
+from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.controller.current_state import LAST_PATCH
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Source
@@ -44,7 +46,6 @@ from opkit._runtime.manager.watches import Watches
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.threads import Pool, intercept_executor_calls
-from opkit._runtime.writer.ownership import ChildWriter
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import RegistrationError, StartupError, describe, is_temporary
 
@@ -537,9 +538,7 @@ class Manager:
 
         assert self.runtime is not None
         leader_state = LeaderState(self.clock.now, Counters(()).lease)
-        writer = Writer(
-            cluster, Observer(), leader_state, self._counters.writes, ChildWriter(cluster, self.settings.name, [])
-        )
+        writer = Writer(cluster, Observer(), leader_state, self._counters.writes)
         numbers, kopf = self.runtime.run_numbers, self.runtime.kopf_state()
         host.start(Components(self.settings, cluster, writer, self._invoker, numbers, kopf))
         tasks = [asyncio.create_task(prepare(), name="start of webhooks"), asyncio.create_task(self._stop.wait())]
@@ -557,10 +556,16 @@ class Manager:
         settings, leader_state = self.settings, self._leader_state
         names = [controller.name for plan in self.plan.resources for controller in plan.controllers]
         names += [poll.handler.name for plan in self.plan.resources for poll in plan.polls]
-        has_shared_name = settings.name == Settings.name and not self._is_only_operator
-        installation = group_label_value(self._installation) if self._installation and has_shared_name else None
-        children = ChildWriter(cluster, settings.name, names, installation)
-        writer = Writer(cluster, self._observer, leader_state, self._counters.writes, children)
+        has_default_name = settings.name == Settings.name
+        installation = group_label_value(self._installation) if self._installation and has_default_name else None
+        children = ChildrenState(
+            ManagerMigration(cluster, settings.name, names),
+            Author(settings.name, installation),
+            now=self.clock.now,
+            has_default_name=has_default_name,
+            is_only_operator=self._is_only_operator,
+        )
+        writer = Writer(cluster, self._observer, leader_state, self._counters.writes)
         self.runtime = runtime = Runtime(
             clock=self.clock,
             random=self._random,
@@ -576,7 +581,7 @@ class Manager:
             loop=asyncio.get_running_loop(),
             observer=self._observer,
             counters=self._counters,
-            pruning=PruningState(self.clock.now, has_shared_name),
+            children=children,
             run_numbers=itertools.count(_first_number(self._random)),
             queue_client=self._make_queue_client() if settings.queue.is_shared else None,
             kopf=self.kopf,
@@ -590,7 +595,7 @@ class Manager:
             cached_shards=self.leading.sharing.cached_shards if self.leading.sharing is not None else None,
         )
         writer.set_lookup(watches.caches.get)
-        writer.adoption.post_event = lambda owner, message: runtime.events.post(
+        children.reports.post_event = lambda owner, message: runtime.events.post(
             owner, "Adopted", message, action="Adopt", is_ours=True
         )
         self.leading.serve(runtime, watches)

@@ -419,6 +419,7 @@ class Poller:
             manager=field_manager(runtime.settings.name, self.name),
             namespace=metadata(raw).get("namespace") if raw is not None else None,
             calls=calls,
+            children=runtime.children,
         )
         arguments: dict[str, Any] = {
             "settings": runtime.settings,

@@ -102,6 +102,11 @@ class SecondaryReader:
                 raise _forbidden_error(kind, needed & denied)
         return found
 
+    def referenced(self, primary: Raw) -> tuple[tuple[str | None, str], ...]:
+        """Return the names that a references function gives. Raises `NotSynced` or `PermanentError`."""
+        self._dependents.check(primary)
+        return self._dependents.names(primary) or ()
+
     def omission(self, primary: Raw) -> NotSynced | None:
         """Return an error if `read` leaves out forbidden namespaces that might have secondary objects."""
         denied = self._denied_namespaces(primary)

@@ -1,3 +1,1 @@
-"""
-Send all API writes, enforcing leadership, UID preconditions and ownership, and skipping patches that change nothing.
-"""
+"""Send all API writes, enforcing leadership and UID preconditions, and skipping those that change nothing."""

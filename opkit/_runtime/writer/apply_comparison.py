@@ -54,6 +54,13 @@ class KindModel:
         """Return whether the kind's defaults and atomic maps are unknown."""
         return self._normalize is None
 
+    def with_defaults(self, manifest: Raw) -> Raw:
+        """Return a manifest with the defaults that the server adds, as far as they are known."""
+        try:
+            return manifest if self._normalize is None else self._normalize(manifest, decoding.DroppedFields())
+        except _MALFORMED:
+            return manifest
+
     def is_no_op(self, manifest: Raw, live: Raw, own: Raw, others: list[Raw]) -> bool:
         """
         Return whether an apply certainly changes neither the values of `live` nor their ownership.

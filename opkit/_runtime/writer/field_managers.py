@@ -66,7 +66,7 @@ def is_last_writer(raw: Raw, manager: str | None) -> bool:
 def is_only_writer(raw: Raw, manager: str) -> bool:
     """Return whether a field manager's applies are all that has written to an object, apart from its status."""
     for entry in metadata(raw).get("managedFields") or ():
-        if isinstance(entry, dict) and entry.get("subresource") != "status" and not _is_apply(entry, (manager,)):
+        if isinstance(entry, dict) and entry.get("subresource") != "status" and not _is_entry_of(entry, (manager,)):
             return False
     return True
 
@@ -86,14 +86,14 @@ def former_managers(live: Raw, desired: Raw, owner: str, operator: str, current:
     """
     names = {name for name in managers_of_owner(live, owner) if may_be_former(name, operator, current)}
     applied = {
-        one["manager"]: _significant(field_sets.tree_of(one)) for one in entries_of(live) if _is_apply(one, names)
+        one["manager"]: _significant(field_sets.tree_of(one)) for one in entries_of(live) if _is_entry_of(one, names)
     }
     return {name: field_sets.sets_any(desired, fields) for name, fields in applied.items() if fields}
 
 
 def transferred(live: Raw, former: Collection[str], manager: str) -> list[Raw]:
     """Return an object's `managedFields`, with the applied fields of `former` moved to `manager`."""
-    moved = [entry for entry in entries_of(live) if _is_apply(entry, {*former, manager})]
+    moved = [entry for entry in entries_of(live) if _is_entry_of(entry, {*former, manager})]
     fields: Raw = {}
     for entry in moved:
         fields = union(fields, field_sets.tree_of(entry))
@@ -103,18 +103,37 @@ def transferred(live: Raw, former: Collection[str], manager: str) -> list[Raw]:
 
 def applied_by(live: Raw, manager: str) -> Raw | None:
     """Return the fields that a manager has applied to an object, or `None` if it has no such entry."""
-    return next((field_sets.tree_of(one) for one in entries_of(live) if _is_apply(one, [manager])), None)
+    return next((field_sets.tree_of(one) for one in entries_of(live) if _is_entry_of(one, [manager])), None)
 
 
-def with_applied(entries: list[Raw], manager: str, api_version: str, fields: Raw) -> list[Raw]:
-    """Return `managedFields` in which a manager has also applied these fields, and which have no empty entry."""
-    if not any(_is_apply(one, [manager]) for one in entries):
-        entries = [*entries, {"manager": manager, "operation": "Apply", "apiVersion": api_version}]
+def with_applied(
+    entries: list[Raw], manager: str, api_version: str, fields: Raw, operation: str = "Apply"
+) -> list[Raw]:
+    """Return `managedFields` in which a manager also owns these fields, and which have no empty entry."""
+    if not any(_is_entry_of(one, [manager], operation) for one in entries):
+        entries = [*entries, {"manager": manager, "operation": operation, "apiVersion": api_version}]
     found = [
-        field_sets.with_tree(one, union(field_sets.tree_of(one), fields)) if _is_apply(one, [manager]) else one
+        field_sets.with_tree(one, union(field_sets.tree_of(one), fields))
+        if _is_entry_of(one, [manager], operation)
+        else one
         for one in entries
     ]
     return [one for one in found if field_sets.tree_of(one)]
+
+
+def with_sole_owner(live: Raw, paths: Collection[FieldPath], manager: str, operation: str = "Apply") -> list[Raw]:
+    """Return `managedFields` in which a manager owns these fields alone, so that its next apply can remove them."""
+    entries = []
+    for entry in entries_of(live):
+        fields = field_sets.tree_of(entry)
+        entries.append(field_sets.with_tree(entry, field_sets.difference(fields, field_sets.only(fields, paths))))
+    return with_applied(entries, manager, live["apiVersion"], field_sets.only({}, paths), operation)
+
+
+def is_only_applied_by(live: Raw, path: FieldPath, manager: str) -> bool:
+    """Return whether a manager has applied a field, and no other entry owns it."""
+    owners = [entry for entry in entries_of(live) if field_sets.node(field_sets.tree_of(entry), path) is not None]
+    return len(owners) == 1 and _is_entry_of(owners[0], [manager])
 
 
 def is_about_same_fields(fields: Raw, manifest: Raw) -> bool:
@@ -127,8 +146,8 @@ def entries_of(raw: Raw) -> Iterator[Raw]:
     return (entry for entry in metadata(raw).get("managedFields") or () if isinstance(entry, dict))
 
 
-def _is_apply(entry: Raw, names: Collection[str]) -> bool:
-    return entry.get("manager") in names and entry.get("operation") == "Apply" and not entry.get("subresource")
+def _is_entry_of(entry: Raw, names: Collection[str], operation: str = "Apply") -> bool:
+    return entry.get("manager") in names and entry.get("operation") == operation and not entry.get("subresource")
 
 
 def managers_of(raw: Raw, path: FieldPath) -> set[str]:

@@ -5,7 +5,8 @@ The cache may lag. A skip is safe only if the event that the cache lacks will re
 child must be in a working `owns=` watch and name that object as an owner. See rules 7.25 to 7.27 in
 docs/specification.md.
 
-Those conditions are checked for every apply. The comparison of the fields is repeated only if its inputs have changed.
+Those conditions are checked for every apply. The decision on the ownership and the comparison of the fields are
+repeated only if their inputs have changed.
 """
 
 from __future__ import annotations
@@ -35,6 +36,8 @@ logger = logging.getLogger("opkit.objects")
 
 # Seconds until a schema is requested again, because a CRD's defaults can change.
 _SCHEMA_LIFETIME = 300.0
+
+_MARKED = frozenset({"labels", "annotations", "ownerReferences"})
 
 # Bytes. One digest is kept for each child.
 _DIGEST_SIZE = 15
@@ -72,7 +75,7 @@ class OwnedCache:
             self._models, self._expires = {}, None
         # Resources are equal even if their CRD has gained or lost the status subresource.
         if (model := self._models.get(resource)) is None or model.resource.subresources != resource.subresources:
-            model = self._models[resource] = _model(resource)
+            model = self._models[resource] = kind_model(resource)
         return model
 
     async def fetch_model(self, resource: Resource) -> None:
@@ -83,7 +86,7 @@ class OwnedCache:
             self._expires = asyncio.get_running_loop().time() + _SCHEMA_LIFETIME
             try:
                 if (schema := await self._cluster.schema(resource)) is not None:
-                    self._models[resource] = _model(resource, schema)
+                    self._models[resource] = kind_model(resource, schema)
             except ApiError as error:
                 logger.debug("Can't read the OpenAPI schema of %s, so fewer applies are skipped: %s", resource, error)
 
@@ -103,15 +106,17 @@ class CachedApply:
     may_skip: bool
     seen: float
     """The newest resource version of the child that the run has read; infinite if the run found it deleted."""
+    changes_ownership: Callable[[Raw, Raw, list[Raw]], bool]
+    """A pure function of the manifest, the child's marks and its `managedFields` that forbids skipping the apply."""
     entries: list[Raw] | None = None
     """The child's `managedFields`, if `unchanged_child` has found them cached with an apply of this manager."""
 
-    async def unchanged_child(self, has_former_manager: Callable[[list[Raw]], bool]) -> Raw | None:
+    async def unchanged_child(self) -> Raw | None:
         """Return the cached child if the apply would change nothing, and `None` if it must be sent."""
-        child, incomplete = self._compare(has_former_manager)
+        child, incomplete = self._compare()
         if incomplete is not None:
             await incomplete.fetch_model(self.resource)
-            child, _ = self._compare(has_former_manager)  # the cache may have changed in the meantime
+            child, _ = self._compare()  # the cache may have changed in the meantime
         return child
 
     def applied_fields(self) -> Raw | None:
@@ -130,7 +135,7 @@ class CachedApply:
             cache.model(self.resource).is_no_op(self.manifest, response, *fields) for cache in self.caches
         )
 
-    def _compare(self, has_former_manager: Callable[[list[Raw]], bool]) -> tuple[Raw | None, OwnedCache | None]:
+    def _compare(self) -> tuple[Raw | None, OwnedCache | None]:
         """Return the cached child if it is unchanged, or else its cache if the kind's schema could still show that."""
         may_skip = self.may_skip and "resourceVersion" not in self.manifest["metadata"]  # the server checks that
         for cache in self.caches:
@@ -144,7 +149,7 @@ class CachedApply:
             entries = packed.unpack()
             fields = self._fields(entries)
             self.entries = entries if fields is not None else None
-            if fields is None or (fields.others and has_former_manager(entries)):
+            if fields is None or self.changes_ownership(self.manifest, child, entries):
                 continue
             if not may_skip or not model.is_no_op(self.manifest, compared, *fields):
                 return None, cache if may_skip and model.needs_schema else None
@@ -190,11 +195,12 @@ def _fields_named_in(manifest: Raw, child: Raw) -> Raw:
     """Return the parts of a child that a comparison reads. That usually excludes its status and resource version."""
     meta = child["metadata"]
     found = {key: child[key] for key in manifest if key in child}
-    found["metadata"] = {key: meta[key] for key in manifest["metadata"] if key in meta}
+    found["metadata"] = {key: meta[key] for key in meta if key in _MARKED or key in manifest["metadata"]}
     return found
 
 
-def _model(resource: Resource, schema: Raw | None = None) -> KindModel:
+def kind_model(resource: Resource, schema: Raw | None = None) -> KindModel:
+    """Return the merge rules and defaults of a kind."""
     # Imported lazily, so that loading `_kubemodel` does not delay startup.
     from opkit._runtime.writer.apply_comparison import KindModel
 

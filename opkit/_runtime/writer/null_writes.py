@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import collections
 import dataclasses
-import functools
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -19,7 +18,6 @@ from opkit._core.api.resource import Resource
 from opkit._runtime.writer.field_managers import applied_by
 from opkit._runtime.writer.no_op_applies import CachedApply
 from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
-from opkit._runtime.writer.takeover import Takeover
 from opkit._runtime.writer.unset_fields import UnsetFields, keep_emptied_structs
 from opkit.errors import ApiError
 
@@ -35,8 +33,7 @@ Read = Callable[[], Awaitable[Raw | None]]
 class NullWrites:
     """Choose the form in which a manifest with `None` is sent."""
 
-    def __init__(self, unset: UnsetFields, takeover: Takeover) -> None:
-        self._takeover = takeover
+    def __init__(self, unset: UnsetFields) -> None:
         self._unset = unset
         self._needs_nulls: collections.OrderedDict[tuple[Resource, str], None] = collections.OrderedDict()
         """The children whose last write succeeded only with nulls."""
@@ -87,8 +84,7 @@ class NullWrites:
         raise rejection
 
     async def _is_no_op(self, body: Raw, comparison: CachedApply) -> bool:
-        has_former_manager = functools.partial(self._takeover.has_former_manager, body, comparison.handled)
-        return await dataclasses.replace(comparison, manifest=body).unchanged_child(has_former_manager) is not None
+        return await dataclasses.replace(comparison, manifest=body).unchanged_child() is not None
 
     def _remember(self, child: tuple[Resource, str]) -> None:
         self._needs_nulls[child] = None

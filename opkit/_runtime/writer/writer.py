@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import collections
-import dataclasses
 import functools
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -28,13 +27,11 @@ from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, Origin
 from opkit._runtime.observers.observer import Observer, Write
-from opkit._runtime.writer.adoption import Decision
 from opkit._runtime.writer.field_managers import is_last_writer
 from opkit._runtime.writer.no_op_applies import CachedApply
 from opkit._runtime.writer.null_writes import NullWrites
-from opkit._runtime.writer.ownership import ApplyOwnership, ChildWriter
 from opkit._runtime.writer.parse_errors import as_invalid
-from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null, warn_of_removed_keys
+from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null
 from opkit.errors import ApiError, Forbidden, NotFound, not_leading
 
 if TYPE_CHECKING:
@@ -172,7 +169,6 @@ class Writer:
         observer: Observer,
         leader_state: LeaderState,
         counts: collections.Counter[tuple[str, str, str]] | None = None,
-        ownership: ChildWriter | None = None,
     ) -> None:
         """Create the writer. `counts` counts writes by resource, verb and result: sent, skipped or failed."""
         self._cluster = cluster
@@ -185,10 +181,8 @@ class Writer:
         The status fields that the API server is known to prune from each resource, so that patches of them are not
         retried.
         """
-        self._ownership = ownership or ChildWriter(cluster)
-        self.adoption, self.takeover = self._ownership.adoption, self._ownership.takeover
         self._unset = UnsetFields(cluster)
-        self._null_writes = NullWrites(self._unset, self.takeover)
+        self.null_writes = NullWrites(self._unset)
         self.listeners: list[Callable[[Write, Raw | None, Origin | None], None]] = []
         """
         The callbacks to call after each API write. They get the response, or `None` if the write's outcome is unknown.
@@ -229,6 +223,10 @@ class Writer:
             writer._epoch = self._leader_state.epoch
         return writer
 
+    def check_leading(self) -> None:
+        """Raise `ApiError` if this replica may no longer write."""
+        self._leader_state.check(self._epoch)
+
     def abandon(self) -> None:
         """
         Cancel all API requests in flight, because another replica may be the leader by the time they arrive.
@@ -248,6 +246,11 @@ class Writer:
         """Return the cached bodies with this name, which may have only their metadata."""
         watched = self._watched(resource)
         return (watched.bodies(name, namespace) or watched.partial_bodies(name, namespace)) if watched else ()
+
+    def cached_whole(self, resource: Resource, name: str, namespace: str | None) -> Sequence[Raw]:
+        """Return the cached bodies with this name, except those that have only their metadata."""
+        watched = self._watched(resource)
+        return watched.bodies(name, namespace) if watched else ()
 
     async def patch(
         self,
@@ -373,14 +376,12 @@ class Writer:
         *,
         origin: Origin | None = EVERYONE,
         manager: str | None = None,
-        has_owner: bool = False,
     ) -> Raw:
         """Create an object. Raises `AlreadyExists`."""
         if may_have_null(body):
             body = await self._unset.omit(resource, body)
         write = Write("create", resource, metadata(body).get("name"), namespace, None, body)
-        create = self._ownership.create if has_owner else self._cluster.create
-        request = functools.partial(create, resource, body, namespace, manager=manager)
+        request = functools.partial(self._cluster.create, resource, body, namespace, manager=manager)
         return await self._send(write, request, self._watched(resource), origin, manager, created=True)
 
     async def apply(
@@ -391,81 +392,30 @@ class Writer:
         body: Raw,
         *,
         manager: str,
-        force: bool = False,
         origin: Origin | None = EVERYONE,
-        claim: ApplyOwnership | None = None,
-        comparison: CachedApply | None = None,
+        send: Callable[[], Awaitable[Raw]] | None = None,
     ) -> Raw:
-        """
-        Server-side apply an object, or return the cached body if `comparison` shows that nothing would change.
-
-        Raises `Conflict` if another field manager owns a field. If `claim` names an owner, raises `AlreadyOwned` if
-        another object controls the existing one.
-        """
-        self.takeover.note_manager(manager)
-        if not may_have_null(body):
-            return await self._apply(resource, name, namespace, body, manager, force, origin, claim, comparison)
-        if claim is not None:
-            claim = dataclasses.replace(claim, with_nulls=body)
-
-        def send(form: Raw) -> Awaitable[Raw]:
-            compared = comparison and dataclasses.replace(comparison, manifest=form)
-            return self._apply(resource, name, namespace, form, manager, force, origin, claim, compared)
-
-        read = functools.partial(self._stored, resource, body)
+        """Server-side apply an object. `send` replaces the plain request, and may retry it. Raises `Conflict`."""
+        self._skips.get((resource, namespace, name), {}).pop(manager, None)
         watched = self._watched(resource)
-        cached = watched.bodies(name, namespace) if watched is not None else ()
-        if comparison is None:
-            response = await self._null_writes.write(resource, body, send, read)
-        else:
-            response = await self._null_writes.apply(resource, body, send, read, comparison, bool(cached))
-        if cached and version_of(cached[0]) != version_of(response):
-            warn_of_removed_keys(body, cached[0], response)
-        return response
-
-    async def _apply(
-        self,
-        resource: Resource,
-        name: str,
-        namespace: str | None,
-        body: Raw,
-        manager: str,
-        force: bool,
-        origin: Origin | None,
-        claim: ApplyOwnership | None,
-        comparison: CachedApply | None,
-    ) -> Raw:
-        write = Write("apply", resource, name, namespace, None, body)
-        if comparison is not None and claim is not None:
-            has_former_manager = functools.partial(self.takeover.has_former_manager, body, claim.handled)
-            if (child := await comparison.unchanged_child(has_former_manager)) is not None:
-                self._skips.setdefault((resource, namespace, name), {})[manager] = comparison
-                return self._skip_apply(write, child, origin)
-            self._skips.get((resource, namespace, name), {}).pop(manager, None)
-        watched = self._watched(resource)
-        cached = self.cached(resource, name, namespace)
         # The response does not say whether the object is new. Assume so if it is not cached.
-        created = watched is not None and not cached
-        request = functools.partial(self._cluster.apply, resource, name, namespace, body, manager=manager, force=force)
-        if claim is not None:
-            fence, plan = functools.partial(self._leader_state.check, self._epoch), None
-            if comparison is not None and comparison.may_skip and claim.may_stay_unowned(resource, cached):
-                # No run follows a change of an unowned object, so only the server can show that it needs no write.
-                plan = await self.bounded(functools.partial(self._ownership.plan, resource, body, claim, fence))
-                live = plan.live if plan.decision in (Decision.FOREIGN, Decision.OMIT) else None
-                if live is not None and dataclasses.replace(comparison, manifest=plan.body).holds_for(live):
-                    return self._skip_apply(write, live, origin)
-            options: Raw = {"manager": manager, "force": force, "fence": fence, "plan": plan}
-            options["entries"] = comparison.entries if comparison is not None else None
-            request = functools.partial(self._ownership.apply, resource, body, claim, cached, **options)
-        return await self._send(write, request, watched, origin, manager, created=created)
+        created = watched is not None and not self.cached(resource, name, namespace)
+        send = send or functools.partial(
+            self._cluster.apply, resource, name, namespace, body, manager=manager, force=False
+        )
+        return await self._send(
+            Write("apply", resource, name, namespace, None, body), send, watched, origin, manager, created=created
+        )
 
-    def _skip_apply(self, write: Write, child: Raw, origin: Origin | None) -> Raw:
-        self._leader_state.check(self._epoch)
+    def skip_apply(self, comparison: CachedApply, child: Raw, origin: Origin | None) -> None:
+        """Record an apply that is not sent, because it would not change a child."""
+        self.check_leading()
+        meta = child["metadata"]
+        write = Write("apply", comparison.resource, meta["name"], meta.get("namespace"), None, comparison.manifest)
+        self._skips.setdefault((write.resource, write.namespace, write.name), {})[comparison.manager] = comparison
         self._skipped(self._watched(write.resource), write, child)
         for listener in self.skip_listeners:
             listener(write, origin)
-        return child
 
     async def replace(
         self,
@@ -478,20 +428,9 @@ class Writer:
         manager: str | None = None,
     ) -> Raw:
         """Replace an object. Raises `Conflict` if it has changed since the body was read."""
-
-        def send(form: Raw) -> Awaitable[Raw]:
-            write = Write("replace", resource, name, namespace, None, form)
-            request = functools.partial(self._cluster.replace, resource, name, namespace, form, manager=manager)
-            return self._send(write, request, self._watched(resource), origin, manager)
-
-        if not may_have_null(body):
-            return await send(body)
-        return await self._null_writes.write(resource, body, send, functools.partial(self._stored, resource, body))
-
-    def _stored(self, resource: Resource, body: Raw) -> Awaitable[Raw | None]:
-        """Read the object that a manifest names, or return `None` if it does not exist."""
-        fence = functools.partial(self._leader_state.check, self._epoch)
-        return self.bounded(functools.partial(self._ownership.read, resource, body, fence))
+        write = Write("replace", resource, name, namespace, None, body)
+        request = functools.partial(self._cluster.replace, resource, name, namespace, body, manager=manager)
+        return await self._send(write, request, self._watched(resource), origin, manager)
 
     async def delete(
         self,
@@ -529,7 +468,7 @@ class Writer:
                 # Kubernetes 1.21 and older know only the beta version.
                 if error.status != 400 or 'no kind "Eviction" is registered' not in error.message:
                     raise
-            self._leader_state.check(self._epoch)
+            self.check_leading()
             return await send({**body, "apiVersion": "policy/v1beta1"})
 
         return await self._send_uncached(Write("create", resource, name, namespace, subresource, body), request, None)
@@ -540,7 +479,7 @@ class Writer:
 
         Its watch event is not ignored as the operator's own write, as for a deletion.
         """
-        self._leader_state.check(self._epoch)
+        self.check_leading()
         if self._reports_writes:
             self._observer.on_write(write)
         if (watched := self._watched(write.resource)) is not None:
@@ -557,7 +496,7 @@ class Writer:
         created: bool = False,
         aimed: _PinnedPatch | None = None,
     ) -> Raw:
-        self._leader_state.check(self._epoch)
+        self.check_leading()
         begun = _now()
         if self._reports_writes:
             self._observer.on_write(write)

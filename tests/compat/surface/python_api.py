@@ -35,7 +35,7 @@ OPAQUE = {
     "streams",
 }
 # Exported for annotations: users never create these, so only their documented members are recorded.
-ONLY_RETURNED = {"CreateOnly", "Handle", "Lease", "Replica", "RequestFailure", "WatchFailure"}
+ONLY_RETURNED = {"CreateOnly", "Handle", "Lease", "Replica", "RequestFailure", "Retained", "WatchFailure"}
 MACHINE_DEPENDENT = {"settings.parallel.limit"}
 
 

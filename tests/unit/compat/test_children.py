@@ -23,17 +23,27 @@ def op(stored, event_injector):
     return op
 
 
-def test_an_upgrade_rewrites_no_child(op, stored):
+def without_annotations(objects):
+    ignored = dict.fromkeys(("annotations", "managedFields", "resourceVersion"))
+    return [{**body, "metadata": body["metadata"] | ignored} for body in objects]
+
+
+def test_an_upgrade_only_annotates_each_child_once(op, stored):
     op.settle()
     assert [call.outcome for call in op.calls()] == ["success"]
-    assert dump(op, *RESOURCES) == stored
+    op.restart()
+    op.settle()
+    written = [(write.resource, write.name) for write in op.writes()]
+    assert len(written) == len(set(written))
+    for resource, objects in dump(op, *RESOURCES).items():
+        assert without_annotations(objects) == without_annotations(stored[resource])
 
 
 def test_applied_children_follow_the_spec_and_create_only_ones_stay(op, stored):
     op.modify(SHOP, {"spec": {"data": {"kept": "2", "dropped": None}}})
     op.settle()
     assert [child["data"] for child in op.list("configmaps")] == [{"kept": "2"}] * len(GROUPS)
-    assert dump(op, "secrets")["secrets"] == stored["secrets"]
+    assert without_annotations(dump(op, "secrets")["secrets"]) == without_annotations(stored["secrets"])
 
 
 @pytest.mark.parametrize("dropped", GROUPS)

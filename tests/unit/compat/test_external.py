@@ -50,7 +50,7 @@ def test_finalizers_and_marks_keep_their_names(event_injector, registry):
     assert op.get(config).metadata["finalizers"] == ["my-operator.in-use.apps.example.com/all.namespaces"]
     assert op.get(app).metadata["finalizers"] == ["opkit/children-of-my-operator"]
     assert child.labels == {"opkit/group": "reconcile", "opkit/owner": uid}
-    assert child.annotations == {"opkit/origin": f"My Operator:other/s:App/default/a:{uid}"}
+    assert child.annotations["opkit/origin"] == f"My Operator:other/s:App/default/a:{uid}"
     assert (anchor.name, anchor.labels) == (f"my-operator-anchor-{uid}", {"opkit/anchor": "true"})
 
 

@@ -1,5 +1,7 @@
 """Test that a dropped field is removed from a child that was created before it was first applied."""
 
+import itertools
+
 import pytest
 
 import opkit
@@ -65,6 +67,7 @@ def scene(request, registry, event_injector):
 
 
 creators = pytest.mark.parametrize("creator", ["create_only", "create", "OpenAPI-Generator", "pykube-ng", "opkit/old"])
+replaced_creators = pytest.mark.parametrize("creator", ["create_only", "OpenAPI-Generator", "pykube-ng"])
 
 
 @creators
@@ -78,7 +81,7 @@ def test_a_field_that_was_applied_and_is_dropped_is_removed(scene, creator, writ
     assert list(scene.op.get(*USERS)["data"]) == ["ann", "manual"]
 
 
-@creators
+@replaced_creators
 def test_the_first_sync_removes_what_it_does_not_list(scene, creator):
     scene.create(creator, users("ann", "bob"))
     scene.op.modify(USERS, {"data": {"manual": "1"}})
@@ -86,8 +89,9 @@ def test_the_first_sync_removes_what_it_does_not_list(scene, creator):
     assert list(scene.op.get(*USERS)["data"]) == ["ann", "manual"]
 
 
-@creators
-@pytest.mark.parametrize("steps", [1, 2])
+@pytest.mark.parametrize(
+    ("creator", "steps"), [*itertools.product(replaced_creators.args[1], [1, 2]), ("create", 2), ("opkit/old", 2)]
+)
 def test_a_dropped_probe_and_container_go_with_their_defaults(scene, creator, steps):
     old = deployment(livenessProbe=HTTP, ports=[{"containerPort": 80}])
     old["spec"]["template"]["spec"]["containers"].append({"name": "helper", "image": "helper:1"})
@@ -104,7 +108,9 @@ def test_a_dropped_probe_and_container_go_with_their_defaults(scene, creator, st
 @pytest.mark.parametrize(
     ("creator", "kind", "write"),
     [
-        ("create", "Secret", Scene.sync),
+        ("create_only", "Secret", Scene.sync),
+        ("create", "ConfigMap", Scene.sync),
+        ("opkit/old", "ConfigMap", Scene.sync),
         ("create", "ConfigMap", Scene.apply),
         ("kubectl-create", "ConfigMap", Scene.sync),
     ],
@@ -116,9 +122,8 @@ def test_a_value_that_was_never_applied_stays_if_it_may_be_wanted(scene, creator
     assert list(scene.op.get(f"{kind.lower()}s", "web")["data"]) == ["password"]
 
 
-@pytest.mark.parametrize("creator", ["create_only", "create"])
-def test_the_only_key_of_our_own_child_can_be_renamed(scene, creator):
-    scene.create(creator, users("ann"))
+def test_the_only_key_of_our_own_child_can_be_renamed(scene):
+    scene.create("create_only", users("ann"))
     scene.sync(users("bob"))
     assert list(scene.op.get(*USERS)["data"]) == ["bob"]
 
@@ -140,12 +145,16 @@ def test_the_child_of_another_operator_with_the_default_name_keeps_its_data(scen
 
 
 @pytest.mark.parametrize("has_new_spec", [False, True])
-def test_initial_values_stay_in_a_later_run_for_the_same_spec(scene, has_new_spec):
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_initial_values_stay_in_a_later_run(scene, has_new_spec, is_killed):
     scene.run(lambda cluster, body: cluster.create(users("ann", "token"), owner=body))
+    scene.call = None
+    if is_killed:
+        scene.op.restart(kill=True)
     if has_new_spec:
         scene.op.modify(APP, {"spec": {"managed": True}})
     scene.sync(users("ann"))
-    assert ("token" in scene.op.get(*USERS)["data"]) != has_new_spec
+    assert "token" in scene.op.get(*USERS)["data"]
 
 
 def test_initial_values_from_the_same_run_stay(scene):

@@ -1,15 +1,16 @@
 """
 Edit a child's `managedFields`, so that the next apply removes fields that it otherwise could not.
 
-These are the fields of a renamed controller, of the child's creator, and of a manual edit that collides with the
-manifest. The apply then removes them and writes the manifest in one step, so the child is never invalid or incomplete.
-See rules 7.16, 7.32 and 7.33 in docs/specification.md.
+These are the fields of a renamed controller, of the client that created or restored the child, and of a manual edit
+that collides with the manifest. The apply then removes them and writes the manifest in one step, so the child is never
+invalid or incomplete. See rules 7.16, 7.32 and 7.33 in docs/specification.md.
 """
 
 from __future__ import annotations
 
 import asyncio
 import collections
+import contextlib
 import dataclasses
 import logging
 from collections.abc import Awaitable, Callable, Iterable
@@ -19,17 +20,23 @@ from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.protocol import ClusterApi, PatchType
 from opkit._core.api.resource import Resource
 from opkit._kubemodel import field_sets
-from opkit._runtime.writer.adoption import DATA_KINDS, controlling_uid
-from opkit._runtime.writer.collisions import Collisions, is_validation_error
-from opkit._runtime.writer.creators import without_creators
+from opkit._kubemodel.field_sets import FieldPath
+from opkit._runtime.children.collisions import Collisions, is_validation_error
+from opkit._runtime.children.creators import without_creators
+from opkit._runtime.children.decisions import DATA_KINDS
+from opkit._runtime.children.owner_references import controlling_uid
+from opkit._runtime.children.restorers import restorers_of, updaters_of, without_restorers
 from opkit._runtime.writer.field_managers import (
     field_manager,
     former_managers,
+    is_only_applied_by,
     is_only_writer,
     may_be_former,
     transferred,
+    with_sole_owner,
 )
-from opkit.errors import ApiError, Conflict, NotFound
+from opkit._runtime.writer.no_op_applies import kind_model
+from opkit.errors import ApiError, Conflict, Forbidden, NotFound
 
 logger = logging.getLogger("opkit.objects")
 
@@ -38,9 +45,6 @@ _TAKEOVER_INTERVAL = 300.0
 
 # Attempts to write `managedFields` while a child's status keeps changing.
 _TRIES = 5
-
-# The most creates to remember. A sync normally follows its create within one run.
-_MAX_CREATED = 10_000
 
 # Admission puts the default class in place of an applied null. The applier then owns a value that it can never remove.
 _STORAGE_CLASS = field_sets.path_of("spec", "storageClassName")
@@ -67,15 +71,14 @@ class Applier:
         return self.handled is not None and controlling_uid(live) == self.handled
 
 
-class Takeover:
+class ManagerMigration:
     """Move the fields of children from other field managers to the operator's."""
 
-    def __init__(self, cluster: ClusterApi, operator: str, controllers: Iterable[str]) -> None:
+    def __init__(self, cluster: ClusterApi, operator: str = "", controllers: Iterable[str] = ()) -> None:
         self._cluster = cluster
         self._operator = operator
         self._current = {field_manager(operator, name) for name in controllers}
         self._reported: set[str] = set()
-        self._created: collections.OrderedDict[int, None] = collections.OrderedDict()
         self._taken: collections.OrderedDict[tuple[str, str], float] = collections.OrderedDict()
         """By child UID and field manager: when the manager last took the child's fields from an earlier name."""
 
@@ -83,30 +86,31 @@ class Takeover:
         """Record that a field manager is in use, so that it is not mistaken for a former one."""
         self._current.add(manager)
 
-    def note_created(self, child: Raw, owner: Raw) -> None:
-        """Record that a handler creates a child for this generation of the handled object."""
-        self._created[_creation(child, owner)] = None
-        if len(self._created) > _MAX_CREATED:
-            self._created.popitem(last=False)
-
-    def was_created(self, child: Raw, owner: Raw) -> bool:
-        """Return whether this process has created a child for this generation of the handled object."""
-        return bool(self._created) and _creation(child, owner) in self._created
-
     def has_former_manager(self, body: Raw, handled: str | None, entries: list[Raw]) -> bool:
         """Return whether an apply would take over fields from a former field manager in these `managedFields`."""
         live = {"metadata": {"managedFields": entries}}
         return handled is not None and any(former_managers(live, body, handled, self._operator, self._current).values())
 
-    def has_creator(self, applier: Applier, entries: list[Raw]) -> bool:
-        """Return whether the creator of a child shares fields with the applier in these `managedFields`."""
-        return self._without_creators(applier, {"metadata": {"managedFields": entries}}) is not None
-
-    async def from_predecessors(self, applier: Applier, live: Raw) -> bool:
-        """Take a child's fields from former managers and creators. Return whether it has changed since it was read."""
+    def has_co_owner(self, applier: Applier, entries: list[Raw]) -> bool:
+        """Return whether a child's creator or restorer shares fields with the applier in these `managedFields`."""
+        live = {"metadata": {"managedFields": entries}}
         if is_only_writer(live, applier.manager):
             return False
-        if await self._from_former_managers(applier, live):
+        restorers = restorers_of(live, applier.body, applier.manager, self._operator)
+        return bool(restorers) or self._without_creators(applier, live) is not None
+
+    async def of_paths(self, applier: Applier, live: Raw, paths: list[FieldPath]) -> bool:
+        """Take these fields from all other managers. Return whether the child has changed since it was read."""
+        shared = [path for path in paths if not is_only_applied_by(live, path, applier.manager)]
+        if shared:
+            await self._write(applier, live, with_sole_owner(live, shared, applier.manager))
+        return bool(shared)
+
+    async def from_predecessors(self, applier: Applier, live: Raw, *, has_adopted: bool) -> bool:
+        """Take a child's fields from those who wrote it before. Return whether it has changed since it was read."""
+        if is_only_writer(live, applier.manager):
+            return False
+        if await self._from_former_managers(applier, live) or await self._from_restorers(applier, live, has_adopted):
             return True
         if (entries := self._without_creators(applier, live)) is None:
             return False
@@ -151,7 +155,7 @@ class Takeover:
         # The search takes a while. Its result still holds if only the status has changed since.
         content = collisions.preview().patch
         for _ in range(_TRIES):
-            if await self._write(applier, live, collisions.transferred(paths)):
+            if await self._write(applier, live, with_sole_owner(live, paths, applier.manager)):
                 what = (live.get("kind"), reference(live), collisions.describe(paths))
                 level = logging.INFO if are_unset else logging.WARNING
                 logger.log(level, "%s %s: removing %s, which can't be combined with the handler's fields.", *what)
@@ -161,6 +165,21 @@ class Takeover:
             live, collisions = newer, Collisions(newer, applier.body, applier.manager)
             if collisions.preview().patch != content:
                 return
+
+    async def _from_restorers(self, applier: Applier, live: Raw, has_adopted: bool) -> bool:
+        restorers = restorers_of(live, applier.body, applier.manager, self._operator)
+        if has_adopted:  # it may be a restored child without marks, as from `cluster.apply`
+            restorers |= updaters_of(live) - self._current
+        if not restorers:
+            return False
+        model = kind_model(applier.resource)
+        if model.needs_schema:
+            with contextlib.suppress(Forbidden, NotFound):
+                model = kind_model(applier.resource, await self._cluster.schema(applier.resource))
+        entries = without_restorers(live, applier.body, applier.manager, restorers, model.with_defaults)
+        if entries is not None:
+            await self._write(applier, live, entries)
+        return entries is not None
 
     def _without_creators(self, applier: Applier, live: Raw) -> list[Raw] | None:
         def is_ours(name: str) -> bool:
@@ -223,7 +242,3 @@ class Takeover:
         except (Conflict, NotFound):
             return False
         return True
-
-
-def _creation(child: Raw, owner: Raw) -> int:
-    return hash((child["kind"], reference(child), identity(owner), metadata(owner).get("generation")))

@@ -98,17 +98,17 @@ def test_deleting_the_owners_namespace_deletes_the_children(event_injector, regi
 @pytest.mark.parametrize("wrap", [lambda child: child, opkit.create_only], ids=["applied", "create-only"])
 @pytest.mark.parametrize("name", ["copy", "other"])
 @pytest.mark.parametrize("end", ["prune", "delete"])
-def test_an_object_with_copied_marks_is_never_touched(event_injector, registry, wrap, name, end):
+def test_an_unlisted_object_with_copied_marks_is_never_touched(event_injector, registry, wrap, name, end):
     op = event_injector(declare(registry, wrap))
     app = populate(op, ["one", "two"], adopt=True)
     op.settle()
     meta = op.get("secrets", "copy", "one").metadata
-    op.delete(("secrets", "copy", "one"))
+    op.modify(app, {"spec": {"targets": ["two"]}})
+    op.settle()
     marks = {"labels": meta["labels"], "annotations": meta["annotations"]}
     op.add({**secret("one"), "metadata": {"name": name, "namespace": "one", **marks}, "stringData": {"k": "mine"}})
     before = op.get("secrets", name, "one")
     op.advance(5)
-    assert (name == "copy") == ("opkit did not create it for App default/a" in str(op.calls()[-1].error))
     op.delete(app) if end == "delete" else op.modify(app, {"spec": {"targets": []}})
     op.settle()
     assert op.list("secrets") == [before]

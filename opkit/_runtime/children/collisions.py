@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 from opkit._core.api.body import Raw
 from opkit._kubemodel import field_sets
 from opkit._kubemodel.field_sets import FieldPath
+from opkit._runtime.children.merge_preview import Extra, MergePreview, Place
 from opkit._runtime.writer.field_managers import applied_by, entries_of, with_applied
-from opkit._runtime.writer.merge_preview import Extra, MergePreview, Place
 from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import ApiError
 
@@ -94,15 +94,6 @@ class Collisions:
             paths, are_removable = rest + needed, are_removable and (tried[path] or not needed)
         # If the stored object is rejected by itself, as by a new policy, the fields don't collide with the manifest.
         return Culprits(paths, are_removable and bool(paths) and await dry_run([]) is None)
-
-    def transferred(self, paths: Collection[FieldPath]) -> list[Raw]:
-        """Return `managedFields` in which the manager owns these fields alone, so that its next apply removes them."""
-        entries = [
-            field_sets.with_tree(one, field_sets.difference(fields, field_sets.only(fields, paths)))
-            for one in entries_of(self._live)
-            for fields in [field_sets.tree_of(one)]
-        ]
-        return with_applied(entries, self._manager, self._manifest["apiVersion"], field_sets.only({}, paths))
 
     def released(self, path: FieldPath) -> list[Raw]:
         """Return `managedFields` in which the manager does not own a field, so that its next apply leaves it."""

@@ -10,12 +10,14 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, metadata
+from opkit._core.api.children import GROUP_LABEL
 from opkit._kubemodel import field_sets
 from opkit._kubemodel.field_sets import FieldPath
 from opkit._runtime.writer.field_managers import (
     applied_by,
     entries_of,
     is_about_same_fields,
+    managers_of_label,
     managers_of_owner,
     with_applied,
 )
@@ -47,7 +49,9 @@ def without_creators(
             is_creator = name in referrers and (name == manager or is_about_same_fields(fields, manifest))
             # Later writes join the entry: a handler's patches, or those of any tool with the same client library.
             is_only_creator = is_creator and (entry.get("time") or "") <= created
-            if inherits and own is None and is_known and is_only_creator:
+            # Unlike `create_only`, `cluster.create` may set initial values for a `sync` in the same handler.
+            is_replaced = name in _PYTHON_CLIENTS or (is_ours(name) and name in managers_of_label(live, GROUP_LABEL))
+            if inherits and own is None and is_replaced and is_only_creator:
                 content = _content(fields)
                 inherited, fields = field_sets.union(inherited, content), field_sets.difference(fields, content)
             elif own is not None and (is_known or is_creator) and field_sets.overlaps(fields, own):

@@ -1,0 +1,130 @@
+"""Turn a decision about a child into the owner reference, labels and annotations that record it. No I/O."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import NamedTuple
+
+from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.children import (
+    GROUP_LABEL,
+    INSTALLATION_LABEL,
+    KEEP_ANNOTATION,
+    ORIGIN_ANNOTATION,
+    OWNER_LABEL,
+    annotation_of,
+)
+from opkit._runtime.children.decisions import Intent, PruneAction, WriteAction
+from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Provenance, owner_name
+from opkit._runtime.children.owner_references import controller_of, has_same_name, references_of
+
+_OWNING = (WriteAction.OWN, WriteAction.ADOPT)
+
+_Values = dict[str, str | None]
+"""Labels or annotations, where `None` stands for one that must be absent."""
+
+
+class Author(NamedTuple):
+    """Identify the operator that a child's marks name."""
+
+    operator: str = ""
+    installation: str | None = None
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class Claim:
+    """Describe for which owner, and on which terms, a child is written."""
+
+    owner: Raw
+    reference: Raw
+    """The owner reference, which a retained or cross-namespace child does not get."""
+    intent: Intent
+    author: Author
+
+    def marked(self, manifest: Raw, action: WriteAction, keep: str | None = None) -> Raw:
+        """Return a manifest with the marks for an action. `keep` is the stored value of `opkit/keep`."""
+        meta = dict(manifest["metadata"])
+        for part, wanted in self._marks(manifest, action, keep).items():
+            if wanted and isinstance(given := meta.get(part) or {}, dict):  # the server reports another type
+                meta[part] = {key: value for key, value in (given | wanted).items() if value is not None}
+        if action not in _OWNING:
+            meta["ownerReferences"] = self._other_references(manifest)
+            meta = {key: value for key, value in meta.items() if value not in ([], {})}
+        return {**manifest, "metadata": meta}
+
+    def changes(self, live: Raw, action: WriteAction, marks: Marks) -> Raw:
+        """Return the merge patch of an existing create-only child's metadata, which is empty if it needs none."""
+        if action in (WriteAction.USE, WriteAction.ORPHAN):
+            return {}
+        changes: Raw = {}
+        others = self._other_references(live)
+        if action not in _OWNING or self.intent.is_cross_namespace:
+            if not self.intent.is_cross_namespace and len(others) != len(references_of(live)):
+                changes["ownerReferences"] = others or None
+        # The garbage collector can't follow a reference in an API version that is no longer served.
+        elif (
+            action is WriteAction.ADOPT or (controller_of(live) or {}).get("apiVersion") != self.reference["apiVersion"]
+        ):
+            changes["ownerReferences"] = [*others, self.reference]
+        is_marked = marks.group is not None or marks.keep is not None or self.intent.is_cross_namespace
+        if not is_marked and action in _OWNING and not (action is WriteAction.ADOPT and self.intent.adopt):
+            return changes  # a child that `sync` did not write stays unlabeled, and so is never pruned
+        for part, wanted in self._marks(live, action, marks.keep).items():
+            stored = metadata(live).get(part) or {}
+            if changed := {key: value for key, value in wanted.items() if stored.get(key) != value}:
+                changes[part] = changed
+        return changes
+
+    def _other_references(self, child: Raw) -> list[Raw]:
+        if self.intent.is_cross_namespace:
+            return list(references_of(child))
+        return [other for other in references_of(child) if not has_same_name(other, self.reference)]
+
+    def _marks(self, child: Raw, action: WriteAction, keep: str | None) -> dict[str, _Values]:
+        intent = self.intent
+        if action in _OWNING:
+            keep = None
+        elif action is WriteAction.RETAIN:
+            keep = RETAINED
+        elif action is WriteAction.RELEASE and keep is None:
+            keep = RELEASED
+        if intent.group is None:
+            return {} if keep is None else {"annotations": {KEEP_ANNOTATION: keep}}
+        if action is WriteAction.USE:
+            labels: _Values = dict.fromkeys((GROUP_LABEL, INSTALLATION_LABEL, OWNER_LABEL))
+            return {"labels": labels, "annotations": {ORIGIN_ANNOTATION: None, KEEP_ANNOTATION: keep}}
+        has_owner_label = intent.is_retained or (intent.is_cross_namespace and action in _OWNING)
+        uid = self.reference["uid"] if has_owner_label or action is not WriteAction.RELEASE else ""
+        provenance = Provenance(self.author.operator, reference(child), owner_name(self.owner, child), uid)
+        labels = {
+            GROUP_LABEL: intent.group,
+            INSTALLATION_LABEL: self.author.installation,
+            OWNER_LABEL: uid if has_owner_label else None,
+        }
+        return {"labels": labels, "annotations": {ORIGIN_ANNOTATION: str(provenance), KEEP_ANNOTATION: keep}}
+
+
+def has_same_marks(manifest: Raw, cached: Raw) -> bool:
+    """Return whether a cached child has the owners, the group and the author of a marked manifest."""
+    wanted = manifest["metadata"]
+    labels = cached["metadata"].get("labels") or {}
+    return bool(
+        wanted.get("ownerReferences") == cached["metadata"].get("ownerReferences")
+        and wanted["labels"][GROUP_LABEL] == labels.get(GROUP_LABEL)
+        and wanted["labels"].get(INSTALLATION_LABEL) == labels.get(INSTALLATION_LABEL)
+        and wanted["annotations"][ORIGIN_ANNOTATION] == annotation_of(cached, ORIGIN_ANNOTATION)
+    )
+
+
+def detaching_changes(live: Raw, owner: Raw, action: PruneAction, marks: Marks) -> Raw:
+    """Return the merge patch of an unlisted child's metadata that releases or orphans it."""
+    changes: Raw = {"labels": {OWNER_LABEL: None}}
+    if marks.has_reference:
+        changes["ownerReferences"] = [other for other in references_of(live) if other["uid"] != identity(owner)] or None
+    if action is PruneAction.RELEASE:
+        changes["annotations"] = {KEEP_ANNOTATION: RELEASED if marks.keep is None else marks.keep}
+        if marks.provenance is not None:
+            changes["annotations"][ORIGIN_ANNOTATION] = str(marks.provenance._replace(uid=""))
+    elif marks.has_reference:
+        changes["labels"][GROUP_LABEL] = None
+    return changes

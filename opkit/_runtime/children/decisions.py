@@ -1,0 +1,187 @@
+"""Decide how a listed child is written (rule 7.30), and what happens to an unlisted one (rule 13.15). No I/O."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+from collections.abc import Collection
+
+from opkit._core.api.children import obsolete_label_value
+from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation
+
+DATA_KINDS = frozenset(
+    {
+        ("", "namespaces"),
+        ("", "persistentvolumeclaims"),
+        ("", "persistentvolumes"),
+        ("apiextensions.k8s.io", "customresourcedefinitions"),
+    }
+)
+"""The kinds whose deletion destroys the data in them."""
+
+_SAME_NAME = (Relation.OWNER, Relation.PREDECESSOR)
+
+
+class WriteAction(enum.Enum):
+    """Name what a write does about the ownership of an object."""
+
+    OWN = enum.auto()
+    """It is new, or belongs to the owner already."""
+    ADOPT = enum.auto()
+    RETAIN = enum.auto()
+    RELEASE = enum.auto()
+    """It gets no owner, and a record of that."""
+    ORPHAN = enum.auto()
+    """It gets no owner now, but a recreated one may adopt it."""
+    USE = enum.auto()
+    """It is someone else's, and gets neither an owner nor marks."""
+    REJECT = enum.auto()
+    READ_OWNER = enum.auto()
+    """The decision depends on whether the owner is being deleted."""
+
+
+@dataclasses.dataclass(slots=True)
+class Intent:
+    """Describe what a handler has declared about a child."""
+
+    group: str | None = None
+    """The value of its group label, or `None` outside `cluster.sync`."""
+    adopt: bool | None = None
+    holds_data: bool = False
+    is_create_only: bool = False
+    is_retained: bool = False
+    is_cross_namespace: bool = False
+    controls: bool = True
+    """Whether the owner is to be the controlling one."""
+
+    @property
+    def is_guarded(self) -> bool:
+        """Return whether an existing object needs the marks in order to be adopted."""
+        return (self.holds_data or self.is_create_only) if self.adopt is None else not self.adopt
+
+    @property
+    def usual_action(self) -> WriteAction:
+        """Return the action for a new or converged child."""
+        return WriteAction.RETAIN if self.is_retained else WriteAction.OWN
+
+
+def decide_write(marks: Marks, intent: Intent, is_terminating: bool | None = None) -> WriteAction:
+    """Decide on an existing object. `is_terminating` is about the owner, which must be read after the object."""
+    if marks.controller is Relation.OTHER and intent.controls:
+        return WriteAction.REJECT
+    if intent.is_cross_namespace:
+        is_attached = marks.synced_for is Relation.OWNER
+        is_ours = marks.synced_for in _SAME_NAME and marks.is_from_other_namespace
+    else:
+        is_attached = marks.has_reference and (marks.controller is Relation.OWNER or not intent.controls)
+        is_ours = is_attached or marks.synced_for in _SAME_NAME or marks.controller in _SAME_NAME
+    if not is_ours:
+        return _decide_foreign(marks, intent, is_terminating)
+    if _stays_kept(marks, intent):
+        return WriteAction.RELEASE
+    if is_attached and marks.keep is None:
+        return intent.usual_action
+    return _decide_detached(marks, intent, is_terminating)
+
+
+def _decide_foreign(marks: Marks, intent: Intent, is_terminating: bool | None) -> WriteAction:
+    if intent.is_cross_namespace or intent.adopt is False:
+        return WriteAction.REJECT
+    if marks.is_from_other_namespace and intent.controls and not intent.adopt:
+        return WriteAction.REJECT
+    if intent.is_guarded or _stays_kept(marks, intent) or (marks.keep is not None and not intent.adopt):
+        return WriteAction.USE
+    if intent.is_retained:
+        return WriteAction.RETAIN
+    if is_terminating is None:
+        return WriteAction.READ_OWNER
+    return WriteAction.USE if is_terminating else WriteAction.ADOPT
+
+
+def _stays_kept(marks: Marks, intent: Intent) -> bool:
+    """Return whether an object has an `opkit/keep` annotation that this write can't undo."""
+    if marks.keep == RETAINED:
+        return intent.group is None  # only `sync` says whether a child is retained
+    if marks.keep == RELEASED:
+        return not intent.adopt
+    return marks.keep is not None
+
+
+def _decide_detached(marks: Marks, intent: Intent, is_terminating: bool | None) -> WriteAction:
+    """Decide on one of our children that would not be deleted with the owner."""
+    is_unowned = marks.controller is Relation.NOBODY and marks.keep is None
+    was_released = intent.is_guarded and is_unowned and marks.synced_for is Relation.OWNER and not marks.is_restored
+    if intent.is_retained and not was_released:
+        return WriteAction.RETAIN
+    if is_terminating is None:
+        return WriteAction.READ_OWNER
+    if not is_terminating:
+        return WriteAction.RELEASE if was_released else WriteAction.ADOPT
+    if marks.keep is not None:
+        return WriteAction.RELEASE
+    if intent.is_cross_namespace:
+        return WriteAction.REJECT
+    # Once the garbage collector has orphaned a child, nothing in the owner shows which deletion the user chose.
+    return WriteAction.ORPHAN if is_unowned else WriteAction.ADOPT
+
+
+class PruneAction(enum.Enum):
+    """Name what happens to an object that the handler does not list."""
+
+    IGNORE = enum.auto()
+    REPORT_INSTALLATION = enum.auto()
+    REPORT_RESTORED = enum.auto()
+    REPORT_SHARED_NAME = enum.auto()
+    RELABEL = enum.auto()
+    """It gets another group label, which any other operator that lists it restores."""
+    RELEASE = enum.auto()
+    ORPHAN = enum.auto()
+    DELETE = enum.auto()
+
+    @property
+    def is_write(self) -> bool:
+        """Return whether the action changes the object."""
+        return self in (PruneAction.RELABEL, PruneAction.RELEASE, PruneAction.ORPHAN, PruneAction.DELETE)
+
+
+@dataclasses.dataclass(slots=True)
+class PruneContext:
+    """Describe what decides on an unlisted object, apart from its marks."""
+
+    group: str | None = None
+    """The group label that is pruned, or `None` for all."""
+    installation: str | None = None
+    rivals: Collection[str] = ()
+    """The owner's other controllers that have synced the object."""
+    holds_data: bool = False
+    is_referred_to: bool = False
+    """Whether a references function names the object for its owner."""
+    is_orphan_deletion: bool = False
+    may_be_shared: bool = False
+    """Whether another operator with the default name may want the object."""
+
+
+def decide_prune(marks: Marks, context: PruneContext) -> PruneAction:
+    """Decide on an object that is not listed."""
+    is_in_group = context.group is None or marks.group in (context.group, obsolete_label_value(context.group))
+    if (
+        marks.controller is not Relation.OWNER
+        or marks.synced_for is Relation.NOBODY
+        or not is_in_group
+        or context.rivals
+    ):
+        return PruneAction.IGNORE
+    if marks.keep is not None:
+        return PruneAction.RELEASE if marks.has_reference else PruneAction.IGNORE
+    if marks.installation not in (None, context.installation):
+        return PruneAction.REPORT_INSTALLATION
+    if marks.is_restored:
+        return PruneAction.REPORT_RESTORED
+    is_ambiguous = context.may_be_shared and marks.installation is None
+    if is_ambiguous and not context.holds_data:
+        return PruneAction.RELABEL
+    if context.is_referred_to:
+        return PruneAction.RELEASE
+    if is_ambiguous:
+        return PruneAction.REPORT_SHARED_NAME  # the other operator may be down
+    return PruneAction.ORPHAN if marks.has_second_owner or context.is_orphan_deletion else PruneAction.DELETE

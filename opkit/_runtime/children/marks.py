@@ -1,0 +1,174 @@
+"""
+Read the marks by which opkit recognizes a child (invariant 6).
+
+`read_marks` is the only function that interprets them, including those of earlier releases. The annotation
+`opkit/origin` identifies a child by names, which a restore keeps. UIDs and `managedFields` only add to that.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+from typing import NamedTuple
+
+from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.children import (
+    GROUP_LABEL,
+    KEEP_ANNOTATION,
+    ORIGIN_ANNOTATION,
+    annotation_of,
+    group_of,
+    installation_of,
+    labeled_owner_of,
+)
+from opkit._runtime.children.owner_references import controller_of, has_same_name, reference_to, references_of
+from opkit._runtime.writer.field_managers import (
+    managers_of,
+    managers_of_annotation,
+    managers_of_label,
+    managers_of_owner,
+    owner_path,
+)
+
+RETAINED = "retained"
+RELEASED = "released"
+
+
+class Relation(enum.Enum):
+    """Name the object that a mark points to, relative to one owner."""
+
+    NOBODY = enum.auto()
+    OWNER = enum.auto()
+    PREDECESSOR = enum.auto()
+    """An object with the owner's kind, namespace and name, but not its UID, as after a restore."""
+    OTHER = enum.auto()
+
+
+class Provenance(NamedTuple):
+    """Hold the parts of the annotation `opkit/origin`."""
+
+    operator: str
+    child: str
+    owner: str
+    """`Kind/name`, or `Kind/namespace/name` for a cross-namespace child."""
+    uid: str
+    """The owner's UID. A released child has none, so that undoing the release does not look like a new one."""
+
+    def __str__(self) -> str:
+        return ":".join(self)
+
+
+@dataclasses.dataclass(slots=True)
+class Marks:
+    """Describe what an existing object shows about its relation to one operator and one owner."""
+
+    controller: Relation = Relation.NOBODY
+    """Its controlling owner, by owner reference or by the label `opkit/owner`."""
+    has_reference: bool = False
+    """Whether it has any owner reference to the owner."""
+    synced_for: Relation = Relation.NOBODY
+    """The object for which an operator with this name has synced it."""
+    is_restored: bool = False
+    """Whether another client has put the marks there, and `sync` has not written the object since."""
+    is_from_other_namespace: bool = False
+    """Whether it was synced as a cross-namespace child."""
+    keep: str | None = None
+    """`RETAINED`, `RELEASED`, or a user's own value of the annotation `opkit/keep`."""
+    group: str | None = None
+    installation: str | None = None
+    provenance: Provenance | None = None
+    synced_by: frozenset[str] = frozenset()
+    """The operator's field managers that have set its group label."""
+    attached_by: frozenset[str] = frozenset()
+    """The field managers that have set its owner."""
+    has_second_owner: bool = False
+    """Whether another client has given it another owner."""
+
+
+def read_marks(live: Raw, operator: str, owner: Raw) -> Marks:
+    """Read an object's marks. Those of a cached body, which lacks `managedFields`, never justify a deletion."""
+    provenance = _provenance_of(live)
+    marks = Marks(
+        controller=_relation_of_reference(controller_of(live), owner),
+        has_reference=reference_to(live, identity(owner)) is not None,
+        keep=annotation_of(live, KEEP_ANNOTATION),
+        group=group_of(live),
+        installation=installation_of(live),
+        provenance=provenance,
+    )
+    if "managedFields" in live["metadata"]:
+        _add_managed_fields(marks, live, operator, identity(owner))
+    if provenance is None:
+        marks.synced_for = _synced_by_earlier_release(marks, live, owner)
+        return marks
+    recorded = _relation(provenance.owner == owner_name(owner, live), provenance.uid, owner)
+    marks.is_from_other_namespace = provenance.owner.count("/") > 1
+    if labeled_owner_of(live) is not None:
+        if marks.is_from_other_namespace or marks.controller is Relation.NOBODY:
+            marks.controller = recorded
+        if not marks.is_from_other_namespace and marks.keep is None:
+            marks.keep = RETAINED  # nothing else has the label where a reference is possible
+    if provenance.operator == operator and (
+        marks.group or marks.keep is not None or marks.is_from_other_namespace or marks.has_reference
+    ):
+        marks.synced_for = recorded
+    return marks
+
+
+def is_cross_namespace(owner: Raw, child: Raw) -> bool:
+    """Return whether a child can't have a reference to its owner, because of its namespace."""
+    return owner["metadata"].get("namespace") not in (None, child["metadata"].get("namespace"))
+
+
+def owner_name(owner: Raw, child: Raw) -> str:
+    """Return an owner's name as a child's provenance has it."""
+    return f"{owner.get('kind')}/{reference(owner) if is_cross_namespace(owner, child) else owner['metadata']['name']}"
+
+
+def _provenance_of(live: Raw) -> Provenance | None:
+    """Parse an object's origin annotation, unless it was copied from an object with another name."""
+    child = reference(live)
+    operator, found, rest = (annotation_of(live, ORIGIN_ANNOTATION) or "").partition(f":{child}:")
+    owner, _, uid = rest.rpartition(":")
+    return Provenance(operator, child, owner, uid) if found else None
+
+
+def _relation_of_reference(found: Raw | None, owner: Raw) -> Relation:
+    if found is None:
+        return Relation.NOBODY
+    if found.get("uid") == identity(owner):
+        return Relation.OWNER
+    return Relation.PREDECESSOR if has_same_name(found, {**owner, "name": metadata(owner)["name"]}) else Relation.OTHER
+
+
+def _relation(has_name: bool, uid: str, owner: Raw) -> Relation:
+    if not has_name:
+        return Relation.OTHER
+    return Relation.OWNER if uid == identity(owner) else Relation.PREDECESSOR
+
+
+def _add_managed_fields(marks: Marks, live: Raw, operator: str, uid: str) -> None:
+    def ours(managers: set[str]) -> frozenset[str]:
+        return frozenset(name for name in managers if name.startswith(f"{operator}/"))
+
+    labelers = managers_of_label(live, GROUP_LABEL)
+    authors = managers_of_annotation(live, ORIGIN_ANNOTATION) if marks.provenance else labelers
+    # Some backup tools restore `managedFields`. Unlike an edit, that leaves a dropped reference in them.
+    has_dropped_reference = not marks.has_reference and bool(managers_of(live, owner_path(uid)))
+    marks.is_restored = has_dropped_reference or (bool(authors) and not ours(authors))
+    marks.synced_by = ours(labelers)
+    marks.attached_by = frozenset(managers_of_owner(live, uid))
+    setters = [managers_of(live, owner_path(other["uid"])) for other in references_of(live) if other["uid"] != uid]
+    marks.has_second_owner = any(names and names.isdisjoint(marks.synced_by | ours(authors)) for names in setters)
+
+
+def _synced_by_earlier_release(marks: Marks, live: Raw, owner: Raw) -> Relation:
+    """Return the owner of a child that has only a group label, as most had up to 0.2.0."""
+    is_copy = marks.is_restored or annotation_of(live, ORIGIN_ANNOTATION) is not None
+    if marks.group is None or (is_copy and not marks.synced_by):
+        return Relation.NOBODY
+    if marks.controller is not Relation.NOBODY:
+        return marks.controller
+    # Nothing else tells a released child from an orphan of an earlier owner.
+    is_older = (metadata(live).get("creationTimestamp") or "") < (metadata(owner).get("creationTimestamp") or "")
+    return Relation.PREDECESSOR if is_older else Relation.OWNER

@@ -1,0 +1,61 @@
+"""Read and compare owner references."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from opkit._core.api.body import Raw, metadata, reference
+from opkit._core.api.children import (
+    labeled_owner_of,
+)
+from opkit.errors import AlreadyExists, AlreadyOwned
+
+
+class AlreadyTaken(AlreadyOwned, AlreadyExists):
+    """Report that a child exists and is someone else's. Handlers can catch `AlreadyOwned` or `AlreadyExists`."""
+
+
+AlreadyTaken.__name__ = AlreadyOwned.__name__
+
+
+def controller_of(raw: Raw) -> Raw | None:
+    """Return the owner reference of an object's controller."""
+    for one in references_of(raw):
+        if one.get("controller"):
+            return one
+    return None
+
+
+def references_of(raw: Raw) -> Sequence[Raw]:
+    """Return an object's owner references."""
+    return (raw.get("metadata") or {}).get("ownerReferences") or ()
+
+
+def controlling_uid(raw: Raw) -> str | None:
+    """Return the UID in an object's owner label, or else that of its controlling owner."""
+    return labeled_owner_of(raw) or (controller_of(raw) or {}).get("uid")
+
+
+def reference_to(raw: Raw, uid: str) -> Raw | None:
+    """Return an object's owner reference with this UID."""
+    for one in references_of(raw):
+        if one.get("uid") == uid:
+            return one
+    return None
+
+
+def has_same_name(one: Raw, other: Raw) -> bool:
+    """Return whether two owner references have the same API group, kind and name."""
+    if one == other:
+        return True
+    keys = {(str(ref.get("apiVersion")).rpartition("/")[0], ref.get("kind"), ref.get("name")) for ref in (one, other)}
+    return len(keys) == 1
+
+
+def already_owned(child: Raw, controller: Raw, cls: type[AlreadyOwned] = AlreadyOwned) -> AlreadyOwned:
+    """Return the error for a child that another object controls."""
+    return cls(
+        f"{child.get('kind')} {reference(child)} is controlled by {controller.get('kind')} {controller.get('name')}; "
+        "give the child another name, or remove that owner reference",
+        details={"name": metadata(child).get("name"), "owner": dict(controller)},
+    )

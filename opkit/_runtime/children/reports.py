@@ -1,0 +1,117 @@
+"""Tell the user what opkit has decided about a child, and how to decide otherwise."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from collections.abc import Callable, Iterator
+
+from opkit._client.transport.retries import has_unknown_outcome
+from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
+from opkit._core.api.children import INSTALLATION_LABEL, KEEP_ANNOTATION, OWNER_LABEL
+from opkit._core.safe_text import escape_line
+from opkit._runtime.children.claims import Claim
+from opkit._runtime.children.decisions import PruneAction, WriteAction
+from opkit._runtime.children.marks import RELEASED, Marks, Relation
+from opkit._runtime.children.owner_references import AlreadyTaken, already_owned, controller_of
+from opkit.errors import AlreadyOwned, ApiError
+
+logger = logging.getLogger("opkit.objects")
+
+_MAX_WARNED = 10_000
+
+
+def describe(raw: Raw) -> str:
+    """Return an object's kind, namespace and name."""
+    return f"{raw.get('kind')} {reference(raw)}"
+
+
+def rejection(live: Raw, marks: Marks, claim: Claim) -> AlreadyOwned:
+    """Return the error for an object that must not be written."""
+    owner = describe(claim.owner)
+    recorded = escape_line(marks.provenance.owner[:400]).replace("/", " ", 1) if marks.provenance else ""
+    if claim.intent.is_cross_namespace:
+        detail = f"opkit did not create it for {owner}; give the child another name"
+        if marks.synced_for is Relation.PREDECESSOR and is_deleting(claim.owner):
+            detail = f"can't be adopted, because {owner} is being deleted"
+        elif marks.synced_for is Relation.OTHER and recorded:
+            detail = f"opkit did not create it for {owner}, but for {recorded}; give the child another name"
+    elif marks.controller is not Relation.OTHER:
+        remedy = "give the child another name, or allow its adoption in cluster.sync(adopt=...)"
+        detail = f"is not on record as a child of {owner}; {remedy}"
+    elif (controller := controller_of(live)) is not None:
+        return already_owned(live, controller)
+    else:
+        remedy = f"give the child another name or, if that owner is gone, remove the label {OWNER_LABEL}"
+        detail = f"belongs to {recorded}; {remedy}"
+    return AlreadyTaken(f"{describe(live)} already exists, and {detail}", details={"name": metadata(live).get("name")})
+
+
+class Reports:
+    """Log adoptions, and warn once about each object that is kept."""
+
+    def __init__(self) -> None:
+        self.post_event: Callable[[Raw, str], None] = lambda owner, message: None
+        """A function that posts the Event for an adoption."""
+        self._warned: set[int] = set()
+
+    @contextlib.contextmanager
+    def adoption(self, action: WriteAction, child: Raw, claim: Claim | None) -> Iterator[None]:
+        """Log an adoption and post it as an Event about the owner, unless the write in the block is rejected."""
+        is_rejected = False
+        try:
+            yield
+        except ApiError as error:
+            is_rejected = not has_unknown_outcome(error)
+            raise
+        finally:
+            if action is WriteAction.ADOPT and claim is not None and not is_rejected:
+                owner = describe(claim.owner)
+                message = f"Adopting {describe(child)}, which already exists; it will be deleted with {owner}."
+                logger.info("%s", message)
+                self.post_event(claim.owner, message)
+
+    def listed(self, action: WriteAction, live: Raw, marks: Marks, claim: Claim) -> None:
+        """Warn about a listed object that gets no owner, unless someone has asked for that."""
+        remedy = "use cluster.sync(..., adopt=True)"
+        if action is WriteAction.USE and not claim.intent.is_create_only:
+            problem = "already exists, and is not on record as a child"
+        elif action is WriteAction.RELEASE and marks.keep in (None, RELEASED):
+            problem = "has lost its owner reference"
+            remedy = f"remove its annotation {KEEP_ANNOTATION}"
+        else:
+            return
+        if not is_deleting(claim.owner):
+            effect = f"It is not adopted, so it is never pruned, or deleted with {describe(claim.owner)}"
+            self._warn(live, f"{problem}. {effect}. To adopt it, {remedy}.")
+
+    def unlisted(self, action: PruneAction, live: Raw, marks: Marks, installation: str | None) -> None:
+        """Warn about an unlisted child that is kept because it may be someone else's."""
+        if action is PruneAction.REPORT_INSTALLATION:
+            reason = f"it belongs to the installation {marks.installation}, and this one is {installation or 'unnamed'}"
+            change = (
+                f"set its label {INSTALLATION_LABEL} to {installation}"
+                if installation
+                else f"remove its label {INSTALLATION_LABEL}"
+            )
+            remedy = f"If this installation has replaced that one, and may prune the child, {change}"
+        elif action is PruneAction.REPORT_RESTORED:
+            reason = "another client has restored or copied it"
+            remedy = "opkit manages it again once the handler lists it"
+        elif action is PruneAction.REPORT_SHARED_NAME:
+            reason = "another operator with the default name may have written it"
+            remedy = (
+                f"To let opkit prune it, set OPKIT_INSTALLATION and its label {INSTALLATION_LABEL} to the same value"
+            )
+        else:
+            return
+        keep = f"To keep it without this warning, annotate it with {KEEP_ANNOTATION}=true"
+        self._warn(live, f"is no longer listed, but is not pruned, because {reason}. {remedy}. {keep}.")
+
+    def _warn(self, live: Raw, text: str) -> None:
+        if (key := hash((identity(live), text))) in self._warned:
+            return
+        if len(self._warned) >= _MAX_WARNED:
+            self._warned.clear()
+        self._warned.add(key)
+        logger.warning("%s %s", describe(live), text)

@@ -1,0 +1,94 @@
+"""Hold what a process remembers about children. Losing any of it only costs requests, or keeps a child longer."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import time
+from collections.abc import Callable
+from typing import NamedTuple, TypeVar
+
+from opkit._core.api.body import Raw, identity
+from opkit._core.api.resource import Resource
+from opkit._runtime.children.claims import Author
+from opkit._runtime.children.manager_migration import ManagerMigration
+from opkit._runtime.children.marks import Marks
+from opkit._runtime.children.reports import Reports
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+_MAX_REMEMBERED = 100_000
+
+
+class Relabeled(NamedTuple):
+    """Describe a child that has the label of an obsolete one."""
+
+    resource: Resource
+    child: Raw
+    """Its metadata, because the label may take it out of a watch's selector."""
+    due: float
+    owner_generation: int | None
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class ChildrenState:
+    """Store the operator's identity, and what all of its handler calls share."""
+
+    migration: ManagerMigration
+    author: Author = dataclasses.field(default_factory=Author)
+    now: Callable[[], float] = time.monotonic
+    has_default_name: bool = False
+    """Whether another operator may have the same name and field managers."""
+    is_only_operator: bool = False
+    """Whether a test has declared that none has."""
+    has_name_conflict: bool = False
+    """Whether such an operator has claimed a child."""
+    reports: Reports = dataclasses.field(default_factory=Reports)
+    creating: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
+    synced: dict[int, None] = dataclasses.field(default_factory=dict)
+    """The hashed UIDs of the children that this process has listed, and that another operator may list too."""
+    relabeled: dict[str, dict[str, Relabeled]] = dataclasses.field(default_factory=dict)
+    """By the UIDs of owner and child: the children that are deleted unless another operator claims them."""
+    postponed: dict[tuple[str, str], int] = dataclasses.field(default_factory=dict)
+    """By owner UID and group: the number of consecutive runs during which the owner has changed."""
+    uncached: dict[str, tuple[Raw, str]] = dataclasses.field(default_factory=dict)
+    """By URL path: the precondition for each applied child that is not cached, and its owner's UID."""
+    forced: dict[int, int] = dataclasses.field(default_factory=dict)
+    """By the hash of URL path and field manager: the hashed UID of the child for which a forced apply has succeeded."""
+
+    def author_for(self, child: Raw, marks: Marks) -> Author:
+        """Return whom a child's marks should name. Another's are replaced only once, or the two would alternate."""
+        operator, installation = self.author
+        if self.was_synced(child) and marks.provenance is not None:
+            operator = marks.provenance.operator
+        if self.was_synced(child) or (installation is None and self.has_default_name):
+            installation = marks.installation or installation
+        return Author(operator, installation)
+
+    def note_synced(self, owner: Raw, child: Raw) -> None:
+        """Record that a handler in this process has listed a child."""
+        remember(self.synced, hash(identity(child)), None)
+        if self.relabeled:
+            self.pop_relabeled(owner, child)
+
+    def was_synced(self, child: Raw) -> bool:
+        """Return whether `note_synced` was called for a child."""
+        return hash(identity(child)) in self.synced
+
+    def pop_relabeled(self, owner: Raw, child: Raw) -> Relabeled | None:
+        """Forget and return the record that a child is labeled as obsolete."""
+        if (children := self.relabeled.get(identity(owner))) is None:
+            return None
+        found = children.pop(identity(child), None)
+        if not children:
+            del self.relabeled[identity(owner)]
+        return found
+
+
+def remember(entries: dict[K, V], key: K, value: V) -> None:
+    """Set an entry, and drop the oldest ones if there are too many."""
+    if len(entries) >= _MAX_REMEMBERED and key not in entries:
+        for oldest in list(entries)[: _MAX_REMEMBERED // 10]:
+            del entries[oldest]
+    entries[key] = value

@@ -1,0 +1,126 @@
+"""Test retained and released children."""
+
+import pytest
+
+import opkit
+from tests.unit.runtime.children.test_restores import APPS, config, each_namespace, each_wrapper
+
+CLAIM = {
+    "apiVersion": "v1",
+    "kind": "PersistentVolumeClaim",
+    "metadata": {"name": "web"},
+    "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+}
+
+pytestmark = pytest.mark.rule("7.30", "13.15")
+
+
+@each_namespace
+@each_wrapper
+@pytest.mark.parametrize("earlier", [lambda body: None, dict, opkit.create_only], ids=["new", "applied", "created"])
+def test_a_retained_child_outlives_its_listing_and_its_owner(site, namespace, wrap, earlier):
+    site.sync(earlier(config(namespace, "a")))
+    site.sync(opkit.retain(wrap(config(namespace, "a"))))
+    (child,) = site.op.list("configmaps")
+    site.recreate_owner()
+    assert site.seen == ["web"]
+    site.sync()
+    site.delete_owner()
+    assert [kept.uid for kept in site.op.list("configmaps")] == [child.uid]
+
+
+@each_namespace
+def test_a_retained_child_is_repaired(site, namespace):
+    child = ("configmaps", "web", namespace)
+    site.sync(opkit.retain(config(namespace, "a")))
+    site.op.modify(child, {"data": {"a": "edited"}, "metadata": {"labels": None}})
+    site.op.settle()
+    assert site.op.get(child)["data"] == {"a": "1"}
+    site.op.delete(child)
+    site.op.settle()
+    assert site.op.exists(child)
+
+
+@each_namespace
+@each_wrapper
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_child_that_is_no_longer_retained_is_deleted_with_its_owner(site, namespace, wrap, is_restored):
+    site.sync(opkit.retain(wrap(config(namespace, "a"))))
+    if is_restored:
+        site.restore(("configmaps", "web", namespace), "alone")
+    site.sync(wrap(config(namespace, "a")))
+    site.delete_owner()
+    assert not site.op.list("configmaps")
+
+
+def test_retain_accepts_what_create_only_does(site):
+    listed = {"apiVersion": "v1", "kind": "List", "items": [config(name="item")]}
+    site.sync(opkit.retain(None), opkit.retain(listed), opkit.create_only(opkit.retain(config())))
+    site.delete_owner()
+    assert [child.name for child in site.op.list("configmaps")] == ["item", "web"]
+
+
+@pytest.mark.opkit_faults
+def test_retained_children_converge_without_further_writes(registry, event_injector):
+    @opkit.reconcile(*APPS, owns=["configmaps", "persistentvolumeclaims"], registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([opkit.retain(CLAIM), opkit.retain(opkit.create_only(config()))])
+
+    op = event_injector(registry)
+    app = op.add("apps", "a")
+    op.settle()
+    op.trigger(app)
+    op.settle()
+    assert len(op.writes()) == 2
+
+
+@pytest.mark.parametrize(
+    ("plural", "listed"), [("persistentvolumeclaims", CLAIM), ("configmaps", opkit.create_only(config()))]
+)
+@pytest.mark.parametrize("is_undone", [False, True])
+def test_a_release_lasts_until_its_annotation_is_removed(site, plural, listed, is_undone):
+    child = (plural, "web")
+    site.sync(listed)
+    site.op.modify(child, {"metadata": {"ownerReferences": None}})
+    site.op.settle()
+    site.recreate_owner()
+    site.restore(child, "with its owner")
+    site.sync(listed)
+    if is_undone:
+        site.op.modify(child, {"metadata": {"annotations": {"opkit/keep": None}}})
+        site.sync(listed)
+    site.delete_owner()
+    assert site.op.exists(child) != is_undone
+
+
+@each_namespace
+@each_wrapper
+@pytest.mark.parametrize("is_listed", [False, True])
+def test_an_annotation_releases_any_child(site, namespace, wrap, is_listed):
+    site.sync(wrap(config(namespace, "a")))
+    site.sync(*site.children)
+    (child,) = site.op.list("configmaps")
+    site.op.modify(("configmaps", "web", namespace), {"metadata": {"annotations": {"opkit/keep": "true"}}})
+    site.sync(*(site.children if is_listed else ()))
+    site.recreate_owner()
+    site.delete_owner()
+    assert [kept.uid for kept in site.op.list("configmaps")] == [child.uid]
+
+
+@each_namespace
+@each_wrapper
+def test_a_child_that_the_owner_now_refers_to_is_released(site, namespace, wrap):
+    site.sync(wrap(config(namespace, "a")), config(namespace, name="obsolete"))
+    site.op.modify(("apps", "a"), {"spec": {"existing": [{"namespace": namespace, "name": "web"}]}})
+    site.sync()
+    assert site.seen == ["web"]
+    site.delete_owner()
+    assert [child.name for child in site.op.list("configmaps")] == ["web"]
+
+
+def test_nothing_of_a_kind_is_pruned_while_the_references_are_unknown(site):
+    site.sync(config())
+    site.children = []
+    site.op.modify(("apps", "a"), {"spec": {"existing": [{"name": "web"}]}})
+    site.op.advance(60)
+    assert site.op.exists("configmaps", "web")
