@@ -108,6 +108,15 @@ def set_by(value: Any, tree: Raw) -> Raw:
     return found
 
 
+def with_leaves_of_items(part: Raw, tree: Raw) -> Raw:
+    """Return a part of a tree, plus the tree's leaves that are directly inside the part's list items."""
+    found = {step: with_leaves_of_items(below, tree[step]) for step, below in part.items()}
+    for step in found:
+        if not is_field(step):
+            found[step] |= {inner: {} for inner, below in tree[step].items() if not below}
+    return found
+
+
 def _common_steps(tree: Raw, value: Any) -> Iterator[tuple[str, Any]]:
     """Yield each top-level step of a tree that a value also has, with the value's part there."""
     for step in tree:

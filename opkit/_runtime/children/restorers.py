@@ -49,7 +49,9 @@ def without_restorers(
             fields = field_sets.tree_of(entry)
             if ours := _set_by_any(bodies, fields):
                 taken = field_sets.union(taken, ours)
-                entry = field_sets.with_tree(entry, field_sets.difference(fields, _set_by_any(completed, fields)))
+                # A port's allocated `nodePort` is no default, and would keep the port too.
+                dependent = field_sets.with_leaves_of_items(_set_by_any(completed, fields), fields)
+                entry = field_sets.with_tree(entry, field_sets.difference(fields, dependent))
         entries.append(entry)
     return with_applied(entries, manager, manifest["apiVersion"], taken) if taken else None
 

@@ -130,7 +130,8 @@ def test_a_restored_anchor_keeps_nothing(site, how):
     site.sync(config("other"))
     saved = site.export(("configmaps", "web", "other"))
     site.restore(("controllerrevisions", site.op.list("controllerrevisions")[0].name), how)
-    site.op.apply([saved])
+    if how == "with its owner":
+        site.op.add(saved)
     site.op.restart(kill=True)
     site.op.settle()
     site.delete_owner()
