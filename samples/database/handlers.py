@@ -36,7 +36,7 @@ async def reconcile(
         conditions.set("Ready", False, "ConfigMissing", f"Create the Secret {db.spec.configSecret}")
         return
     # The server rejects the creation of a stored body, so even a stale cache can't cause a second password.
-    secret = opkit.create_only(password or children.password_secret(db, generate_password()))
+    secret = opkit.retain(opkit.create_only(password or children.password_secret(db, generate_password())))
     budget = children.disruption_budget(db) if db.spec.disruptionBudget else None
     *_, server = await cluster.sync([secret, budget, children.service(db), children.stateful_set(db, config)])
     status = patch.edit_status(DatabaseStatus)

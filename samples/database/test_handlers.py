@@ -55,6 +55,19 @@ def test_the_password_is_generated_once(op, mocker):
     assert base64.b64decode(op.get("secrets", "orders-password")["data"]["password"]) == b"first"
 
 
+def test_a_recreated_database_gets_the_same_password(op):
+    db = op.add("databases", "orders", spec={"finalBackup": False})
+    op.settle()
+    password = op.get("secrets", "orders-password")["data"]
+    op.delete(db)
+    op.settle()
+    assert not op.exists("statefulsets", "orders")
+    db = op.add("databases", "orders", spec={})
+    op.settle()
+    assert reason(op, db) == "Starting"
+    assert op.get("secrets", "orders-password")["data"] == password
+
+
 def test_a_deleted_password_is_not_replaced(op, db):
     op.watch("secrets").hold()  # not even while the cache still has it
     op.delete(("secrets", "orders-password"))

@@ -86,7 +86,7 @@ class Scenario:
     def history(self, plural):
         """Return the watch events of all children of a kind since the start."""
         with self.api.watch(path(plural), resourceVersion=self.start[plural], timeoutSeconds=1) as watch:
-            return [event for event in watch.rest() if event["object"]["metadata"].get("ownerReferences")]
+            return [event for event in watch.rest() if "opkit/group" in event["object"]["metadata"].get("labels", {})]
 
 
 @pytest.fixture
@@ -168,6 +168,12 @@ def delete(s):
     eventually(lambda: not any(one["metadata"].get("ownerReferences") for kind in CHILDREN for one in s.items(kind)))
 
 
+def recreate(scenario):
+    with scenario.operator():
+        scenario.site.kubectl("apply", "-f", scenario.folder / "manifests/database.yaml")
+        scenario.wait("orders", "Starting")
+
+
 def kill(process):
     process.kill()
     process.wait()
@@ -187,3 +193,7 @@ def test_nothing_is_lost_or_duplicated(scenario):
     added = collections.Counter(plural for plural in history for event in history[plural] if event["type"] == "ADDED")
     assert added == dict.fromkeys(CHILDREN, 2) | {"services": 3}  # the test has deleted one
     assert len({event["object"]["data"]["password"] for event in history["secrets"]}) == 2
+
+    password = scenario.get("secrets", "orders-password")["data"]
+    recreate(scenario)
+    assert scenario.get("secrets", "orders-password")["data"] == password
