@@ -215,7 +215,7 @@ def test_only_an_orphan_deletion_keeps_the_copies(s):
     eventually(lambda: not s.names(f"/apis/apps/v1/namespaces/{s.tenant}/controllerrevisions"))
 
 
-@pytest.mark.rule("13.27", "13.28")
+@pytest.mark.rule("7.30", "13.27")
 def test_a_copy_is_repaired_and_an_imitation_is_left_alone(s):
     with s.replicas():
         s.add("photos")
@@ -225,16 +225,16 @@ def test_a_copy_is_repaired_and_an_imitation_is_left_alone(s):
         eventually(lambda: s.get(s.copy("photos"))["data"] == copy["data"])
         assert [base64.b64decode(copy["data"]["id"]).decode()] == s.stored()
 
-        def imitate(name):
-            marks = {key: copy["metadata"][key] for key in ("labels", "annotations")}
+        def imitate(name, *parts):
+            marks = {part: copy["metadata"][part] for part in parts}
             body = {"metadata": {"name": name, **marks}, "stringData": {"id": "theirs"}}
             return s.api.post(s.secrets(s.copies), body).ok(201)
 
         # One has another name, and is there while the copy is pruned. The other then takes the copy's place.
-        imitations = [imitate("other")]
+        imitations = [imitate("other", "labels", "annotations")]
         s.api.patch(f"{s.buckets}/photos", {"spec": {"copyTo": []}}).ok()
         eventually(lambda: not s.get(s.copy("photos")))
-        imitations.append(imitate("photos-bucket"))
+        imitations.append(imitate("photos-bucket", "labels"))  # with the annotations, it would be a restored child
         s.api.patch(f"{s.buckets}/photos", {"spec": {"copyTo": [s.copies]}}).ok()
         assert "AlreadyOwned" in s.wait("photos", "ReconcileFailed")["conditions"][0]["message"]
         s.api.delete(f"{s.buckets}/photos").ok()

@@ -100,12 +100,14 @@ def test_dropped_fields_leave_a_created_child(api, things, registry, running, cr
                 meta = {"name": name, "ownerReferences": [{**reference, "controller": True}]}
                 api.post(collection, {**old, "metadata": meta}, fieldManager=creator).ok(201)
                 operator.quiet(0.3)
+            created = api.get(f"{collection}/{name}").ok()
             if name == "later":
-                created = api.get(f"{collection}/{name}").ok()
                 want(things, name, named(old, name))
                 assert api.get(f"{collection}/{name}").ok()["spec"] == created["spec"]
             want(things, name, named(deployment(), name))
-            assert content(api.get(f"{collection}/{name}").ok()) == content(fresh)
+            # What only `cluster.create` has set is an initial value, and not a dropped field.
+            expected = created if (creator, name) == ("create", "at-once") else fresh
+            assert content(api.get(f"{collection}/{name}").ok()) == content(expected)
     assert errors(operator) == []
 
 

@@ -1,20 +1,17 @@
 """Test each deletion mode with the real garbage collector, while handlers write the children."""
 
 import asyncio
-import contextlib
-import subprocess
 import threading
 
 import pytest
 import yaml
 
 import opkit
-from opkit.testing._kube import KubeServer
-from tests.e2e.requirements import controller_manager
-from tests.support.client import Api, eventually, unique
+from tests.support.client import eventually, unique
 from tests.support.lagging_proxy import LaggingProxy
 
-from .conftest import CRDS, GROUP, Running, Things, definition
+from .collector import server_with_collector
+from .conftest import GROUP, Running, Things
 
 THINGS = (GROUP, "v1", "things")
 
@@ -23,29 +20,15 @@ pytestmark = pytest.mark.xdist_group("garbage collector")
 
 @pytest.fixture(scope="module")
 def site(kube_assets, tmp_path_factory):
-    """Yield a server of this module's own, because the garbage collector would disturb other tests, and a client."""
-    with KubeServer() as server, contextlib.closing(Api(server.url, server.token, server.certificate)) as api:
-        api.post(CRDS, definition("things", "Thing")).ok(201)
-        # The garbage collector looks for new kinds only every 30 s.
-        eventually(lambda: api.get(f"/apis/{GROUP}/v1").status == 200)
-        options = ["--secure-port=0", "--leader-elect=false", "--controllers=garbagecollector"]
-        with (
-            (tmp_path_factory.mktemp("collector") / "log").open("w") as log,
-            subprocess.Popen(
-                [controller_manager(), f"--kubeconfig={server.kubeconfig}", *options], stdout=log, stderr=log
-            ) as collector,
-        ):
-            try:
-                yield server, api
-            finally:
-                collector.kill()
+    with server_with_collector(tmp_path_factory.mktemp("collector")) as started:
+        yield started
 
 
 def config(name, value):
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"value": value}}
 
 
-@pytest.mark.rule("7.29", "7.30", "13.18")
+@pytest.mark.rule("7.29", "7.30")
 @pytest.mark.parametrize("writer", ["finalizer", "run in progress"])
 @pytest.mark.parametrize("policy", ["Orphan", "Background", "Foreground"])
 def test_only_an_orphan_deletion_keeps_the_children(site, registry, tmp_path, writer, policy):

@@ -17,7 +17,7 @@ def manifest(kind, name, **fields):
     return {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "labels": LABELS}, **fields}
 
 
-@pytest.mark.rule("13.14", "13.15", "13.18")
+@pytest.mark.rule("13.13", "13.15")
 @pytest.mark.parametrize("options", [{}, {"label_selector": LABELS}, {"metadata_only": True}], ids=str)
 def test_children_are_kept_and_pruned_through_a_restart(api, things, registry, running, options):
     root = f"/api/v1/namespaces/{things.namespace}"

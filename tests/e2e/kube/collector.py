@@ -1,0 +1,29 @@
+"""Run a real API server with the garbage collector, which would disturb the tests that share a server."""
+
+import contextlib
+import subprocess
+
+from opkit.testing._kube import KubeServer
+from tests.e2e.requirements import controller_manager
+from tests.support.client import Api, eventually
+
+from .conftest import CRDS, GROUP, definition
+
+
+@contextlib.contextmanager
+def server_with_collector(log_folder):
+    """Yield a server that serves Things and collects garbage, and a client for it."""
+    with (
+        KubeServer(options=["--enable-aggregator-routing"]) as server,
+        contextlib.closing(Api(server.url, server.token, server.certificate)) as api,
+    ):
+        api.post(CRDS, definition("things", "Thing")).ok(201)
+        # The garbage collector looks for new kinds only every 30 s.
+        eventually(lambda: api.get(f"/apis/{GROUP}/v1").status == 200)
+        options = ["--secure-port=0", "--leader-elect=false", "--controllers=garbagecollector"]
+        command = [controller_manager(), f"--kubeconfig={server.kubeconfig}", *options]
+        with (log_folder / "log").open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as collector:
+            try:
+                yield server, api
+            finally:
+                collector.kill()
