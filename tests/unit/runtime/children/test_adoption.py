@@ -186,7 +186,7 @@ CHILDREN = [
 ]
 
 
-@pytest.mark.rule("7.30", "7.31")
+@pytest.mark.rule("7.30")
 @pytest.mark.parametrize(("plural", "manifest", "wrap"), CHILDREN)
 def test_adopt_true_makes_any_object_a_child(tenants, plural, manifest, wrap):
     op = tenants(syncing(manifest, True, wrap), [plural])
@@ -213,7 +213,7 @@ def test_adopt_false_rejects_any_foreign_object(tenants, plural, manifest, wrap,
     assert op.get(foreign) == before
 
 
-@pytest.mark.rule("7.30", "13.18")
+@pytest.mark.rule("7.30")
 @pytest.mark.parametrize(("plural", "manifest", "wrap"), CHILDREN)
 @pytest.mark.parametrize("adopt", [None, False])
 def test_a_recreated_owner_adopts_the_children_that_the_operator_created(tenants, plural, manifest, wrap, adopt):
@@ -228,7 +228,7 @@ def test_a_recreated_owner_adopts_the_children_that_the_operator_created(tenants
     assert op.get(plural, "data").uid == child.uid and owners(op, (plural, "data")) == [second.uid]
 
 
-@pytest.mark.rule("7.30", "13.18")
+@pytest.mark.rule("7.30")
 def test_a_copy_of_a_create_only_child_is_not_adopted(tenants):
     async def reconcile(name, cluster):
         await cluster.sync([opkit.create_only(config("generated", name))])
@@ -307,7 +307,7 @@ def test_a_restored_child_is_adopted(tenants, plural, manifest, wrap, adopt, res
     assert owners(op, child) == [tenant.uid]
 
 
-@pytest.mark.rule("13.18")
+@pytest.mark.rule("7.30")
 def test_the_reference_of_a_create_only_child_follows_the_owners_version(tenants):
     op = tenants(syncing(config(), wrap=opkit.create_only))
     op.add("tenants", "a", spec={})
@@ -320,7 +320,7 @@ def test_the_reference_of_a_create_only_child_follows_the_owners_version(tenants
     assert op.get("configmaps", "data").metadata["ownerReferences"] == [reference] and not adoptions(op)
 
 
-@pytest.mark.rule("7.31")
+@pytest.mark.rule("7.30")
 @pytest.mark.parametrize("write", WRITES)
 @pytest.mark.parametrize("selector", [None, "tenant=a"])
 def test_every_adoption_is_logged_and_posted_once(tenants, caplog, write, selector):

@@ -94,7 +94,7 @@ def test_deleting_the_owners_namespace_deletes_the_children(event_injector, regi
     assert (places(op), op.exists("namespaces", "two")) == ([], False)
 
 
-@pytest.mark.rule("13.28")
+@pytest.mark.rule("7.30")
 @pytest.mark.parametrize("wrap", [lambda child: child, opkit.create_only], ids=["applied", "create-only"])
 @pytest.mark.parametrize("name", ["copy", "other"])
 @pytest.mark.parametrize("end", ["prune", "delete"])
@@ -114,7 +114,7 @@ def test_an_unlisted_object_with_copied_marks_is_never_touched(event_injector, r
     assert op.list("secrets") == [before]
 
 
-@pytest.mark.rule("13.28")
+@pytest.mark.rule("7.30")
 @pytest.mark.parametrize("wrap", [lambda child: child, opkit.create_only], ids=["applied", "create-only"])
 def test_only_an_owner_with_the_same_name_adopts_an_orphan(event_injector, registry, wrap):
     op = event_injector(declare(registry, wrap))
@@ -221,7 +221,7 @@ def test_replays_agree(event_injector, registry):
     assert len(places(op)) == 4
 
 
-@pytest.mark.rule("13.28")
+@pytest.mark.rule("7.30")
 def test_a_cluster_scoped_owner_adopts_nothing_and_needs_no_finalizer(event_injector, registry):
     @opkit.reconcile("v1", "namespaces", owns=["secrets"], label_selector="a", cross_namespace=True, registry=registry)
     async def reconcile(cluster):

@@ -114,7 +114,7 @@ def test_manual_edits_are_reverted(event_injector, lister):
     assert [one["data"] for one in op.list("configmaps")] == [{"value": "1"}] * 2
 
 
-@pytest.mark.rule("13.14")
+@pytest.mark.rule("13.15")
 @pytest.mark.parametrize("when", ["live", "stopped", "lagging"])
 def test_omitted_children_are_pruned(event_injector, lister, when):
     op = event_injector(lister)
@@ -449,7 +449,7 @@ def generator(registry):
     return registry
 
 
-@pytest.mark.rule("13.18")
+@pytest.mark.rule("13.13")
 @pytest.mark.parametrize("trouble", ["none", "lagging", "unlisted", "lost response"])
 def test_a_create_only_child_is_never_overwritten(event_injector, generator, trouble):
     op = event_injector(generator)
@@ -468,7 +468,7 @@ def test_a_create_only_child_is_never_overwritten(event_injector, generator, tro
     assert op.get("secrets", "password")["data"] == op.get("apps", "a").status["data"] == {"value": "MA=="}
 
 
-@pytest.mark.rule("13.18")
+@pytest.mark.rule("13.13")
 def test_a_create_only_child_is_recreated_and_pruned(event_injector, generator):
     op = event_injector(generator)
     want(op)
@@ -480,7 +480,7 @@ def test_a_create_only_child_is_recreated_and_pruned(event_injector, generator):
     assert names(op, "secrets") == []
 
 
-@pytest.mark.rule("13.18")
+@pytest.mark.rule("13.13")
 @pytest.mark.parametrize("races", [False, True])
 def test_a_provided_object_is_used_but_not_adopted(event_injector, generator, races):
     op = event_injector(generator)
@@ -499,7 +499,7 @@ def test_a_provided_object_is_used_but_not_adopted(event_injector, generator, ra
     assert op.get("secrets", "password") == before
 
 
-@pytest.mark.rule("13.18")
+@pytest.mark.rule("13.13")
 def test_a_create_only_child_of_another_object_is_not_returned(event_injector, generator):
     op = event_injector(generator)
     op.drain()
@@ -509,7 +509,7 @@ def test_a_create_only_child_of_another_object_is_not_returned(event_injector, g
     assert isinstance(error_of(op), opkit.AlreadyOwned)
 
 
-@pytest.mark.rule("13.18")
+@pytest.mark.rule("13.13")
 def test_a_create_only_child_follows_its_group_and_a_recreated_owner(event_injector, generator):
     op = event_injector(generator, collect_garbage=False)
     want(op)
@@ -534,7 +534,7 @@ def test_a_cluster_scoped_object_has_children_in_several_namespaces(registry, ev
     assert op.exists("configmaps", "x", "kube-public") and not op.exists("configmaps", "x", "default")
 
 
-@pytest.mark.rule("13.14")
+@pytest.mark.rule("13.15")
 @pytest.mark.parametrize("role", ["watch", "all"])
 def test_workers_prune_each_others_children(lister, role):
     with Group(lister, role=role) as group:
