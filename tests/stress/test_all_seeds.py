@@ -6,6 +6,7 @@ from tests.integration import test_database_sample as database
 from tests.unit.leaderelection import test_randomized as leases
 from tests.unit.leaderelection.operators import test_cold as partial_cache
 from tests.unit.leaderelection.operators import test_randomized as election
+from tests.unit.runtime.invariants import test_restores as restores
 from tests.unit.testing import test_invariants as runtime
 from tests.unit.testing import test_random_faults as one_replica
 from tests.unit.workqueue.backends import test_randomized as shared_queue
@@ -55,3 +56,8 @@ def test_shared_queue(seed):
 @pytest.mark.parametrize("seed", range(200))
 def test_runtime_guarantees(seed):
     runtime.test_invariants_hold(seed)
+
+
+@pytest.mark.parametrize("seed", range(300))
+def test_restores(seed, caplog):
+    restores.test_ownership_survives_restores_and_reinstallations(seed, caplog)

@@ -138,14 +138,21 @@ class FeatureOracle(Oracle):
         if plural not in ("configmaps", "clusterroles") or not request:
             return
         uid, pod = uid_of(new or old), request.pod
-        if old and uid not in self._owners:
+        if old and uid not in self._owners and not (new and self._is_restored_and_listed(pod, old)):
             self.check(False, "13.28", f"{pod.name} changes or deletes {name}, which a user created")
         elif new and owner_of(new):
             self._owners[uid] = owner_of(new)
         elif new:
-            self.check(self._owners.get(uid) in self._orphaned_at, "13.29", f"{pod.name} releases {name}")
+            was_orphan = old and not owner_of(old)  # a restored one gets its field manager back before its owner
+            self.check(was_orphan or self._owners.get(uid) in self._orphaned_at, "13.29", f"{pod.name} releases {name}")
         else:
             self._on_deletion(pod, name, self._owners[uid])
+
+    def _is_restored_and_listed(self, pod, child):
+        """Return whether a user has recreated a listed child with its marks, under its own name (invariant 6)."""
+        name = name_of(child)
+        has_marks = "opkit/origin" in (child["metadata"].get("annotations") or {})
+        return has_marks and name in self._listed.get((pod, name.rpartition("-")[0]), ())
 
     def _on_deletion(self, pod, name, owner):
         widget = name.rpartition("-")[0]

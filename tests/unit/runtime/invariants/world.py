@@ -95,8 +95,7 @@ class Pod(Observer):
         settings.parallel.limit = 4
         settings.retry = opkit.Retry(maximum=8)
         settings.events.failures = False
-        if world.rival == "named":
-            settings.name = operator
+        settings.name = world.name_of(operator) or settings.name
         if world.has_election and operator == "first":
             settings.leader_election.mode = "single"
             settings.leader_election.lease_name = operator
@@ -111,10 +110,9 @@ class Pod(Observer):
             start=START,
             pod_identity=PodIdentity(self.name),
             give_up=lambda names: self.exit(f"exits, because it can't stop {names}"),
+            production_pruning=True,
+            installation=world.installation_of(operator),
         )
-        self.process.operator._internals.is_only_operator = False
-        if world.rival == "installed":
-            self.process.operator._internals.installation = operator
         world.oracle.log(f"{self.name} starts")
 
     def on_bug(self, error):
@@ -141,6 +139,7 @@ class World:
     oracle_type = Oracle
     registry_of = staticmethod(registry_of)
     manifests = (CRD,)
+    election_probability = 0.5
     rivals = (None, "named", None, "installed", None, "anonymous")
     roles = types.MappingProxyType({"widgets": "owner", "leases": "lease", "events": "event"})
     """The word for each resource in the names of faults and points. Any other is a child."""
@@ -150,7 +149,7 @@ class World:
         self.now = 0.0
         self.rival = self.rivals[seed % len(self.rivals)]
         """How the second operator differs from the first, if there is one."""
-        self.has_election = self.rival != "anonymous" and self.random.random() < 0.5
+        self.has_election = self.rival != "anonymous" and self.random.random() < self.election_probability
         self.has_audit = self.random.random() < 0.5
         data = self.random.choice(["persistentvolumeclaims", "persistentvolumes"])
         self.plurals = collections.defaultdict(lambda: "configmaps", plain="configmaps", once="secrets", data=data)
@@ -171,6 +170,12 @@ class World:
         operators = ["first"] * (1 + self.has_election) + ["second"] * bool(self.rival)
         self.pods = [Pod(self, operator) for operator in operators]
 
+    def name_of(self, operator):
+        return operator if self.rival == "named" else None
+
+    def installation_of(self, operator):
+        return operator if self.rival == "installed" else None
+
     def endpoint(self, plural):
         return self.store.endpoint(*WIDGETS) if plural == "widgets" else self.store.endpoint("", "v1", plural)
 
@@ -185,7 +190,7 @@ class World:
         self._reached.clear()
         while until not in self._reached and not self.oracle.violations:
             dues = [self.now if pod.loop.has_work else pod.loop.next_timer() or math.inf for pod in self.pods]
-            self.now = max(self.now, min(end, *dues))
+            self.now = max(self.now, min([end, *dues]))
             for pod in self.pods:
                 pod.loop.sleep_until(self.now)
             for index, (pod, due) in enumerate(zip(self.pods, dues, strict=True)):
@@ -197,7 +202,7 @@ class World:
                 if not pod.is_alive:
                     pod.process.kill()
                     self.pods[index] = Pod(self, pod.operator)
-            if min(dues) > end:
+            if min(dues, default=math.inf) > end:
                 return
 
     def close(self):

@@ -1,0 +1,74 @@
+"""Define an operator whose widget lists one child of each sort, with the fields that its spec names."""
+
+import copy
+import dataclasses
+
+import opkit
+from tests.unit.runtime.invariants.feature_handlers import manifest
+from tests.unit.runtime.invariants.handlers import KINDS, WIDGETS
+
+FIELDS = ["color", "shape", "size", "weight"]
+WRITTEN_FOR = "example.com/written-for"
+"""The annotation with the namespace of the widget whose handler built the manifest."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Child:
+    kind: str
+    namespace: str | None = "home"
+    is_create_only: bool = False
+    is_retained: bool = False
+
+    @property
+    def is_released_without_reference(self):
+        is_guarded = self.is_create_only or self.kind == "PersistentVolumeClaim"
+        return is_guarded and self.namespace == "home" and not self.is_retained
+
+
+CHILDREN = {
+    "config": Child("ConfigMap"),
+    "token": Child("ConfigMap", is_create_only=True),
+    "credentials": Child("Secret"),
+    "claim": Child("PersistentVolumeClaim"),
+    "east-config": Child("ConfigMap", "east"),
+    "east-token": Child("Secret", "east", is_create_only=True),
+    "role": Child("ClusterRole", None),
+    "archive": Child("PersistentVolumeClaim", is_retained=True),
+    "password": Child("Secret", is_create_only=True, is_retained=True),
+    "east-archive": Child("ConfigMap", "east", is_retained=True),
+}
+
+
+def child_manifest(name, spec, owner_namespace):
+    child = CHILDREN[name]
+    body = manifest(child.kind, child.namespace, name)
+    body["metadata"]["annotations"] = {WRITTEN_FOR: owner_namespace, **spec["fields"]}
+    if child.kind == "PersistentVolumeClaim":
+        body.update(copy.deepcopy(KINDS["persistentvolumeclaims"]))
+    elif child.kind != "ClusterRole":
+        body["data"] = dict(spec["fields"])
+    if child.is_create_only:
+        body = opkit.create_only(body)
+    return opkit.retain(body) if child.is_retained else body
+
+
+def registry_of(pod):
+    """Return the handlers of one process."""
+    registry = opkit.Registry()
+    owns = ["configmaps", "secrets", "persistentvolumeclaims", "clusterroles"]
+
+    @opkit.reconcile(*WIDGETS, owns=owns, cross_namespace=True, registry=registry)
+    async def reconcile(spec, namespace, cluster, patch):
+        pod.world.reach("handler")
+        try:
+            await cluster.sync([child_manifest(name, spec, namespace) for name in spec["children"]])
+        except Exception as error:
+            pod.world.oracle.log(f"sync for the widget in {namespace} raises {error!r}")
+            raise
+        patch.status["revision"] = spec["revision"]
+
+    @opkit.references("persistentvolumeclaims", of=WIDGETS, registry=registry)
+    def existing_claim(spec):
+        return spec.get("existingClaim")
+
+    return registry

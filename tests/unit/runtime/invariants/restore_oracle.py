@@ -1,0 +1,170 @@
+"""Check invariant 6, using only the API server's state and history."""
+
+import contextlib
+
+from tests.unit.runtime.invariants.feature_oracle import name_of, owner_of, uid_of
+from tests.unit.runtime.invariants.oracle import Oracle, is_going, owners
+from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS, WRITTEN_FOR
+
+OWNER = "home/shop"
+NAMESAKE = "away/shop"
+FOREIGN_FIELD = "foreign"
+RELEASED = "example.com/released"
+"""The annotation that tells the oracle of a release, also after a restore. It means nothing to opkit."""
+QUIET_SECONDS = 10
+
+
+def key_of(body):
+    return f"{body['metadata']['namespace']}/{name_of(body)}" if body["kind"] == "Widget" else name_of(body)
+
+
+def annotations(body):
+    return body["metadata"].get("annotations") or {}
+
+
+def installation_of(body):
+    return (body["metadata"].get("labels") or {}).get("opkit/installation")
+
+
+def values(body, names):
+    """Return the named entries of each map in which the handler sets fields."""
+    maps = [annotations(body)]
+    if body["kind"] in ("ConfigMap", "Secret"):
+        maps.append(body.get("data") or {})
+    return [{name: entries[name] for name in names if name in entries} for entries in maps]
+
+
+def is_kept(child):
+    return CHILDREN[name_of(child)].is_retained or RELEASED in annotations(child)
+
+
+class RestoreOracle(Oracle):
+    """Follow one scenario. Only the two widgets share a name."""
+
+    def __init__(self, world):
+        super().__init__(world)
+        self._client = None
+        self._last_write = 0
+        self._confirmed = {}  # the owner's UID and the installation when a child was last settled, by its UID
+
+    @contextlib.contextmanager
+    def client(self, name):
+        """Attribute the next write to a client. Any further one is the garbage collector's."""
+        self._client = name
+        try:
+            yield
+        finally:
+            self._client = None
+
+    def require(self, holds, message):
+        self.check(holds, "6", message)
+
+    def on_commit(self, commit):
+        writer = "operator" if self._sender else self._client or "collector"
+        self._sender = None
+        self._client = None
+        if commit.key[1] in ("events", "leases"):
+            return
+        body = self.world.store.kind_at(commit.key).preferred.decode(commit.record)
+        key = key_of(body)
+        old = self.objects.pop(key, None)
+        new = None if commit.body is None else body
+        if new:
+            self.objects[key] = new
+        self._last_write = self.world.now
+        self.log(f"{writer} {'updates' if old else 'creates'} {key}: {self._describe(new)}")
+        if key.startswith("copy-"):
+            self.require(writer != "operator", f"the operator changes or deletes {key}")
+        elif key in CHILDREN:
+            if writer == "restore":
+                # Until the handler lists it again, a restored child may as well be a copy.
+                self._confirmed.pop(uid_of(body), None)
+            elif writer != "user" and old and is_going(new):
+                self._on_deletion(writer, key, old)
+            elif writer == "operator" and old:
+                self._on_update(key, old, new)
+
+    def _describe(self, body):
+        if not body:
+            return "deleted"
+        meta = body["metadata"]
+        parts = {
+            "uid": uid_of(body)[:4],
+            "terminating": is_going(body),
+            "finalizers": meta.get("finalizers"),
+            "spec": body["kind"] == "Widget" and body["spec"],
+            "references": sorted(uid[:4] for uid in owners(body)),
+            "label": (owner_of(body) or "")[:4],
+            "installation": installation_of(body),
+            "fields": values(body, [*FIELDS, FOREIGN_FIELD, RELEASED, "opkit/keep"])[0],
+            "managers": [entry["manager"] for entry in meta.get("managedFields") or ()],
+        }
+        return " ".join(f"{name}={value}" for name, value in parts.items() if value)
+
+    def _on_deletion(self, writer, name, child):
+        what = f"the {writer} deletes {name}"
+        self.require(not is_kept(child), f"{what}, which is retained or released")
+        owner = self.objects.get(OWNER)
+        if writer != "operator":
+            return
+        self.require(owner, f"{what}, whose owner does not exist")
+        if not is_going(owner):
+            self.require(name not in owner["spec"]["children"], f"{what}, which is listed")
+            self.require(name != owner["spec"].get("existingClaim"), f"{what}, to which its owner refers")
+            self.require(installation_of(child) in (None, self.world.installation), f"{what} of another installation")
+
+    def _on_update(self, name, old, new):
+        fixed = [FOREIGN_FIELD, RELEASED, WRITTEN_FOR, *(FIELDS if CHILDREN[name].is_create_only else ())]
+        before = values(old, fixed)
+        after = values(new, fixed)
+        self.require(before == after, f"the operator changes {name} from {before} to {after}")
+        if is_kept(old):
+            self.require(owners(new) <= owners(old), f"{name} gets an owner, although it is retained or released")
+        if namesake := self.objects.get(NAMESAKE):
+            self.require(uid_of(namesake) not in {*owners(new), owner_of(new)}, f"the namesake gets {name}")
+
+    def check_settled(self):
+        """Check the state that the operator must reach without faults."""
+        self.require(self.world.now - self._last_write > QUIET_SECONDS, "the operator keeps writing")
+        owner = self.objects.get(OWNER)
+        if owner:
+            self.require(not is_going(owner), "the owner's deletion hangs")
+            self.require(owner.get("status", {}).get("revision") == owner["spec"]["revision"], "sync does not succeed")
+        for name in CHILDREN:
+            child = self.objects.get(name)
+            if owner and name in owner["spec"]["children"]:
+                self.require(child, f"{name} is missing")
+                if child:
+                    self._check_listed(name, child, owner)
+            elif child:
+                self._check_unlisted(name, child, owner)
+
+    def _check_listed(self, name, child, owner):
+        if not CHILDREN[name].is_create_only:
+            wanted = owner["spec"]["fields"]
+            for found in values(child, FIELDS):
+                self.require(found == wanted, f"{name} has the fields {found} instead of {wanted}")
+        if is_kept(child):
+            self.require(not owners(child), f"{name} has an owner, although it is retained or released")
+        if RELEASED in annotations(child):
+            return
+        has_reference = CHILDREN[name].namespace == "home" and not CHILDREN[name].is_retained
+        found = owners(child) if has_reference else {owner_of(child)}
+        self.require(found == {uid_of(owner)}, f"{name} does not belong to its owner")
+        if self.world.identity == "installed":
+            self.require(installation_of(child) == self.world.installation, f"{name} has another installation's label")
+        self._confirmed[uid_of(child)] = (uid_of(owner), installation_of(child))
+
+    def _check_unlisted(self, name, child, owner):
+        owner_uid, installation = self._confirmed.pop(uid_of(child), (None, None))
+        if is_kept(child) or not owner_uid:
+            return
+        self.require(owner, f"{name} is not deleted with its owner")
+        if not owner or uid_of(owner) != owner_uid or installation not in (None, self.world.installation):
+            return
+        if name == owner["spec"].get("existingClaim"):
+            self.require(not owners(child), f"{name} is not released, although its owner refers to it")
+        else:
+            # Without a name or an installation, only the process that synced a claim prunes it.
+            may_stay = self.world.identity == "anonymous" and child["kind"] == "PersistentVolumeClaim"
+            self.require(may_stay, f"{name} is not pruned")

@@ -1,0 +1,283 @@
+"""Export, lose and restore the objects of the operator in restore_handlers.py, and reinstall that operator."""
+
+import copy
+import types
+
+import opkit
+from opkit._apiserver.writes.options import DeleteOptions, Options
+from tests.unit.runtime.invariants.feature_handlers import manifest, namespaced_crd
+from tests.unit.runtime.invariants.feature_oracle import name_of, uid_of
+from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS, registry_of
+from tests.unit.runtime.invariants.restore_oracle import (
+    FOREIGN_FIELD,
+    NAMESAKE,
+    OWNER,
+    RELEASED,
+    RestoreOracle,
+    is_kept,
+    key_of,
+)
+from tests.unit.runtime.invariants.scenario import FAULTS
+from tests.unit.runtime.invariants.world import Pod, World
+
+OPTIONAL_PARTS = ["ownerReferences", "managedFields", "status"]
+REQUESTS = [*["write child"] * 4, "get child", "delete child", "write owner", "get owner", "write anchor"]
+
+
+def exported(body, parts):
+    """Return an object without what the API server assigns, and with only these of `OPTIONAL_PARTS`."""
+    body = copy.deepcopy(body)
+    for field in {"uid", "resourceVersion", "creationTimestamp", "generation", *OPTIONAL_PARTS} - set(parts):
+        body.pop(field, None)
+        body["metadata"].pop(field, None)
+    return body
+
+
+class RestoreWorld(World):
+    oracle_type = RestoreOracle
+    registry_of = staticmethod(registry_of)
+    manifests = (namespaced_crd("Widget"), *(manifest("Namespace", None, name) for name in ("home", "away", "east")))
+    election_probability = 0
+    rivals = (None,)
+    roles = types.MappingProxyType({**World.roles, "controllerrevisions": "anchor"})
+
+    def __init__(self, seed):
+        self.identity = ("installed", "named", "installed", "anonymous")[seed % 4]
+        self.installation = None if self.identity == "anonymous" else "release0"
+        super().__init__(seed)
+
+    def name_of(self, operator):
+        return operator if self.identity == "named" else None
+
+    def installation_of(self, operator):
+        return self.installation
+
+    def stop_operator(self):
+        for pod in self.pods:
+            pod.exit("is killed")
+            pod.process.kill()
+        self.pods = []
+
+    def start_operator(self):
+        self.pods = self.pods or [Pod(self, "first")]
+
+
+class RestoreScenario:
+    """Act as the users and the backup tool of a cluster. Each episode starts from a settled state."""
+
+    def __init__(self, world):
+        self.world = world
+        self.store = world.store
+        self.random = world.random
+        self.oracle = world.oracle
+        self.objects = world.oracle.objects
+        self.pick = world.random.choice
+        self.revision = 0
+
+    def play(self):
+        others = [self.release, self.refer_to_claim, self.copy_child, self.edit_children, self.visit_namesake]
+        episodes = [self.restore, self.restore, self.reinstall, self.drop_field, *self.random.sample(others, 3)]
+        self.random.shuffle(episodes)
+        last = self.random.sample([self.drop_field, self.edit_children], self.random.randint(0, 2))
+        for episode in [self.create_owner, self.add_foreign_fields, *episodes, *last, self.delete_owner]:
+            self.oracle.log(f"--- {episode.__name__}")
+            episode()
+            self.settle()
+            if self.oracle.violations:
+                return
+
+    # Episodes
+
+    def create_owner(self):
+        children = self.random.sample(list(CHILDREN), 6)
+        spec = {"revision": 0, "children": children, "fields": dict.fromkeys(FIELDS, "0000")}
+        self.create(manifest("Widget", "home", "shop", spec=spec))
+
+    def add_foreign_fields(self):
+        for name in self.some(self.listed()):
+            field = {FOREIGN_FIELD: "kept"}
+            data = {"data": field} if "data" in self.objects[name] else {}
+            self.patch(name, {"metadata": {"annotations": field}, **data})
+
+    def drop_field(self):
+        if OWNER in self.objects:
+            present = list(self.objects[OWNER]["spec"]["fields"])
+            changed = self.pick(FIELDS)
+            # Four digits are valid base64, as a Secret requires.
+            self.edit_spec(fields={self.pick(present): None, changed: f"{self.revision + 1:04}"})
+
+    def edit_children(self):
+        self.edit_spec(children=self.random.sample(list(CHILDREN), 6), existingClaim=None)
+
+    def drop_child(self):
+        if len(listed := self.listed()) > 2:
+            listed.remove(self.pick(listed))
+            self.edit_spec(children=listed)
+
+    def release(self):
+        self.maybe(self.world.stop_operator)
+        for name in self.some(self.listed()):
+            if CHILDREN[name].is_released_without_reference:
+                self.patch(name, {"metadata": {"ownerReferences": None, "annotations": {RELEASED: "true"}}})
+            elif not is_kept(self.objects[name]):
+                self.patch(name, {"metadata": {"annotations": {"opkit/keep": "true", RELEASED: "true"}}})
+
+    def refer_to_claim(self):
+        others = [name for name in self.listed() if name != "claim"]
+        self.edit_spec(children=[*others, "claim"])
+        self.settle()
+        self.maybe(self.world.stop_operator)
+        self.edit_spec(children=others, existingClaim="claim")
+        self.settle()
+        self.patch("claim", {"metadata": {"annotations": {RELEASED: "true"}}})
+
+    def copy_child(self):
+        for name in self.some(self.listed()):
+            body = exported(self.objects[name], self.some(OPTIONAL_PARTS))
+            body["metadata"]["name"] = f"copy-{name}"
+            self.restore_by_create(body)
+
+    def visit_namesake(self):
+        """Let a widget with the owner's name, in another namespace, list one of the owner's children."""
+        # The namesake may create a child that is absent, so choose one that nothing is about to delete.
+        names = [name for name in self.listed() or CHILDREN if name in self.objects]
+        if names:
+            spec = {"revision": 0, "children": [self.pick(names)], "fields": {"color": "away"}}
+            self.create(manifest("Widget", "away", "shop", spec=spec))
+            self.world.start_operator()
+            self.world.advance(2)
+            self.delete(NAMESAKE)
+            self.world.advance(30)
+            self.oracle.require(NAMESAKE not in self.objects, "the namesake's deletion hangs")
+
+    def reinstall(self):
+        self.world.stop_operator()
+        if self.world.installation:
+            self.world.installation = f"release{len(self.world.loops)}"
+            self.oracle.log(f"the installation becomes {self.world.installation}")
+        self.maybe(self.drop_field)
+        self.maybe(self.drop_child)
+
+    def restore(self):
+        if self.random.random() < 0.5:
+            self.world.stop_operator()
+            self.maybe(self.drop_field)  # the children in the backup still have it
+        parts = self.some(OPTIONAL_PARTS)
+        backup = {key: exported(body, parts) for key, body in self.objects.items()}
+        lost = self.pick([list(backup), self.some(backup)])
+        self.oracle.log(f"the backup has {parts}; {lost} are lost")
+        self.lose(lost)
+        lost = [key for key in backup if key in lost or key not in self.objects]
+        self.random.shuffle(lost)
+        self.maybe(self.reinstall, 0.2)
+        self.maybe(self.world.start_operator, 0.3)
+        # A prompt collector deletes each child whose reference has the old UID.
+        self.world.pause_collector("ownerReferences" in parts and self.random.random() < 0.7)
+        overwrite = self.pick([None, self.restore_by_apply, self.restore_by_patch])
+        for key in lost:
+            if key not in self.objects:
+                self.restore_by_create(backup[key])
+            elif overwrite:
+                overwrite(exported(backup[key], set(parts) & {"ownerReferences"}))
+            self.maybe(self.disturb, 0.15)
+            self.maybe(self.visit_namesake, 0.05)
+            self.maybe(self.drop_field, 0.05)
+            self.world.advance(self.pick([0, 0, 0.05, 2]))
+        self.maybe(self.drop_field)
+        self.maybe(self.drop_child, 0.2)
+
+    def delete_owner(self):
+        self.maybe(self.world.stop_operator)
+        self.delete(OWNER, self.pick(["Background", "Foreground"]))
+
+    # Steps
+
+    def maybe(self, step, probability=0.5):
+        if self.random.random() < probability:
+            step()
+
+    def some(self, items):
+        return [item for item in items if self.random.random() < 0.5]
+
+    def listed(self):
+        return list(self.objects[OWNER]["spec"]["children"]) if OWNER in self.objects else []
+
+    def disturb(self):
+        """Make some requests of a running operator fail, delay a watch, or kill the operator after a write."""
+        if not self.world.pods:
+            return
+        match self.pick(["request", "request", "watch", "kill", "kill"]):
+            case "request":
+                self.world.pods[0].suffer(f"{self.pick(FAULTS)}: {self.pick(REQUESTS)}", self.random.uniform(0.2, 3))
+            case "watch":
+                self.world.pods[0].suffer(f"stall: {self.pick(['widgets', 'children'])}", self.random.uniform(1, 4))
+            case "kill":
+                for _ in range(self.random.randint(1, 4)):
+                    self.world.advance(1, until="write child done")
+                self.world.stop_operator()
+                self.world.start_operator()
+
+    def settle(self):
+        self.world.start_operator()
+        self.maybe(self.disturb)
+        self.world.advance(self.pick([0.3, 10]))
+        self.world.pause_collector(False)
+        self.world.advance(60)
+        self.oracle.check_settled()
+
+    def lose(self, keys):
+        if OWNER in keys:
+            self.delete(OWNER, self.pick(["Background", "Orphan"]))
+            self.world.advance(5)
+        for key in keys:
+            self.patch(key, {"metadata": {"finalizers": None}})
+            self.delete(key)
+        self.world.advance(self.pick([0, 2]))
+
+    def restore_by_create(self, body):
+        """Create an object, and then patch its status and its managedFields back, as Velero does."""
+        managers = body["metadata"].pop("managedFields", None)
+        key = key_of(body)
+        uid = self.create(body, "restore").uid
+        if body.get("status"):
+            self.patch(key, {"status": body["status"]}, "restore", "status")
+        if managers:
+            self.world.advance(self.pick([0, 0, 0.1, 1]))
+            if key in self.objects and uid_of(self.objects[key]) == uid:
+                self.patch(key, {"metadata": {"managedFields": managers}}, "restore")
+
+    def restore_by_apply(self, body):
+        try:
+            with self.oracle.client("restore"):
+                self.store.apply(*self.address(body), body, Options(manager="restore", force=True))
+        except opkit.ApiError as error:
+            if "Only one reference can have Controller" not in str(error):
+                raise
+
+    def restore_by_patch(self, body):
+        self.patch(key_of(body), body, "restore")
+
+    # Requests
+
+    def address(self, body):
+        return self.store.endpoint_of(body), name_of(body), body["metadata"].get("namespace")
+
+    def create(self, body, client="user"):
+        endpoint, _, namespace = self.address(body)
+        with self.oracle.client(client):
+            return self.store.create(endpoint, copy.deepcopy(body), namespace, Options(manager=client))
+
+    def patch(self, key, patch, client="user", subresource=""):
+        if key in self.objects:
+            options = Options(manager=client, subresource=subresource)
+            with self.oracle.client(client):
+                self.store.patch(*self.address(self.objects[key]), patch, "merge", options)
+
+    def edit_spec(self, **changes):
+        self.revision += 1
+        self.patch(OWNER, {"spec": {"revision": self.revision, **changes}})
+
+    def delete(self, key, propagation="Background"):
+        if key in self.objects:
+            with self.oracle.client("user"):
+                self.store.delete(*self.address(self.objects[key]), DeleteOptions(propagation=propagation))

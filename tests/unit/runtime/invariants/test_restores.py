@@ -1,0 +1,19 @@
+"""Check invariant 6 of docs/specification.md in random restores and reinstallations, in virtual time."""
+
+import contextlib
+import logging
+
+import pytest
+
+from tests.support.sizes import seeds
+from tests.unit.runtime.invariants.restore_scenario import RestoreScenario, RestoreWorld
+
+
+@pytest.mark.rule("7.30", "7.32", "13.15", "13.27")
+@pytest.mark.parametrize("seed", seeds(80))
+def test_ownership_survives_restores_and_reinstallations(seed, caplog):
+    caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
+    with contextlib.closing(RestoreWorld(seed)) as world:
+        RestoreScenario(world).play()
+        if violations := world.oracle.violations:
+            pytest.fail("\n".join([f"seed {seed} violates {violations[0]}", *world.oracle.trace]), pytrace=False)
