@@ -80,6 +80,7 @@ class AppliedFields:
         text = text.replace(_owner_of(child), _OWNER)
         self._dictionary = self._dictionary or text[: 2**_WINDOW_BITS]
         self._compressed[uid] = _compress(text, self._dictionary)
+        self.no_ops.setdefault(uid, b"")  # a key from a deserialized body would be a second copy of the UID
 
     def get(self, uid: str, child: Raw) -> PackedEntries | None:
         """Return the entries of the child whose body was last passed to `put`, unless they may be outdated."""

@@ -12,13 +12,20 @@ from opkit._core.api.children import (
     KEEP_ANNOTATION,
     ORIGIN_ANNOTATION,
     OWNER_LABEL,
-    annotation_of,
 )
-from opkit._runtime.children.decisions import Intent, PruneAction, WriteAction
-from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Provenance, owner_name
+from opkit._runtime.children.decisions import Intent, PruneAction, WriteAction, decide_write
+from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Provenance, owner_name, read_marks
 from opkit._runtime.children.owner_references import controller_of, has_same_name, references_of
 
 _OWNING = (WriteAction.OWN, WriteAction.ADOPT)
+
+_COMPARED = (
+    ("labels", GROUP_LABEL),
+    ("labels", INSTALLATION_LABEL),
+    ("labels", OWNER_LABEL),
+    ("annotations", ORIGIN_ANNOTATION),
+    ("annotations", KEEP_ANNOTATION),
+)
 
 _Values = dict[str, str | None]
 """Labels or annotations, where `None` stands for one that must be absent."""
@@ -46,7 +53,10 @@ class Claim:
         meta = dict(manifest["metadata"])
         for part, wanted in self._marks(manifest, action, keep).items():
             if wanted and isinstance(given := meta.get(part) or {}, dict):  # the server reports another type
-                meta[part] = {key: value for key, value in (given | wanted).items() if value is not None}
+                values = meta[part] = given | wanted
+                for key, value in wanted.items():
+                    if value is None:
+                        del values[key]
         if action not in _OWNING:
             meta["ownerReferences"] = self._other_references(manifest)
             meta = {key: value for key, value in meta.items() if value not in ([], {})}
@@ -74,6 +84,15 @@ class Claim:
             if changed := {key: value for key, value in wanted.items() if stored.get(key) != value}:
                 changes[part] = changed
         return changes
+
+    def is_settled(self, manifest: Raw, child: Raw, operator: str) -> bool:
+        """Return whether a marked manifest leaves the ownership of a child as it is, and so needs no read."""
+        if self.intent.group is not None and has_same_marks(manifest, child):
+            return True  # the marks record an earlier decision with the same result
+        marks = read_marks(child, operator, self.owner)
+        if decide_write(marks, self.intent) is not self.intent.usual_action:
+            return False
+        return not self.intent.is_retained or (marks.keep is not None and not marks.has_reference)
 
     def _other_references(self, child: Raw) -> list[Raw]:
         if self.intent.is_cross_namespace:
@@ -105,15 +124,13 @@ class Claim:
 
 
 def has_same_marks(manifest: Raw, cached: Raw) -> bool:
-    """Return whether a cached child has the owners, the group and the author of a marked manifest."""
+    """Return whether a cached child has exactly the owners and the marks of a manifest from `cluster.sync`."""
     wanted = manifest["metadata"]
-    labels = cached["metadata"].get("labels") or {}
-    return bool(
-        wanted.get("ownerReferences") == cached["metadata"].get("ownerReferences")
-        and wanted["labels"][GROUP_LABEL] == labels.get(GROUP_LABEL)
-        and wanted["labels"].get(INSTALLATION_LABEL) == labels.get(INSTALLATION_LABEL)
-        and wanted["annotations"][ORIGIN_ANNOTATION] == annotation_of(cached, ORIGIN_ANNOTATION)
-    )
+    found = cached["metadata"]
+    for part, key in _COMPARED:
+        if not found.get(part) or wanted[part].get(key) != found[part].get(key):
+            return False
+    return bool(wanted.get("ownerReferences") == found.get("ownerReferences"))
 
 
 def detaching_changes(live: Raw, owner: Raw, action: PruneAction, marks: Marks) -> Raw:

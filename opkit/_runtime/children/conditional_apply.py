@@ -20,10 +20,10 @@ from opkit._kubemodel.field_sets import FieldPath, path_of
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.children.claims import Claim
 from opkit._runtime.children.collisions import is_validation_error
-from opkit._runtime.children.decisions import WriteAction, decide_write
+from opkit._runtime.children.decisions import WriteAction
 from opkit._runtime.children.field_record import with_record
 from opkit._runtime.children.manager_migration import Applier
-from opkit._runtime.children.marks import Marks, read_marks
+from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.owner_references import has_same_name, reference_to, references_of
 from opkit._runtime.children.state import ChildrenState, remember
 from opkit._runtime.writer.field_managers import applied_by, owner_path
@@ -93,6 +93,10 @@ class ConditionalApply:
         """Read the child, and plan its apply."""
         return await self._plan_for(await self._read())
 
+    def is_settled(self, child: Raw) -> bool:
+        """Return whether the apply leaves the ownership of a child as it is."""
+        return self.claim is None or self.claim.is_settled(self.applier.body, child, self.state.author.operator)
+
     def obsolete_marks(self, attempt: Attempt) -> list[FieldPath]:
         """Return the stored owner references and marks that an attempt must remove, whoever has set them."""
         if self.claim is None or attempt.live is None or attempt.action is WriteAction.USE:
@@ -112,7 +116,7 @@ class ConditionalApply:
             return Attempt(body, {})
         if self.cached:
             newest = max(self.cached, key=lambda raw: version_number(raw) or 0)
-            return Attempt(body, _pinned(newest)) if is_converged(newest, self.claim, self.state) else None
+            return Attempt(body, _pinned(newest)) if self.is_settled(newest) else None
         if "resourceVersion" in body["metadata"]:
             return None  # it would replace our precondition
         if path not in self.state.uncached:
@@ -210,7 +214,7 @@ class ConditionalApply:
         self.state.uncached.pop(path, None)
         if self.claim is not None and not self.cached and metadata(child).get("uid"):
             # Without an owner, the next apply begins with a read.
-            is_owned = not self.claim.intent.is_retained and is_converged(child, self.claim, self.state)
+            is_owned = not self.claim.intent.is_retained and self.is_settled(child)
             remember(self.state.uncached, path, (_pinned(child), self.claim.reference["uid"] if is_owned else ""))
         if self.force and self.applier.handled is not None:
             remember(self.state.forced, hash((path, self.applier.manager)), hash(identity(child)))
@@ -219,14 +223,6 @@ class ConditionalApply:
         return Conflict(
             f"{self.applier.body.get('kind')} {reference(self.applier.body)} keeps changing while it is applied"
         )
-
-
-def is_converged(child: Raw, claim: Claim, state: ChildrenState) -> bool:
-    """Return whether a write leaves the ownership of a child as it is, and so needs no read."""
-    marks = read_marks(child, state.author.operator, claim.owner)
-    if decide_write(marks, claim.intent) is not claim.intent.usual_action:
-        return False
-    return not claim.intent.is_retained or (marks.keep is not None and not marks.has_reference)
 
 
 async def read_stored(server: ClusterApi, resource: Resource, body: Raw, fence: Callable[[], None]) -> Raw | None:

@@ -14,7 +14,7 @@ from opkit._core.api.resource import Resource
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.children.claims import Claim, detaching_changes
-from opkit._runtime.children.conditional_apply import ConditionalApply, get_if_allowed, is_converged, read_stored
+from opkit._runtime.children.conditional_apply import ConditionalApply, get_if_allowed, read_stored
 from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_write
 from opkit._runtime.children.field_record import with_record
 from opkit._runtime.children.manager_migration import Applier
@@ -204,7 +204,7 @@ class Executor:
         entries = comparison.entries if comparison is not None else None
         request = ConditionalApply(self.server, self.state, applier, claim, self._decide, force, cached, entries)
         attempt = None
-        if comparison is not None and comparison.may_skip and cached and self._may_stay_unowned(cached[0], claim):
+        if comparison is not None and comparison.may_skip and cached and _may_stay_unowned(request, cached[0]):
             # No run follows a change of an unowned object, so only the server can show that it needs no write.
             attempt = await self.writer.bounded(request.plan)
             comparison = dataclasses.replace(comparison, manifest=attempt.body)
@@ -215,11 +215,6 @@ class Executor:
         return await self.writer.apply(
             applier.resource, name, namespace, applier.body, manager=applier.manager, origin=self.origin, send=send
         )
-
-    def _may_stay_unowned(self, cached: Raw, claim: Claim | None) -> bool:
-        if claim is None or not (claim.intent.is_guarded or annotation_of(cached, KEEP_ANNOTATION) is not None):
-            return False
-        return not is_converged(cached, claim, self.state)
 
     def _comparison(self, applier: Applier, claim: Claim | None) -> CachedApply | None:
         resource = applier.resource
@@ -272,10 +267,15 @@ class Executor:
         )
 
 
+def _may_stay_unowned(request: ConditionalApply, cached: Raw) -> bool:
+    is_guarded = request.claim is not None and request.claim.intent.is_guarded
+    return (is_guarded or annotation_of(cached, KEEP_ANNOTATION) is not None) and not request.is_settled(cached)
+
+
 def _changes_ownership(
     state: ChildrenState, handled: str | None, claim: Claim | None, manifest: Raw, child: Raw, entries: list[Raw]
 ) -> bool:
     """Return whether an apply would change who owns a cached child or its fields, even with the same values."""
-    if claim is not None and not is_converged(child, claim, state):
+    if claim is not None and not claim.is_settled(manifest, child, state.author.operator):
         return True
     return len(entries) > 1 and state.migration.has_former_manager(manifest, handled, entries)
