@@ -34,7 +34,7 @@ class Scenario:
         try:
             if fault != "kill before":
                 response = await request()
-                if isinstance(response, dict) and response["metadata"].get("ownerReferences"):
+                if isinstance(response, dict) and "opkit/group" in response["metadata"].get("labels", {}):
                     self.children[response["kind"]].add(response["metadata"]["uid"])
                     self.passwords.update(response.get("data", {}).values())
         except opkit.ApiError:

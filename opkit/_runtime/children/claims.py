@@ -6,15 +6,9 @@ import dataclasses
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.children import (
-    GROUP_LABEL,
-    INSTALLATION_LABEL,
-    KEEP_ANNOTATION,
-    ORIGIN_ANNOTATION,
-    OWNER_LABEL,
-)
+from opkit._core.api.children import GROUP_LABEL, INSTALLATION_LABEL, KEEP_ANNOTATION, ORIGIN_ANNOTATION, OWNER_LABEL
 from opkit._runtime.children.decisions import Intent, PruneAction, WriteAction, decide_write
-from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Provenance, owner_name, read_marks
+from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Provenance, Relation, owner_name, read_marks
 from opkit._runtime.children.owner_references import controller_of, has_same_name, references_of
 
 _OWNING = (WriteAction.OWN, WriteAction.ADOPT)
@@ -90,9 +84,9 @@ class Claim:
         if self.intent.group is not None and has_same_marks(manifest, child):
             return True  # the marks record an earlier decision with the same result
         marks = read_marks(child, operator, self.owner)
-        if decide_write(marks, self.intent) is not self.intent.usual_action:
-            return False
-        return not self.intent.is_retained or (marks.keep is not None and not marks.has_reference)
+        if self.intent.is_retained:
+            return marks.keep == RETAINED and marks.controller is marks.synced_for is Relation.OWNER
+        return decide_write(marks, self.intent) is WriteAction.OWN and marks.synced_for is not Relation.PREDECESSOR
 
     def _other_references(self, child: Raw) -> list[Raw]:
         if self.intent.is_cross_namespace:

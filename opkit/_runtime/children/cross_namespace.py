@@ -21,10 +21,7 @@ from opkit._core.api.children import ANCHOR_LABEL, CHILDREN_FINALIZER, OWNER_LAB
 from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import dns_label
 from opkit._registry.plan.parts import ANCHORS
-from opkit._runtime.children.decisions import (
-    PruneContext,
-    decide_prune,
-)
+from opkit._runtime.children.decisions import PruneContext, decide_prune
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.marks import is_cross_namespace, read_marks

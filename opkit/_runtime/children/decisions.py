@@ -89,10 +89,12 @@ def _decide_foreign(marks: Marks, intent: Intent, is_terminating: bool | None) -
         return WriteAction.REJECT
     if marks.is_from_other_namespace and intent.controls and not intent.adopt:
         return WriteAction.REJECT
-    if intent.is_guarded or _stays_kept(marks, intent) or (marks.keep is not None and not intent.adopt):
+    if intent.is_guarded or _stays_kept(marks, intent):
         return WriteAction.USE
     if intent.is_retained:
         return WriteAction.RETAIN
+    if marks.keep is not None and not intent.adopt:
+        return WriteAction.USE
     if is_terminating is None:
         return WriteAction.READ_OWNER
     return WriteAction.USE if is_terminating else WriteAction.ADOPT
@@ -111,7 +113,7 @@ def _decide_detached(marks: Marks, intent: Intent, is_terminating: bool | None) 
     """Decide on one of our children that would not be deleted with the owner."""
     is_unowned = marks.controller is Relation.NOBODY and marks.keep is None
     was_released = intent.is_guarded and is_unowned and marks.synced_for is Relation.OWNER and not marks.is_restored
-    if intent.is_retained and not was_released:
+    if intent.is_retained and (is_terminating or not was_released):
         return WriteAction.RETAIN
     if is_terminating is None:
         return WriteAction.READ_OWNER
@@ -163,25 +165,22 @@ class PruneContext:
 
 def decide_prune(marks: Marks, context: PruneContext) -> PruneAction:
     """Decide on an object that is not listed."""
-    is_in_group = context.group is None or marks.group in (context.group, obsolete_label_value(context.group))
-    if (
-        marks.controller is not Relation.OWNER
-        or marks.synced_for is Relation.NOBODY
-        or not is_in_group
-        or context.rivals
-    ):
+    if marks.controller is not Relation.OWNER or marks.synced_for is Relation.NOBODY:
         return PruneAction.IGNORE
-    if marks.keep is not None:
+    if marks.keep is not None:  # in any group, because its own may never be synced again
         return PruneAction.RELEASE if marks.has_reference else PruneAction.IGNORE
-    if marks.installation not in (None, context.installation):
-        return PruneAction.REPORT_INSTALLATION
-    if marks.is_restored:
-        return PruneAction.REPORT_RESTORED
-    is_ambiguous = context.may_be_shared and marks.installation is None
+    is_in_group = context.group is None or marks.group in (context.group, obsolete_label_value(context.group))
+    if not is_in_group or context.rivals:
+        return PruneAction.IGNORE
+    is_ambiguous = context.may_be_shared and marks.installation is None and not marks.is_restored
     if is_ambiguous and not context.holds_data:
         return PruneAction.RELABEL
     if context.is_referred_to:
         return PruneAction.RELEASE
+    if marks.installation not in (None, context.installation):
+        return PruneAction.REPORT_INSTALLATION
+    if marks.is_restored:
+        return PruneAction.REPORT_RESTORED
     if is_ambiguous:
         return PruneAction.REPORT_SHARED_NAME  # the other operator may be down
     return PruneAction.ORPHAN if marks.has_second_owner or context.is_orphan_deletion else PruneAction.DELETE

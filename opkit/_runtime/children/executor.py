@@ -19,7 +19,7 @@ from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_w
 from opkit._runtime.children.field_record import with_record
 from opkit._runtime.children.manager_migration import Applier
 from opkit._runtime.children.manifests import encode_string_data
-from opkit._runtime.children.marks import Marks, read_marks
+from opkit._runtime.children.marks import Marks, Relation, read_marks
 from opkit._runtime.children.owner_references import AlreadyTaken, already_owned, controller_of, has_same_name
 from opkit._runtime.children.reports import describe, rejection
 from opkit._runtime.children.restorers import ORIGIN_PATH
@@ -83,14 +83,9 @@ class Executor:
         """Update the owner reference and the marks of an existing create-only child, and return it."""
         action, marks = await self._decide(live, claim)
         changes = claim.changes(live, action, marks)
-        is_claimed = marks.provenance is not None and action not in (WriteAction.USE, WriteAction.ORPHAN)
+        is_owned = marks.synced_for is Relation.OWNER and action in (WriteAction.OWN, WriteAction.ADOPT)
         # A patch owns only the fields that it changes.
-        if (
-            is_claimed
-            and marks.is_restored
-            and ORIGIN_ANNOTATION not in changes.get("annotations", ())
-            and marks.keep is None
-        ):
+        if is_owned and marks.is_restored and ORIGIN_ANNOTATION not in changes.get("annotations", ()):
             changes["managedFields"] = with_sole_owner(live, [ORIGIN_PATH], self.manager, "Update")
         if not changes:
             return live
@@ -130,7 +125,9 @@ class Executor:
             await self.patch_metadata(resource, live, detaching_changes(live, owner, action, marks))
             logger.info("Released %s, which is kept without %s.", child, reference(owner))
         else:
-            self.state.reports.unlisted(action, {**live, "kind": resource.kind}, marks, self.state.author.installation)
+            self.state.reports.unlisted(
+                action, {**live, "kind": resource.kind}, marks, owner, self.state.author.installation
+            )
 
     async def replace(self, resource: Resource, manifest: Raw) -> Body:
         """Replace an object. Raises `Conflict` if it has changed since the body was read."""

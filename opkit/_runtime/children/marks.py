@@ -14,6 +14,7 @@ from typing import NamedTuple
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.children import (
     GROUP_LABEL,
+    INSTALLATION_LABEL,
     KEEP_ANNOTATION,
     ORIGIN_ANNOTATION,
     annotation_of,
@@ -76,6 +77,8 @@ class Marks:
     """`RETAINED`, `RELEASED`, or a user's own value of the annotation `opkit/keep`."""
     group: str | None = None
     installation: str | None = None
+    is_installation_restored: bool = False
+    """Whether a client other than an operator with this name has set the installation."""
     provenance: Provenance | None = None
     synced_by: frozenset[str] = frozenset()
     """The operator's field managers that have set its group label."""
@@ -96,6 +99,8 @@ def read_marks(live: Raw, operator: str, owner: Raw) -> Marks:
         installation=installation_of(live),
         provenance=provenance,
     )
+    if marks.keep == RETAINED and marks.has_reference:
+        marks.keep = RELEASED  # `sync` never writes both, so a user wants to keep the child
     if "managedFields" in live["metadata"]:
         _add_managed_fields(marks, live, operator, identity(owner))
     if provenance is None:
@@ -156,6 +161,8 @@ def _add_managed_fields(marks: Marks, live: Raw, operator: str, uid: str) -> Non
     # Some backup tools restore `managedFields`. Unlike an edit, that leaves a dropped reference in them.
     has_dropped_reference = not marks.has_reference and bool(managers_of(live, owner_path(uid)))
     marks.is_restored = has_dropped_reference or (bool(authors) and not ours(authors))
+    installers = managers_of_label(live, INSTALLATION_LABEL)
+    marks.is_installation_restored = bool(installers) and not ours(installers)
     marks.synced_by = ours(labelers)
     marks.attached_by = frozenset(managers_of_owner(live, uid))
     setters = [managers_of(live, owner_path(other["uid"])) for other in references_of(live) if other["uid"] != uid]

@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from opkit._core.api.body import Raw, metadata, reference
-from opkit._core.api.children import (
-    labeled_owner_of,
-)
+from opkit._core.api.children import labeled_owner_of
 from opkit.errors import AlreadyExists, AlreadyOwned
 
 

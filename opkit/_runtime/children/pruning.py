@@ -18,12 +18,7 @@ from opkit._core.api.patches import same
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import cached_metadata
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
-from opkit._runtime.children.decisions import (
-    DATA_KINDS,
-    PruneAction,
-    PruneContext,
-    decide_prune,
-)
+from opkit._runtime.children.decisions import DATA_KINDS, PruneAction, PruneContext, decide_prune
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.marks import Marks, read_marks
@@ -117,7 +112,7 @@ class Pruner:
         may_be_shared = self._may_be_shared(cached) and not state.is_only_operator
         action, marks = self.decide(resource, cached, is_referred_to=is_referred_to, may_be_shared=may_be_shared)
         if not action.is_write or (action is PruneAction.RELABEL and state.has_name_conflict):
-            state.reports.unlisted(action, cached, marks, state.author.installation)
+            state.reports.unlisted(action, cached, marks, self.parent.raw, state.author.installation)
             return
         for tries_left in reversed(range(_TRIES)):
             try:

@@ -76,16 +76,18 @@ class Reports:
         remedy = "use cluster.sync(..., adopt=True)"
         if action is WriteAction.USE and not claim.intent.is_create_only:
             problem = "already exists, and is not on record as a child"
+            if marks.keep is not None:
+                remedy = f"remove its annotation {KEEP_ANNOTATION}, and {remedy}"
         elif action is WriteAction.RELEASE and marks.keep in (None, RELEASED):
-            problem = "has lost its owner reference"
-            remedy = f"remove its annotation {KEEP_ANNOTATION}"
+            problem = "has lost its owner reference" if marks.keep is None else "was released"
+            remedy = f"remove its annotation {KEEP_ANNOTATION}, which takes effect in the owner's next run"
         else:
             return
         if not is_deleting(claim.owner):
             effect = f"It is not adopted, so it is never pruned, or deleted with {describe(claim.owner)}"
             self._warn(live, f"{problem}. {effect}. To adopt it, {remedy}.")
 
-    def unlisted(self, action: PruneAction, live: Raw, marks: Marks, installation: str | None) -> None:
+    def unlisted(self, action: PruneAction, live: Raw, marks: Marks, owner: Raw, installation: str | None) -> None:
         """Warn about an unlisted child that is kept because it may be someone else's."""
         if action is PruneAction.REPORT_INSTALLATION:
             reason = f"it belongs to the installation {marks.installation}, and this one is {installation or 'unnamed'}"
@@ -105,7 +107,11 @@ class Reports:
             )
         else:
             return
-        keep = f"To keep it without this warning, annotate it with {KEEP_ANNOTATION}=true"
+        if is_deleting(owner) and not marks.has_reference:
+            remedy = "An owner that is created again under this name adopts it, if the handler lists it"
+            self._warn(live, f"is not deleted with {describe(owner)}, because {reason}. {remedy}.")
+            return
+        keep = f"To keep it, even beyond its owner, annotate it with {KEEP_ANNOTATION}=true"
         self._warn(live, f"is no longer listed, but is not pruned, because {reason}. {remedy}. {keep}.")
 
     def _warn(self, live: Raw, text: str) -> None:

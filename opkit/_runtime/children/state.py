@@ -62,7 +62,8 @@ class ChildrenState:
         operator, installation = self.author
         if self.was_synced(child) and marks.provenance is not None:
             operator = marks.provenance.operator
-        if self.was_synced(child) or (installation is None and self.has_default_name):
+        may_alternate = self.was_synced(child) and not (installation and marks.is_installation_restored)
+        if may_alternate or (installation is None and self.has_default_name):
             installation = marks.installation or installation
         return Author(operator, installation)
 

@@ -22,12 +22,7 @@ from opkit._core.api.children import (
 from opkit._core.api.resource import Resource
 from opkit._runtime.children.claims import Claim, has_same_marks
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
-from opkit._runtime.children.decisions import (
-    DATA_KINDS,
-    Intent,
-    WriteAction,
-    decide_write,
-)
+from opkit._runtime.children.decisions import DATA_KINDS, Intent, PruneAction, WriteAction, decide_write
 from opkit._runtime.children.definitions import Definitions
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
@@ -61,7 +56,7 @@ class _Child:
     """The manifest with the marks of a new child."""
     key: _Key
     claim: Claim
-    cached_marks: Marks | None = None
+    known_marks: Marks | None = None
     """The marks of the cached child, if they differ from the manifest's."""
 
     def __str__(self) -> str:
@@ -137,7 +132,7 @@ class ChildSync:
         failures = Failures(is_enabled=self._parent.crosses_namespaces)
         for child in children:
             try:
-                await self._reject_foreign(child)
+                await self._check_stored(child)
             except ApiError as error:
                 failures.add(child.manifest, error)
         self._reserve(name, children)
@@ -175,19 +170,19 @@ class ChildSync:
             raise ValueError(f"cluster.sync(): {child} is the handled object, which can't own itself")
         self._check_watched(child)
         for cached in self._executor.writer.cached(resource, meta["name"], namespace):
-            self._follow_cached(child, cached)
+            if not has_same_marks(child.manifest, cached):
+                self._follow_marks(child, cached)
+            if not intent.is_create_only:
+                # The record changes only with the other fields, so it is computed only for an apply that is sent.
+                record = record_key(parent.manager)
+                child.manifest["metadata"]["annotations"][record] = annotation_of(cached, record) or ""
         return child
 
-    def _follow_cached(self, child: _Child, cached: Raw) -> None:
-        """Complete a child's manifest from its cached body."""
-        if not has_same_marks(child.manifest, cached):
-            child.cached_marks = read_marks(cached, self._state.author.operator, self._parent.raw)
-            child.claim.author = self._state.author_for(cached, child.cached_marks)
-            child.manifest = child.claim.marked(child.manifest, child.claim.intent.usual_action)
-        if not child.claim.intent.is_create_only:
-            # The record changes only with the other fields, so it is computed only for an apply that is sent.
-            key = record_key(self._parent.manager)
-            child.manifest["metadata"]["annotations"][key] = annotation_of(cached, key) or ""
+    def _follow_marks(self, child: _Child, stored: Raw) -> None:
+        """Note the marks of a stored child, and name another author in its manifest if that one must stay."""
+        child.known_marks = read_marks(stored, self._state.author.operator, self._parent.raw)
+        child.claim.author = self._state.author_for(stored, child.known_marks)
+        child.manifest = child.claim.marked(child.manifest, child.claim.intent.usual_action)
 
     async def _resource_of(self, manifest: Raw) -> Resource:
         """Return the resource of a child. One that an earlier child defines need not be served yet."""
@@ -226,23 +221,26 @@ class ChildSync:
     async def _reject_pruning(self, pruner: Pruner, children: Collection[_Child]) -> None:
         keys = {child.key for child in children}
         for resource, raw in await pruner.unlisted():
-            if _key_of(resource, raw) not in keys and pruner.decide(resource, raw)[0].is_write:
+            if _key_of(resource, raw) not in keys and pruner.decide(resource, raw)[0] is PruneAction.DELETE:
                 raise ValueError(
                     f"cluster.sync() outside the reconcile handler would delete {resource.kind} {reference(raw)}; pass "
                     f"another group= to keep the reconcile handler's children, or group={self._parent.controller!r} to "
                     "delete them"
                 )
 
-    async def _reject_foreign(self, child: _Child) -> None:
+    async def _check_stored(self, child: _Child) -> None:
         """Raise before any write if the cache suggests, and the server confirms, that a child is not ours to write."""
         intent = child.claim.intent
         if intent.is_cross_namespace:
             CrossNamespaceChildren(self._parent, self._executor).check_watched(child.manifest)
-        if (marks := child.cached_marks) is None:
+        if (marks := child.known_marks) is None:
             return
         is_suspect = marks.group not in (None, intent.group) or decide_write(marks, intent) is WriteAction.REJECT
-        if is_suspect and (live := await self._executor.get(child.resource, child.manifest)) is not None:
+        # Only `managedFields` tells a second installation from a backup that was applied over the child.
+        is_contested = self._state.author.installation not in (None, child.claim.author.installation)
+        if (is_suspect or is_contested) and (live := await self._executor.get(child.resource, child.manifest)):
             self._check_not_taken(child, live)
+            self._follow_marks(child, live)
 
     def _check_not_taken(self, child: _Child, live: Raw) -> None:
         marks = read_marks(live, self._state.author.operator, self._parent.raw)
@@ -289,7 +287,7 @@ class ChildSync:
         lifetime = CrossNamespaceChildren(self._parent, self._executor)
         if not all(child.claim.intent.is_retained for child in outside):
             await lifetime.prepare()
-        known = [child.cached_marks for child in outside if child.cached_marks is not None]
+        known = [child.known_marks for child in outside if child.known_marks is not None]
         for uid in sorted(
             {marks.provenance.uid for marks in known if marks.provenance and marks.synced_for is Relation.PREDECESSOR}
         ):
@@ -302,7 +300,7 @@ class ChildSync:
             stored = await self._create_once(child)
         else:
             stored = await self._executor.apply(child.resource, child.manifest, child.claim, force=True)
-        replaced = child.cached_marks and child.cached_marks.provenance
+        replaced = child.known_marks and child.known_marks.provenance
         if self._state.has_default_name or (replaced and replaced.operator != self._state.author.operator):
             self._state.note_synced(self._parent.raw, stored)
         return stored

@@ -118,6 +118,23 @@ def test_a_child_that_the_owner_now_refers_to_is_released(site, namespace, wrap)
     assert [child.name for child in site.op.list("configmaps")] == ["web"]
 
 
+def test_a_user_may_copy_the_annotation_of_a_retained_child(site):
+    site.sync(CLAIM)
+    site.op.modify(("persistentvolumeclaims", "web"), {"metadata": {"annotations": {"opkit/keep": "retained"}}})
+    site.op.settle()
+    site.delete_owner()
+    assert site.op.exists("persistentvolumeclaims", "web")
+
+
+def test_a_listed_copy_of_a_retained_child_is_retained(site):
+    site.sync(opkit.retain(config("default", "a")))
+    copied = site.export(("configmaps", "web"))
+    copied["metadata"]["name"] = "copy"
+    site.op.add(copied)
+    site.sync(opkit.retain(config("default", "b", name="copy")))
+    assert site.seen == ["copy", "web"]
+
+
 def test_nothing_of_a_kind_is_pruned_while_the_references_are_unknown(site):
     site.sync(config())
     site.children = []

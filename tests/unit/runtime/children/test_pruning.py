@@ -233,6 +233,18 @@ def test_two_installations_with_the_same_child_do_not_alternate(shared, wrap, se
     assert len(shared.writes()) <= 2
 
 
+@pytest.mark.rule("7.30")
+@pytest.mark.parametrize("wrap", WRAPS)
+@pytest.mark.parametrize("skips", [True, False])
+@pytest.mark.parametrize("names", [("opkit", "second"), ("first", "opkit"), ("first", "second")])
+def test_two_operators_with_the_same_child_do_not_alternate(shared, wrap, skips, names):
+    shared._settings.reconcile.skip_no_op_applies = skips
+    for name in names:
+        shared._settings.name = name
+        shared.start("same", installation="a", wrap=wrap)
+    assert len(shared.writes()) <= 6
+
+
 @pytest.mark.rule("13.21")
 def test_a_claim_of_unknown_origin_is_never_pruned(shared, caplog):
     def as_claim(body):

@@ -111,6 +111,28 @@ def test_a_reference_to_the_old_owner_is_replaced(registry, event_injector, wrap
     assert [owner["uid"] for owner in op.get(child).metadata["ownerReferences"]] == [app.uid]
 
 
+@pytest.mark.parametrize("wrap", [dict, opkit.retain])
+def test_a_backup_that_is_patched_over_a_child_is_taken_over(site, wrap):
+    child = ("configmaps", "web")
+    site.sync(wrap(config("default", "kept", "dropped")))
+    saved = site.export(child)
+    site.op.restart(installation="second")
+    site.recreate_owner()
+    site.sync(wrap(config("default", "kept")))
+    site.op.modify(child, saved)
+    site.op.settle()
+    assert site.op.get(child)["data"].keys() == {"kept"}
+    assert site.op.get(child).labels["opkit/installation"] == "second"
+
+
+def test_a_child_that_a_new_installation_leaves_behind_is_reported(site, caplog):
+    site.sync(config("other"))
+    site.op.delete(("apps", "a"))
+    site.op.restart(kill=True, installation="second")
+    site.op.settle()
+    assert "other/web is not deleted with App default/a, because it belongs to the installation first" in caplog.text
+
+
 def test_a_restored_child_of_apply_loses_a_dropped_field(registry, event_injector):
     @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
     async def reconcile(body, spec, cluster):
