@@ -70,7 +70,8 @@ class ConditionalApply:
         """Apply the manifest, and return the response. Raises `AlreadyOwned`, or another `ApiError`."""
         meta = self.applier.body["metadata"]
         path = self.applier.resource.path(meta.get("namespace"), meta["name"])
-        forced = self.state.forced.get(hash((path, self.applier.manager)))
+        # After a failure, the next apply starts over, because the fields may not have been taken yet.
+        forced = self.state.forced.pop(hash((path, self.applier.manager)), None)
         is_first = forced is None or any(hash(identity(raw)) != forced for raw in self.cached)
         # Force takes the conflicting fields from a former manager, and with them the evidence that it is ours.
         self._defers_force = self.force and self.applier.handled is not None and is_first
