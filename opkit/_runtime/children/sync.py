@@ -37,8 +37,17 @@ from opkit.errors import AlreadyExists, ApiError
 _Key = tuple[tuple[str, str], str | None, str]
 """The identity of a child in all API versions: its group and plural, its namespace and its name."""
 
-Synced = dict[str, set[_Key]]
-"""The children that one handler call has passed to `cluster.sync`, by group."""
+
+class Synced:
+    """Collect the groups and the children that one handler call has passed to `cluster.sync`."""
+
+    def __init__(self) -> None:
+        self.groups: set[str] = set()
+        self.children: set[_Key] = set()
+
+    def has(self, resource: Resource, raw: Raw) -> bool:
+        """Return whether an object was listed in any group."""
+        return _key_of(resource, raw) in self.children
 
 
 class _Listed(NamedTuple):
@@ -124,7 +133,7 @@ class ChildSync:
         label = group_label_value(name)
         layout = [_unpack(body, self._manifests) for body in bodies]
         children = [await self._prepare(listed, label, adopt) for listed in self._manifests]
-        pruner = Pruner(self._parent, self._executor, label, lambda kind, raw: self._is_listed(_key_of(kind, raw)))
+        pruner = Pruner(self._parent, self._executor, label, self._synced.has)
         # A finalizer that syncs a backup Job must not delete the server that the reconcile handler created.
         may_prune = self._parent.is_reconciling or group is not None or not bodies
         if not may_prune:
@@ -255,20 +264,18 @@ class ChildSync:
 
     def _reserve(self, group: str, children: Iterable[_Child]) -> None:
         """Record a group and its children, or raise `ValueError` for a repetition, also by a concurrent call."""
-        if group in self._synced:
+        if group in self._synced.groups:
             raise ValueError(
                 f"cluster.sync() was already called for the group {group!r} in this run, and each call deletes the "
                 "children of the other; pass all children in one list, or give each call its own group="
             )
         keys: set[_Key] = set()
         for child in children:
-            if child.key in keys or self._is_listed(child.key):
+            if child.key in keys or child.key in self._synced.children:
                 raise ValueError(f"cluster.sync(): {child} is listed twice in this run; remove or rename one")
             keys.add(child.key)
-        self._synced[group] = keys
-
-    def _is_listed(self, key: _Key) -> bool:
-        return any(key in keys for keys in self._synced.values())
+        self._synced.groups.add(group)
+        self._synced.children |= keys
 
     async def _write_all(self, children: Sequence[_Child], failures: Failures) -> list[Body]:
         if outside := [child for child in children if child.claim.intent.is_cross_namespace]:

@@ -106,7 +106,7 @@ class Cluster:
         self._calls = calls if calls is not None else Calls()  # an empty `Calls` is falsy
         self._parent = parent
         self._secondaries = secondaries
-        self._synced: Synced = {}
+        self._synced = Synced()
         self._targets = Targets(server, writer, namespace, functools.partial(_note_missing, secondaries, handled))
         children = children or ChildrenState(ManagerMigration(server))
         self._executor = Executor(

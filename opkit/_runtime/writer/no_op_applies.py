@@ -37,7 +37,7 @@ logger = logging.getLogger("opkit.objects")
 # Seconds until a schema is requested again, because a CRD's defaults can change.
 _SCHEMA_LIFETIME = 300.0
 
-_MARKED = frozenset({"labels", "annotations", "ownerReferences"})
+_VOLATILE = ("resourceVersion", "managedFields")
 
 # Bytes. One digest is kept for each child.
 _DIGEST_SIZE = 15
@@ -193,9 +193,11 @@ class CachedApply:
 
 def _fields_named_in(manifest: Raw, child: Raw) -> Raw:
     """Return the parts of a child that a comparison reads. That usually excludes its status and resource version."""
-    meta = child["metadata"]
     found = {key: child[key] for key in manifest if key in child}
-    found["metadata"] = {key: meta[key] for key in meta if key in _MARKED or key in manifest["metadata"]}
+    meta = found["metadata"] = dict(child["metadata"])
+    for key in _VOLATILE:
+        if key not in manifest["metadata"]:
+            meta.pop(key, None)
     return found
 
 
