@@ -123,7 +123,8 @@ class Dependents:
         self.is_local = is_local
         """A function that returns whether a mapper is known to relate only objects in the same namespace."""
         self._keys: dict[str, tuple[Key, ...]] = {}
-        self._uids: dict[Key, set[str]] = {}
+        self._uids: dict[Key, set[str] | tuple[str]] = {}
+        """Most primary objects have one object of a kind, and a tuple is a quarter the size of a set."""
         self._tracked: dict[Name, tuple[Key, ...]] = {}
         """
         The secondary objects that handlers have read or written but the watch has not delivered, each with its primary
@@ -240,11 +241,15 @@ class Dependents:
         if before == after:
             return
         for key in before:
-            self._uids[key].discard(uid)
-            if not self._uids[key]:
+            if isinstance(uids := self._uids[key], set) and len(uids) > 1:
+                uids.discard(uid)
+            else:
                 del self._uids[key]
         for key in after:
-            self._uids.setdefault(key, set()).add(uid)
+            if isinstance(known := self._uids.get(key), set):
+                known.add(uid)
+            else:
+                self._uids[key] = (uid,) if known is None else {*known, uid}
         if after:
             self._keys[uid] = after
         else:

@@ -410,7 +410,7 @@ class Writer:
     def skip_apply(self, comparison: CachedApply, child: Raw, origin: Origin | None) -> None:
         """Record an apply that is not sent, because it would not change a child."""
         self.check_leading()
-        meta = child["metadata"]
+        meta = comparison.manifest["metadata"]
         write = Write("apply", comparison.resource, meta["name"], meta.get("namespace"), None, comparison.manifest)
         self._skips.setdefault((write.resource, write.namespace, write.name), {})[comparison.manager] = comparison
         self._skipped(self._watched(write.resource), write, child)
