@@ -137,7 +137,7 @@ class Collisions:
             return error
         remedy = "correct or remove that with kubectl edit, or change the manifest to fit"
         if paths == [_IMMUTABLE]:
-            remedy = "save what you need and delete the object, so that it is created again"
+            remedy = "keep its values in the manifest, or copy what you need to a child with another name"
         message = f"{error.message}. The manifest collides with {self.describe(paths)}; {remedy}"
         return ApiError.of(error.status, error.reason, message, details=error.details)
 

@@ -179,7 +179,7 @@ def test_a_child_that_someone_has_made_immutable_is_explained(scene):
     scene.start(manifest("v1", "ConfigMap", data={"a": "1"}))
     scene.edit([put("/immutable", True)])
     scene.change(manifest("v1", "ConfigMap", data={"a": "2"}))
-    assert '.immutable (set by "kubectl-edit"); save what you need and delete the object' in scene.errors()[0]
+    assert '.immutable (set by "kubectl-edit"); keep its values in the manifest' in scene.errors()[0]
 
 
 def test_a_sidecar_with_the_name_of_a_new_init_container_is_named_and_kept(scene):

@@ -139,7 +139,7 @@ class FeatureOracle(Oracle):
             return
         uid, pod = uid_of(new or old), request.pod
         if old and uid not in self._owners and not (new and self._is_restored_and_listed(pod, old)):
-            self.check(False, "13.28", f"{pod.name} changes or deletes {name}, which a user created")
+            self.check(False, "7.30", f"{pod.name} changes or deletes {name}, which a user created")
         elif new and owner_of(new):
             self._owners[uid] = owner_of(new)
         elif new:
@@ -163,7 +163,7 @@ class FeatureOracle(Oracle):
             self.check(is_earlier, "13.29 (orphan)", f"{pod.name} deletes {name}, which a user chose to keep")
         else:
             self.check(
-                is_pruned or is_going(self.objects.get(widget)), "13.14", f"{pod.name} deletes the listed {name}"
+                is_pruned or is_going(self.objects.get(widget)), "13.15", f"{pod.name} deletes the listed {name}"
             )
 
     # The state without faults
