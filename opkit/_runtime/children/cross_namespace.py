@@ -32,6 +32,8 @@ from opkit.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound,
 
 logger = logging.getLogger("opkit.objects")
 
+_TEMPORARY = "-temporary"
+
 
 def finalizer_name(operator: str) -> str:
     """Return the name of the finalizer that deletes an operator's cross-namespace children."""
@@ -78,21 +80,38 @@ class CrossNamespaceChildren:
         uid = identity(self._owner)
         if any(reference_to(anchor, uid) for anchor in self._cached_anchors(anchors, uid)):
             return
-        if (anchor := await self._read_anchor(anchors)) is not None:
-            if reference_to(anchor, uid) is not None:
-                return
-            # It was restored without its reference, and would make any deletion look like an orphan deletion.
+        name = self._anchor_name(uid)
+        if (anchor := await self._read_anchor(anchors, name)) is None:
+            await self._replace_anchor(anchors, name, None)
+        elif reference_to(anchor, uid) is None:
+            # It was restored without its reference, and would make any deletion look like an orphan deletion. The role
+            # allows no patch, so a temporary anchor records a real orphan deletion while this one is replaced.
             await self._check_not_deleting()
-            await self._executor.delete(anchors, anchor)
+            temporary = name + _TEMPORARY
+            await self._replace_anchor(anchors, temporary, await self._read_anchor(anchors, temporary))
+            await self._replace_anchor(anchors, name, anchor)
+            await self._delete_anchor(anchors, temporary)
+
+    async def _replace_anchor(self, anchors: Resource, name: str, stored: Raw | None) -> None:
+        """Create an anchor in place of a stored one. Raises `Conflict` if it may have missed the owner's deletion."""
+        if stored is not None:
+            await self._executor.delete(anchors, stored)
         with contextlib.suppress(AlreadyExists):
-            await self._executor.create(anchors, self._anchor(anchors))
+            await self._executor.create(anchors, self._anchor(anchors, name))
         await self._check_not_deleting()
+
+    async def _delete_anchor(self, anchors: Resource, name: str) -> None:
+        with contextlib.suppress(NotFound):
+            namespace = metadata(self._owner)["namespace"]
+            await self._executor.writer.delete(anchors, name, namespace, origin=self._executor.origin)
 
     async def delete_anchor_of(self, predecessor: str) -> None:
         """Delete the restored anchor of an earlier object with the owner's name, given that object's UID."""
         anchors = await self._executor.server.resolve(ANCHORS.resource)
         for anchor in self._cached_anchors(anchors, predecessor):
             if not references_of(anchor):
+                # This raises if the owner is gone, in which case the UID may be that of a newer one.
+                await self._executor.writer.refresh(self._parent.resource, self._owner)
                 with contextlib.suppress(NotFound, Conflict):
                     await self._executor.delete(anchors, anchor)
 
@@ -110,8 +129,12 @@ class CrossNamespaceChildren:
         if not (self._parent.crosses_namespaces and self._parent.resource.namespaced):
             return "cascade"
         # Any other deletion leaves the anchor's owner reference, or deletes the anchor.
-        anchor = await self._read_anchor(await self._executor.server.resolve(ANCHORS.resource))
-        return "orphan" if anchor is not None and reference_to(anchor, identity(live)) is None else "cascade"
+        anchors = await self._executor.server.resolve(ANCHORS.resource)
+        for suffix in ("", _TEMPORARY):
+            anchor = await self._read_anchor(anchors, self._anchor_name(identity(live)) + suffix)
+            if anchor is not None and reference_to(anchor, identity(live)) is None:
+                return "orphan"
+        return "cascade"
 
     async def finalize(self) -> None:
         """Delete the cross-namespace children, or orphan them in an orphan deletion."""
@@ -132,10 +155,9 @@ class CrossNamespaceChildren:
         if context.is_orphan_deletion:  # last, because a repeated call would delete any child that still has its label
             anchors = await self._executor.server.resolve(ANCHORS.resource)
             name = self._anchor_name(identity(self._owner))
-            with contextlib.suppress(NotFound):
-                await self._executor.writer.delete(
-                    anchors, name, metadata(self._owner)["namespace"], origin=self._executor.origin
-                )
+            await self._delete_anchor(anchors, name)
+            if await self._read_anchor(anchors, name + _TEMPORARY) is not None:
+                await self._delete_anchor(anchors, name + _TEMPORARY)
 
     async def _list(self, failures: Failures) -> list[tuple[Resource, Raw]]:
         """List the children from the API server, because the cache may lack another replica's last write."""
@@ -185,14 +207,14 @@ class CrossNamespaceChildren:
     def _cached_anchors(self, anchors: Resource, uid: str) -> Sequence[Raw]:
         return self._executor.writer.cached(anchors, self._anchor_name(uid), metadata(self._owner)["namespace"])
 
-    def _anchor(self, anchors: Resource) -> Raw:
+    def _anchor(self, anchors: Resource, name: str) -> Raw:
         meta = metadata(self._owner)
         owner: dict[str, Any] = {"apiVersion": self._owner["apiVersion"], "kind": self._owner["kind"]}
         return {
             "apiVersion": anchors.api_version,
             "kind": anchors.kind,
             "metadata": {
-                "name": self._anchor_name(identity(self._owner)),
+                "name": name,
                 "namespace": meta["namespace"],
                 "labels": {ANCHOR_LABEL: "true"},
                 "ownerReferences": [{**owner, "name": meta["name"], "uid": meta["uid"]}],
@@ -201,12 +223,10 @@ class CrossNamespaceChildren:
             "data": {"purpose": "Shows opkit whether the owner's deletion keeps its children in other namespaces."},
         }
 
-    async def _read_anchor(self, anchors: Resource) -> Raw | None:
+    async def _read_anchor(self, anchors: Resource, name: str) -> Raw | None:
         namespace = metadata(self._owner)["namespace"]
         try:
-            return await self._executor.writer.bounded(
-                lambda: self._executor.server.get(anchors, self._anchor_name(identity(self._owner)), namespace)
-            )
+            return await self._executor.writer.bounded(lambda: self._executor.server.get(anchors, name, namespace))
         except NotFound as error:
             if not error.is_about_an_object:
                 raise

@@ -188,3 +188,37 @@ def test_a_new_installation_takes_over_what_it_lists_and_reports_the_rest(site, 
     site.op.modify(("configmaps", "unlisted", namespace), {"metadata": {"labels": {"opkit/installation": "second"}}})
     site.op.settle()
     assert not site.op.list("configmaps")
+
+
+@pytest.mark.rule("13.29")
+@pytest.mark.parametrize("seconds", range(5, 90, 10))
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_an_orphan_deletion_during_the_repair_of_an_anchor_keeps_the_children(site, seconds, is_killed):
+    site.sync(config("other"))
+    site.restore(("controllerrevisions", site.op.list("controllerrevisions")[0].name), "alone")
+    for verb in ("create", "delete") * 2:
+        site.op.fail(verb, "controllerrevisions").delay(10)
+    site.op.advance(seconds)
+    site.op.delete(("apps", "a"), propagation="orphan")
+    if is_killed:
+        site.op.restart(kill=True)
+    site.op.settle()
+    assert site.op.exists("configmaps", "web", "other")
+    assert site.op.list("apps") == site.op.list("controllerrevisions") == []
+
+
+@pytest.mark.rule("13.27")
+def test_an_outdated_run_leaves_the_anchor_of_a_newer_owner(site):
+    """Another replica has synced the newer owner, whose deletion keeps its children."""
+    op = site.op
+    site.sync(config("other"))
+    op.watch("apps").hold()
+    op.modify(("apps", "a"), {"metadata": {"finalizers": None}})
+    op.delete(("apps", "a"))
+    uid = op.add("apps", "a", spec={}).uid
+    anchor = op.add("controllerrevisions", f"opkit-anchor-{uid}", labels={"opkit/anchor": "true"}, revision=1, data={})
+    marks = {"labels": {"opkit/owner": uid}, "annotations": {"opkit/origin": f"opkit:other/web:App/default/a:{uid}"}}
+    op.modify(("configmaps", "web", "other"), {"metadata": marks})
+    site.children = [opkit.retain(config("other"))]
+    op.advance(5)
+    assert op.exists(anchor)
