@@ -235,7 +235,13 @@ class Executor:
         marks = read_marks(live, self.state.author.operator, claim.owner)
         action = decide_write(marks, claim.intent)
         if action is WriteAction.READ_OWNER:
-            action = decide_write(marks, claim.intent, is_deleting(await self._read_owner(claim.owner)))
+            owner = await self._read_owner(claim.owner)
+            action = decide_write(marks, claim.intent, is_deleting(owner))
+            is_outdated = metadata(owner).get("generation") != metadata(claim.owner).get("generation")
+            if action is WriteAction.ADOPT and marks.keep is not None and is_outdated:
+                raise Conflict(
+                    f"{describe(claim.owner)} has changed during the run, and may still keep {describe(live)}"
+                )
         if action is WriteAction.REJECT:
             raise rejection(live, marks, claim)
         self.state.reports.listed(action, live, marks, claim)

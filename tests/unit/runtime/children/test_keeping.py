@@ -1,5 +1,7 @@
 """Test retained and released children."""
 
+import asyncio
+
 import pytest
 
 import opkit
@@ -141,3 +143,36 @@ def test_nothing_of_a_kind_is_pruned_while_the_references_are_unknown(site):
     site.op.modify(("apps", "a"), {"spec": {"existing": [{"name": "web"}]}})
     site.op.advance(60)
     assert site.op.exists("configmaps", "web")
+
+
+@each_wrapper
+def test_an_outdated_spec_does_not_end_a_retention(registry, event_injector, wrap):
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(spec, cluster):
+        await asyncio.sleep(5)
+        await cluster.sync([opkit.retain(wrap(config())) if spec["retain"] else wrap(config())])
+
+    op = event_injector(registry)
+    app = op.add("apps", "a", spec={"retain": True})
+    op.settle()
+    op.modify(app, {"spec": {"retain": False}})
+    op.advance(1)
+    op.modify(app, {"spec": {"retain": True}})
+    op.advance(5)
+    op.delete(app)
+    assert op.exists("configmaps", "web")
+
+
+def test_a_test_is_warned_if_it_prunes_a_claim_that_production_keeps(registry, event_injector, caplog):
+    @opkit.reconcile(*APPS, owns=["persistentvolumeclaims"], registry=registry)
+    async def reconcile(spec, cluster):
+        await cluster.sync([] if spec else [CLAIM])
+
+    op = event_injector(registry)
+    app = op.add("apps", "a", spec={})
+    op.settle()
+    op.modify(app, {"spec": {"drop": True}})
+    op.restart(kill=True)
+    op.settle()
+    assert not op.list("persistentvolumeclaims")
+    assert "pass production_pruning=True" in caplog.text
