@@ -99,7 +99,7 @@ class ConditionalApply:
         return self.claim is None or self.claim.is_settled(self.applier.body, child, self.state.author.operator)
 
     def obsolete_marks(self, attempt: Attempt) -> list[FieldPath]:
-        """Return the stored owner references and marks that an attempt must remove, whoever has set them."""
+        """Return the stored owner references and marks that an attempt must remove, from any field manager."""
         if self.claim is None or attempt.live is None or attempt.action is WriteAction.USE:
             return []
         return _obsolete_marks(attempt.live, attempt.body, self.claim)

@@ -111,7 +111,7 @@ def _stays_kept(marks: Marks, intent: Intent) -> bool:
 
 def _decide_detached(marks: Marks, intent: Intent, is_terminating: bool | None) -> WriteAction:
     """Decide on one of our children that would not be deleted with the owner."""
-    is_unowned = marks.controller is Relation.NOBODY and marks.keep is None
+    is_unowned = marks.controller is Relation.NONE and marks.keep is None
     was_released = intent.is_guarded and is_unowned and marks.synced_for is Relation.OWNER and not marks.is_restored
     if intent.is_retained and (is_terminating or not was_released):
         return WriteAction.RETAIN
@@ -165,7 +165,7 @@ class PruneContext:
 
 def decide_prune(marks: Marks, context: PruneContext) -> PruneAction:
     """Decide on an object that is not listed."""
-    if marks.controller is not Relation.OWNER or marks.synced_for is Relation.NOBODY:
+    if marks.controller is not Relation.OWNER or marks.synced_for is Relation.NONE:
         return PruneAction.IGNORE
     if marks.keep is not None:  # in any group, because its own may never be synced again
         return PruneAction.RELEASE if marks.has_reference else PruneAction.IGNORE

@@ -1,7 +1,7 @@
 """
 Record in an annotation which fields were applied to a child, because a restore drops its `managedFields`.
 
-The value is the base64 of one CRC-32 for each field's path. The items of a list are told apart by their usual key, such
+The value is the base64 of one CRC-32 for each field's path. The items of a list are identified by their usual key, such
 as `name`; a list without one counts as one field. A field that the record lacks is never removed because of it.
 """
 

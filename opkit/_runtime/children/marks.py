@@ -38,7 +38,7 @@ RELEASED = "released"
 class Relation(enum.Enum):
     """Name the object that a mark points to, relative to one owner."""
 
-    NOBODY = enum.auto()
+    NONE = enum.auto()
     OWNER = enum.auto()
     PREDECESSOR = enum.auto()
     """An object with the owner's kind, namespace and name, but not its UID, as after a restore."""
@@ -63,11 +63,11 @@ class Provenance(NamedTuple):
 class Marks:
     """Describe what an existing object shows about its relation to one operator and one owner."""
 
-    controller: Relation = Relation.NOBODY
+    controller: Relation = Relation.NONE
     """Its controlling owner, by owner reference or by the label `opkit/owner`."""
     has_reference: bool = False
     """Whether it has any owner reference to the owner."""
-    synced_for: Relation = Relation.NOBODY
+    synced_for: Relation = Relation.NONE
     """The object for which an operator with this name has synced it."""
     is_restored: bool = False
     """Whether another client has put the marks there, and `sync` has not written the object since."""
@@ -109,7 +109,7 @@ def read_marks(live: Raw, operator: str, owner: Raw) -> Marks:
     recorded = _relation(provenance.owner == owner_name(owner, live), provenance.uid, owner)
     marks.is_from_other_namespace = provenance.owner.count("/") > 1
     if labeled_owner_of(live) is not None:
-        if marks.is_from_other_namespace or marks.controller is Relation.NOBODY:
+        if marks.is_from_other_namespace or marks.controller is Relation.NONE:
             marks.controller = recorded
         if not marks.is_from_other_namespace and marks.keep is None:
             marks.keep = RETAINED  # nothing else has the label where a reference is possible
@@ -140,7 +140,7 @@ def _provenance_of(live: Raw) -> Provenance | None:
 
 def _relation_of_reference(found: Raw | None, owner: Raw) -> Relation:
     if found is None:
-        return Relation.NOBODY
+        return Relation.NONE
     if found.get("uid") == identity(owner):
         return Relation.OWNER
     return Relation.PREDECESSOR if has_same_name(found, {**owner, "name": metadata(owner)["name"]}) else Relation.OTHER
@@ -173,8 +173,8 @@ def _synced_by_earlier_release(marks: Marks, live: Raw, owner: Raw) -> Relation:
     """Return the owner of a child that has only a group label, as most had up to 0.2.0."""
     is_copy = marks.is_restored or annotation_of(live, ORIGIN_ANNOTATION) is not None
     if marks.group is None or (is_copy and not marks.synced_by):
-        return Relation.NOBODY
-    if marks.controller is not Relation.NOBODY:
+        return Relation.NONE
+    if marks.controller is not Relation.NONE:
         return marks.controller
     # Nothing else tells a released child from an orphan of an earlier owner.
     is_older = (metadata(live).get("creationTimestamp") or "") < (metadata(owner).get("creationTimestamp") or "")

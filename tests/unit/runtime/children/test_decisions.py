@@ -70,7 +70,7 @@ def test_a_listed_object(row):
         (Relation.PREDECESSOR, False, "ADOPT"),
         (Relation.PREDECESSOR, True, "REJECT"),
         (Relation.OTHER, False, "REJECT"),
-        (Relation.NOBODY, False, "REJECT"),
+        (Relation.NONE, False, "REJECT"),
     ],
 )
 def test_a_listed_object_in_another_namespace(adopt, synced_for, is_terminating, action):
@@ -91,7 +91,7 @@ def test_nothing_is_adopted_before_the_owner_is_read():
         ({}, {}, "DELETE"),
         ({"group": "other"}, {}, "IGNORE"),
         ({"controller": Relation.PREDECESSOR}, {}, "IGNORE"),
-        ({"synced_for": Relation.NOBODY}, {}, "IGNORE"),
+        ({"synced_for": Relation.NONE}, {}, "IGNORE"),
         ({}, {"rivals": ["opkit/other"]}, "IGNORE"),
         ({"keep": "retained", "has_reference": False}, {}, "IGNORE"),
         ({"keep": "true", "group": "other"}, {}, "RELEASE"),

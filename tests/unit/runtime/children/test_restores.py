@@ -52,7 +52,7 @@ def test_dropped_parts_of_a_restored_workload_go_with_their_defaults(site, has_r
     assert content(site.op.get(child)) == content(site.op.get(fresh))
 
 
-def test_the_ports_of_a_restored_service_are_told_apart(site):
+def test_the_ports_of_a_restored_service_are_identified_by_protocol(site):
     tcp = {"name": "tcp", "port": 53}
     udp = {"name": "udp", "port": 53, "protocol": "UDP"}
     site.sync(manifest("v1", "Service", spec={"type": "NodePort", "ports": [tcp, udp]}))
