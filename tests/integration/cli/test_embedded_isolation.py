@@ -5,6 +5,7 @@ import select
 import socket
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -49,9 +50,11 @@ def use_own_client():
 """,
 }
 
+FREE_LEASE = Path(__file__).with_name("free_lease.yaml")
+
 COMMANDS = {
     "run": ["run", "--embedded"],
-    "processes": ["run", "--embedded", "--processes", "2", "--lease", "test"],
+    "processes": ["run", "--embedded", "--processes", "2", "--lease", "test", "--apply", str(FREE_LEASE)],
     "dev": ["dev", "--no-browser"],
 }
 

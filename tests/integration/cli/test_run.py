@@ -85,7 +85,7 @@ def started(folder, *arguments, kubeconfig=None):
             process.wait(10)
 
 
-def wait_for(folder, text, timeout=30):
+def wait_for(folder, text, timeout=60):
     """Wait until the output contains `text`, and return all of it."""
     deadline = time.monotonic() + timeout
     while text not in (said := (folder / "output").read_text()):

@@ -111,7 +111,7 @@ def test_distributing_the_objects_is_rejected_in_one_line(start, options, cause)
 
 @pytest.mark.rule("22.8")
 def test_ignoring_kopf_handlers_allows_several_processes(api, start):
-    operator = start(CREATE + RECONCILE, "--processes", "2", "--lease", "ring", "--ignore-kopf-handlers")
+    operator = start(CREATE + RECONCILE, "--processes", "2", "--lease", "shop", "--ignore-kopf-handlers")
     operator.wait("<reconcile w1>")
     assert operator.stop() == 0
     assert "kopf" not in operator.output + str(api.get(f"{WIDGETS}/w1").body)
