@@ -63,6 +63,15 @@ async def blocks(name, body):
     sleeps(name, body)
 """
 
+# Within a test, only a release can then lead to a takeover.
+LONG_LEASE = """
+@opkit.startup()
+def long_lease(settings):
+    election = settings.leader_election
+    election.lease_duration = 600
+    election.renew_deadline = 400
+"""
+
 
 class Replica:
     """Run one replica in a subprocess."""
@@ -161,12 +170,14 @@ def opened(*arguments):
 class Promises:
     """Test the leader election guarantees that hold on every API server."""
 
-    def test_standby_takes_over_immediately_after_a_graceful_shutdown(self, site):
+    def test_standby_takes_over_before_the_lease_expires_after_a_graceful_shutdown(self, site):
+        site.handlers.write_text(HANDLERS + LONG_LEASE)
         site.ask("a", "quick", 1)
         leader, standby = site.pair()
         site.moment(leader, "a 1")
-        signalled = leader.send(signal.SIGTERM)
-        assert site.moment(standby, "a 1") - signalled < 1
+        leader.send(signal.SIGTERM)
+        site.moment(standby, "a 1")
+        assert site.holder() == standby.name
         assert leader.process.wait(10) == 0
 
     def test_paused_leader_resumes_as_a_standby_without_writing(self, site):
