@@ -41,6 +41,7 @@ def leave(spec, status, cluster):
 @kopf.on.startup()
 def configure(settings, memo, **_):
     settings.execution.max_workers = 10
+    settings.background.cancellation_polling = 1  # or a busy daemon or timer delays a deletion by a minute
     memo.footer = "Have a nice day!"
 
 

@@ -20,6 +20,7 @@ custom = kubernetes.client.CustomObjectsApi()
 @kopf.on.startup()
 def configure(settings, memo, **_):
     settings.execution.max_workers = 10
+    settings.background.cancellation_polling = 1  # or a busy daemon or timer delays a deletion by a minute
     memo.footer = "Have a nice day!"
 
 
