@@ -20,10 +20,11 @@ from opkit._runtime.children.field_record import with_record
 from opkit._runtime.children.manager_migration import Applier
 from opkit._runtime.children.manifests import encode_string_data
 from opkit._runtime.children.marks import Marks, Relation, read_marks
+from opkit._runtime.children.owner_changes import has_changed
 from opkit._runtime.children.owner_references import AlreadyTaken, already_owned, controller_of, has_same_name
 from opkit._runtime.children.reports import describe, rejection
 from opkit._runtime.children.restorers import ORIGIN_PATH
-from opkit._runtime.children.state import ChildrenState
+from opkit._runtime.children.state import ChildrenState, remember
 from opkit._runtime.children.targets import HandledObject, Targets, selector_of_kind, unmask_own_conflict
 from opkit._runtime.writer.field_managers import with_sole_owner
 from opkit._runtime.writer.no_op_applies import CachedApply, OwnedCache
@@ -237,15 +238,21 @@ class Executor:
         if action is WriteAction.READ_OWNER:
             owner = await self._read_owner(claim.owner)
             action = decide_write(marks, claim.intent, is_deleting(owner))
-            is_outdated = metadata(owner).get("generation") != metadata(claim.owner).get("generation")
-            if action is WriteAction.ADOPT and marks.keep is not None and is_outdated:
-                raise Conflict(
-                    f"{describe(claim.owner)} has changed during the run, and may still keep {describe(live)}"
-                )
+            if action is WriteAction.ADOPT and marks.keep is not None:
+                self._check_owner_unchanged(claim.owner, owner, live)
         if action is WriteAction.REJECT:
             raise rejection(live, marks, claim)
         self.state.reports.listed(action, live, marks, claim)
         return action, marks
+
+    def _check_owner_unchanged(self, received: Raw, live: Raw, child: Raw) -> None:
+        """Raise `Conflict` unless the handler saw the current owner. A newer one may still keep the child."""
+        key = (identity(live), identity(child))
+        count = self.state.postponed.pop(key, 0)
+        own_writes = self.handled.own_writes if self.handled is not None else ()
+        if has_changed(received, own_writes, live, postponements=count):
+            remember(self.state.postponed, key, count + 1)
+            raise Conflict(f"{describe(received)} has changed during the run, and may still keep {describe(child)}")
 
     async def _read_owner(self, owner: Raw) -> Raw:
         """Read an owner. Raises `ApiError` if it is gone, or its deletion began after the handler received it."""

@@ -14,7 +14,6 @@ from collections.abc import Callable
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.children import GROUP_LABEL, obsolete_label_value
-from opkit._core.api.patches import same
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import cached_metadata
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
@@ -22,11 +21,11 @@ from opkit._runtime.children.decisions import DATA_KINDS, PruneAction, PruneCont
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.marks import Marks, read_marks
+from opkit._runtime.children.owner_changes import has_changed
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.reports import describe
 from opkit._runtime.children.state import Relabeled, remember
-from opkit._runtime.writer.own_writes import as_known
-from opkit._runtime.writer.writer import ObjectGone, version_of
+from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, Conflict, NotFound
 
 logger = logging.getLogger("opkit.objects")
@@ -40,9 +39,6 @@ _CLAIM_PERIOD = 5.0
 # Seconds until the next run if the owner has changed. The delay doubles for as long as that repeats.
 _FIRST_DELAY = 1.0
 _LONGEST_DELAY = 300.0
-
-# The consecutive postponements after which a changing status is ignored, because it may never stand still.
-_MAX_POSTPONEMENTS = 5
 
 
 class _OwnerChanged(Exception):
@@ -167,10 +163,7 @@ class Pruner:
             raise _OwnerChanged
         key = (identity(live), self.label)
         count = self.executor.state.postponed.get(key, 0)
-        with_status = count < _MAX_POSTPONEMENTS
-        known = as_known(parent.raw, parent.own_writes)
-        # With the same version, only the defaults of a changed CRD can differ.
-        if version_of(live) == version_of(parent.raw) or same(_inputs(known, with_status), _inputs(live, with_status)):
+        if not has_changed(parent.raw, parent.own_writes, live, postponements=count):
             return
         remember(self.executor.state.postponed, key, count + 1)
         logger.info("Not pruning the children of %s yet, because it has changed during the run.", reference(live))
@@ -207,11 +200,3 @@ class Pruner:
                 live.get("kind"),
                 reference(live),
             )
-
-
-def _inputs(raw: Raw, with_status: bool) -> Raw:
-    """Return the parts of an object that can decide which children a handler lists."""
-    ignored = ("apiVersion", "kind", "metadata") if with_status else ("apiVersion", "kind", "metadata", "status")
-    meta = {key: metadata(raw).get(key) or None for key in ("labels", "annotations", "deletionTimestamp")}
-    content = {key: value for key, value in raw.items() if key not in ignored and value not in (None, {})}
-    return {**content, "metadata": meta}

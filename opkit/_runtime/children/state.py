@@ -51,7 +51,7 @@ class ChildrenState:
     relabeled: dict[str, dict[str, Relabeled]] = dataclasses.field(default_factory=dict)
     """By the UIDs of owner and child: the children that are deleted unless another operator claims them."""
     postponed: dict[tuple[str, str], int] = dataclasses.field(default_factory=dict)
-    """By owner UID and group: the number of consecutive runs during which the owner has changed."""
+    """By owner UID, and group or child UID: the number of consecutive runs during which the owner has changed."""
     uncached: dict[str, tuple[Raw, str]] = dataclasses.field(default_factory=dict)
     """By URL path: the precondition for each applied child that is not cached, and its owner's UID."""
     forced: dict[int, int] = dataclasses.field(default_factory=dict)

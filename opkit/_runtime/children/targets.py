@@ -16,6 +16,7 @@ from opkit._core.api.resource import Resource, ResourceSelector, path_segment
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.children.definitions import Definitions, once_served
 from opkit._runtime.writer import finalizer_list
+from opkit._runtime.writer.own_writes import OwnWrite
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, NotFound
 
@@ -31,6 +32,7 @@ class HandledObject:
     """A function that returns whether any controller of the resource handles an object."""
     finalizer_manager: str
     cleanup_record: finalizer_list.CleanupRecord
+    own_writes: Sequence[OwnWrite]
 
     def named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
         """

@@ -100,6 +100,7 @@ class HandlerTools:
                 self._selection.is_wanted,
                 self._selector.finalizer_manager,
                 self._finalizers.record,
+                run.own_writes,
             ),
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.

@@ -1,6 +1,7 @@
 """Test retained and released children."""
 
 import asyncio
+import itertools
 
 import pytest
 
@@ -146,21 +147,55 @@ def test_nothing_of_a_kind_is_pruned_while_the_references_are_unknown(site):
 
 
 @each_wrapper
-def test_an_outdated_spec_does_not_end_a_retention(registry, event_injector, wrap):
+@pytest.mark.parametrize("part", ["spec", "status", "labels", "annotations"])
+def test_an_outdated_owner_does_not_end_a_retention(registry, event_injector, wrap, part):
+    is_metadata = part in ("labels", "annotations")
+
     @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
-    async def reconcile(spec, cluster):
+    async def reconcile(body, cluster):
         await asyncio.sleep(5)
-        await cluster.sync([opkit.retain(wrap(config())) if spec["retain"] else wrap(config())])
+        policy = (body.metadata if is_metadata else body).get(part, {}).get("policy")
+        await cluster.sync([wrap(config()) if policy == "Delete" else opkit.retain(wrap(config()))])
+
+    def choose(policy):
+        change = {part: {"policy": policy}}
+        modify = op.modify_status if part == "status" else op.modify
+        modify(app, {"metadata": change} if is_metadata else change)
+        op.trigger(app)
 
     op = event_injector(registry)
-    app = op.add("apps", "a", spec={"retain": True})
+    app = op.add("apps", "a", spec={})
     op.settle()
-    op.modify(app, {"spec": {"retain": False}})
+    choose("Delete")
     op.advance(1)
-    op.modify(app, {"spec": {"retain": True}})
+    choose("Retain")
     op.advance(5)
     op.delete(app)
     assert op.exists("configmaps", "web")
+
+
+@pytest.mark.parametrize("changed_by", ["the handler", "a heartbeat in the status"])
+def test_a_retention_ends_although_the_owner_changes_in_every_run(registry, event_injector, changed_by):
+    runs = itertools.count()
+
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(spec, cluster):
+        await asyncio.sleep(2)
+        if changed_by == "the handler":
+            await cluster.patch("apps", "a", "default", {"metadata": {"annotations": {"run": str(next(runs))}}})
+        await cluster.sync([opkit.retain(config()) if spec["retain"] else config()])
+
+    op = event_injector(registry)
+    app = op.add("apps", "a", spec={"retain": True})
+    op.advance(3)
+    assert op.exists("configmaps", "web")
+    op.modify(app, {"spec": {"retain": False}})
+    for second in range(120):
+        if changed_by != "the handler":
+            op.modify_status(app, {"heartbeat": second})
+        op.advance(1)
+    op.delete(app)
+    assert not op.exists("configmaps", "web")
 
 
 def test_a_test_is_warned_if_it_prunes_a_claim_that_production_keeps(registry, event_injector, caplog):

@@ -1,0 +1,29 @@
+"""Detect that a handler has listed its children for an outdated owner, before a step that can lose a child."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from opkit._core.api.body import Raw, metadata
+from opkit._core.api.patches import same
+from opkit._runtime.writer.own_writes import OwnWrite, as_known
+from opkit._runtime.writer.writer import version_of
+
+# The consecutive postponements after which a changing status is ignored, because it may never stand still.
+_MAX_POSTPONEMENTS = 5
+
+
+def has_changed(received: Raw, own_writes: Iterable[OwnWrite], live: Raw, *, postponements: int) -> bool:
+    """Return whether another client has changed an owner since the handler received it."""
+    if version_of(live) == version_of(received):
+        return False  # only the defaults of a changed CRD can differ
+    with_status = postponements < _MAX_POSTPONEMENTS
+    return not same(_inputs(as_known(received, own_writes), with_status), _inputs(live, with_status))
+
+
+def _inputs(raw: Raw, with_status: bool) -> Raw:
+    """Return the parts of an object that can decide which children a handler lists."""
+    ignored = ("apiVersion", "kind", "metadata") if with_status else ("apiVersion", "kind", "metadata", "status")
+    meta = {key: metadata(raw).get(key) or None for key in ("labels", "annotations", "deletionTimestamp")}
+    content = {key: value for key, value in raw.items() if key not in ignored and value not in (None, {})}
+    return {**content, "metadata": meta}
