@@ -56,7 +56,7 @@ class Pruner:
 
     async def unlisted(self) -> list[tuple[Resource, Raw]]:
         """Return the known children that the run has not listed."""
-        found = await self.parent.find(f"{GROUP_LABEL} in ({self.label},{obsolete_label_value(self.label)})")
+        found = await self.parent.find(GROUP_LABEL)  # all groups, because `opkit/keep` applies to each
         if relabeled := self.executor.state.relabeled.get(identity(self.parent.raw)):
             found = [*((entry.resource, entry.child) for entry in relabeled.values()), *found]
         unlisted = {identity(raw): (kind, raw) for kind, raw in found if not self.is_listed(kind, raw)}

@@ -7,6 +7,7 @@ import pytest
 
 import opkit
 from tests.unit.runtime.children.test_restores import APPS, config, each_namespace, each_wrapper
+from tests.unit.workqueue.backends.group import Group
 
 CLAIM = {
     "apiVersion": "v1",
@@ -196,6 +197,25 @@ def test_a_retention_ends_although_the_owner_changes_in_every_run(registry, even
         op.advance(1)
     op.delete(app)
     assert not op.exists("configmaps", "web")
+
+
+@pytest.mark.parametrize("role", ["watch", "all"])
+def test_a_worker_releases_an_annotated_child_of_a_group_that_is_no_longer_synced(registry, role):
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    async def reconcile(spec, cluster):
+        await cluster.sync([config(name=spec["group"])], group=spec["group"])
+
+    with Group(registry, role=role) as group:
+        group.start("worker")
+        app = group.add("apps", "a", spec={"group": "old"})
+        group.advance(20)
+        group.modify(app, {"spec": {"group": "new"}})
+        group.advance(20)
+        assert [child.name for child in group.list("configmaps")] == ["new", "old"]
+        group.modify(("configmaps", "old"), {"metadata": {"annotations": {"opkit/keep": "true"}}})
+        group.advance(20)
+        group.delete(app)
+        assert [child.name for child in group.list("configmaps")] == ["old"]
 
 
 def test_a_test_is_warned_if_it_prunes_a_claim_that_production_keeps(registry, event_injector, caplog):
