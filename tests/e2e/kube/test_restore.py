@@ -188,3 +188,52 @@ def test_restored_children_are_updated_and_deleted_with_their_owner(scenario, co
         eventually(lambda: not scenario.things.exists("shop"))
         eventually(lambda: set(scenario.stored([*OWNS, ANCHORS])) == {"password", "released"}, 60)
     assert scenario.stored()["password"]["data"] == password
+
+
+@pytest.mark.rule("13.29")
+@pytest.mark.parametrize(("cascade", "kept"), [("orphan", [*OWNED, "mirror"]), ("foreground", [])])
+def test_a_restored_owner_can_be_deleted_in_the_other_modes(scenario, cascade, kept):
+    backup = scenario.export()
+    scenario.lose_everything()
+    scenario.restore(backup, "create")
+    # No controller removes this finalizer here, and a foreground deletion would wait for it.
+    assert scenario.stored()["data"]["metadata"]["finalizers"] == ["kubernetes.io/pvc-protection"]
+    scenario.api.patch(f"{scenario.path('persistentvolumeclaims')}/data", {"metadata": {"finalizers": None}}).ok()
+    with scenario.operator("new"):
+        scenario.site.kubectl("delete", "things/shop", "-n", scenario.things.namespace, f"--cascade={cascade}")
+        eventually(lambda: set(scenario.stored([*OWNS, ANCHORS])) == {"password", "released", *kept}, 60)
+    assert not any(owners_of(body) for body in scenario.stored().values())
+
+
+@pytest.mark.rule("7.30")
+@pytest.mark.parametrize("is_reverted", [False, True])
+def test_a_retention_ends_only_if_the_owners_policy_is_current(site, monkeypatch, is_reverted):
+    scenario = Scenario(*site, monkeypatch)
+    registry = opkit.Registry()
+
+    def choose(policy):
+        scenario.things.patch("shop", {"metadata": {"annotations": {"policy": policy}}})
+
+    @opkit.reconcile(GROUP, "v1", "things", owns=["configmaps"], registry=registry)
+    def reconcile(annotations, cluster):
+        child = manifest("ConfigMap", "data")
+        if annotations.get("policy") != "Delete":
+            child = opkit.retain(child)
+        elif is_reverted:
+            choose("Retain")  # as another client, during the run
+        cluster.sync([child])
+
+    def run_operator():
+        with Running(registry, scenario.site.server.kubeconfig, None, scenario.namespaces) as running:
+            eventually(lambda: running.watcher.ended("reconcile"))
+        return scenario.stored()["data"]
+
+    scenario.things.create("shop", {})
+    retained = run_operator()
+    choose("Delete")
+    stored = run_operator()
+    if is_reverted:
+        assert stored == retained
+    else:
+        scenario.things.delete("shop")
+        eventually(lambda: not scenario.stored(), 60)
