@@ -21,7 +21,7 @@ from opkit._core.api.children import ANCHOR_LABEL, CHILDREN_FINALIZER, OWNER_LAB
 from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import dns_label
 from opkit._registry.plan.parts import ANCHORS
-from opkit._runtime.children.decisions import PruneContext, decide_prune
+from opkit._runtime.children.decisions import PruneAction, PruneContext, decide_prune
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.marks import is_cross_namespace, read_marks
@@ -141,26 +141,35 @@ class CrossNamespaceChildren:
         if not is_deleting(self._owner) or not (self._parent.crosses_namespaces and self._parent.resource.namespaced):
             return  # for example, it has only left a selector
         failures = Failures(is_enabled=True)
-        children = await self._list(failures)
+        children, is_complete = await self._list(failures)
         propagation = await self.read_propagation(await self._executor.writer.fresh(self._parent.resource, self._owner))
         context = PruneContext(installation=self._author.installation, is_orphan_deletion=propagation == "orphan")
         for resource, child in children:
             marks = read_marks(child, self._author.operator, self._owner)
+            action = decide_prune(marks, context)
+            if action is PruneAction.REPORT_INSTALLATION:
+                is_complete = False
             try:
-                await self._executor.prune(resource, child, self._owner, decide_prune(marks, context), marks)
+                await self._executor.prune(resource, child, self._owner, action, marks)
             except ApiError as error:
                 if not (isinstance(error, NotFound) and error.is_about_an_object):
                     failures.add(child, error)
         failures.check()
-        if context.is_orphan_deletion:  # last, because a repeated call would delete any child that still has its label
+        # Without the anchor, a repeated call or another installation would delete a child that still has its label.
+        if context.is_orphan_deletion and is_complete:
             anchors = await self._executor.server.resolve(ANCHORS.resource)
             name = self._anchor_name(identity(self._owner))
             await self._delete_anchor(anchors, name)
             if await self._read_anchor(anchors, name + _TEMPORARY) is not None:
                 await self._delete_anchor(anchors, name + _TEMPORARY)
 
-    async def _list(self, failures: Failures) -> list[tuple[Resource, Raw]]:
-        """List the children from the API server, because the cache may lack another replica's last write."""
+    async def _list(self, failures: Failures) -> tuple[list[tuple[Resource, Raw]], bool]:
+        """
+        Return the children, and whether no forbidden namespace was skipped.
+
+        They are listed from the API server, because the cache may lack another replica's last write.
+        """
+        is_complete = True
         found: dict[str, tuple[Resource, Raw]] = {}
         for selector in dict.fromkeys(owned.resource for owned in self._parent.owned if owned != ANCHORS):
             try:
@@ -173,12 +182,15 @@ class CrossNamespaceChildren:
                 except ApiError as error:
                     failures.add({"kind": resource.kind, "metadata": {"namespace": namespace, "name": "*"}}, error)
                     continue
+                if listed is None:
+                    is_complete = False
+                    continue
                 for raw in listed:
                     if is_cross_namespace(self._owner, raw) and not is_deleting(raw):
                         found[identity(raw)] = (resource, raw)
-        return list(found.values())
+        return list(found.values()), is_complete
 
-    async def _list_in(self, resource: Resource, namespace: str | None) -> Sequence[Raw]:
+    async def _list_in(self, resource: Resource, namespace: str | None) -> Sequence[Raw] | None:
         labels = f"{OWNER_LABEL}={identity(self._owner)}"
         try:
             return await self._executor.writer.bounded(
@@ -199,7 +211,7 @@ class CrossNamespaceChildren:
             namespace,
             labels,
         )
-        return ()
+        return None
 
     def _anchor_name(self, uid: str) -> str:
         return f"{dns_label(self._author.operator)}-anchor-{uid}"

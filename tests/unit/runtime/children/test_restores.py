@@ -222,3 +222,35 @@ def test_an_outdated_run_leaves_the_anchor_of_a_newer_owner(site):
     site.children = [opkit.retain(config("other"))]
     op.advance(5)
     assert op.exists(anchor)
+
+
+@pytest.mark.rule("13.29")
+@pytest.mark.parametrize("skipped", ["another installation's", "in a forbidden namespace"])
+def test_a_repeated_orphan_deletion_keeps_a_child_that_the_first_call_skipped(registry, event_injector, mocker, skipped):
+    @opkit.reconcile(*APPS, owns=["configmaps"], cross_namespace=True, registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([config("other")])
+
+    def list_unless_forbidden(endpoint, selection, *arguments, **options):
+        if selection.namespace == "other":
+            raise opkit.Forbidden("the Role is gone")
+        return list_objects(endpoint, selection, *arguments, **options)
+
+    op = event_injector(registry, installation="first", namespaces=["default", "other"])
+    list_objects = op.store.list
+    op.add("namespaces", "other")
+    app = op.add("apps", "a")
+    op.settle()
+    op.delete(app, propagation="orphan")
+    op.fail("patch", "apps").delay(60)  # the finalizer's removal
+    if skipped == "in a forbidden namespace":
+        mocker.patch.object(op.store, "list", list_unless_forbidden)
+    op.restart(kill=True, installation="second" if skipped == "another installation's" else "first")
+    op.advance(20)
+    assert op.exists(app)
+    mocker.stopall()
+    op.restart(kill=True, installation="first")
+    op.settle()
+    assert not op.exists(app)
+    assert op.exists("configmaps", "web", "other")
+    assert not op.list("controllerrevisions")
