@@ -226,7 +226,7 @@ def test_an_outdated_run_leaves_the_anchor_of_a_newer_owner(site):
 
 @pytest.mark.rule("13.29")
 @pytest.mark.parametrize("skipped", ["another installation's", "in a forbidden namespace"])
-def test_a_repeated_orphan_deletion_keeps_a_child_that_the_first_call_skipped(registry, event_injector, mocker, skipped):
+def test_a_repeated_orphan_deletion_keeps_a_skipped_child(registry, event_injector, mocker, skipped):
     @opkit.reconcile(*APPS, owns=["configmaps"], cross_namespace=True, registry=registry)
     async def reconcile(cluster):
         await cluster.sync([config("other")])
