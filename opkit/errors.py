@@ -460,7 +460,8 @@ class OutcomeUnknown(OpkitError, TemporaryError):
     """
     Report that an earlier call may have created an external resource, which has not been found.
 
-    `external.create_once` and `external.lookup` raise this. opkit retries until it is resolved, whatever `attempts` is.
+    The methods of `external` raise this, also for an object that was restored without its status. opkit retries until
+    it is resolved, whatever `attempts` is.
 
     ```python
     async def delete(external, memo):

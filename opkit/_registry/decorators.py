@@ -10,7 +10,7 @@ from __future__ import annotations
 import datetime
 import functools
 import inspect
-from collections.abc import Callable, Hashable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from opkit._core.api.body import Body
@@ -144,6 +144,7 @@ def reconcile(
     on_invalid: Callable[..., Any] | None = None,
     error_condition: str | None = None,
     throttle_key: Callable[[Body], Hashable] | None = None,
+    external_fields: str | Sequence[str] | None = None,
     registry: Registry | None = None,
 ) -> Callable[[F], F]:
     """
@@ -175,6 +176,7 @@ def reconcile(
       the spec is invalid. The next success removes the error.
     - `throttle_key`: a function of the body that returns a key, such as an account. `opkit.Throttled` then delays only
       the objects with the same key.
+    - `external_fields`: the status fields that hold IDs from `external`, which a model's default must not erase.
     - `registry`: the registry to use, for programs with more than one operator.
 
     ```python

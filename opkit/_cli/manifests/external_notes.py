@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._core.api.body import Raw
 from opkit._registry.declarations.external_calls import external_calls
+from opkit._registry.plan.external_fields import UNKNOWN_FIELD, declared_fields, unclear_handlers
 from opkit._registry.plan.parts import Handler, ResourcePlan
 from opkit._registry.plan.plan import Plan
 
@@ -14,11 +15,12 @@ from opkit._registry.plan.plan import Plan
 def problems(plan: Plan, kinds: Kinds) -> Iterator[tuple[Handler, str]]:
     """Yield each such handler, with the cause and the fix."""
     for resource in plan.resources:
+        yield from ((handler, UNKNOWN_FIELD) for handler in unclear_handlers(resource))
         for handler in resource.external_handlers:
             calls = external_calls(handler.function)
-            fields = [field for _, field in calls if field is not None]
+            fields = [*declared_fields(resource), *(field for _, field in calls if field is not None)]
             kind = kinds.get(resource.resource)
-            is_used = calls or handler.object_argument != "external"
+            is_used = calls or fields or handler.object_argument != "external"
             if is_used and kind is not None and kind.definition is not None:
                 yield from ((handler, one) for one in _schema_problems(resource, kind, fields))
             if not resource.finalizers and any(method == "create_once" for method, _ in calls):

@@ -1,25 +1,122 @@
 """
-Define the token of an external resource, and the annotation that records the intent to create it.
+Define the token of an external resource, and the annotation that records which object it was created for.
 
 Both are stored formats (rule 24.2): a later release must compute the same token, and read the same annotation.
 """
 
 from __future__ import annotations
 
+import contextlib
+import dataclasses
 import datetime
+import enum
+import hashlib
+import json
+import re
 import uuid
 from collections.abc import Mapping
 from typing import Any
 
-from opkit._core.api.body import Raw, identity
+from opkit._core.api.body import Raw, identity, reference
 from opkit._core.api.children import group_label_value
+from opkit._core.api.watch import LAST_APPLIED
 
 INTENT_PREFIX = "opkit/external-"
 
+GRACE = 60.0
+"""The default seconds that a service may take to show a new resource."""
 
-def token_of(uid: str, field: str) -> str:
-    """Return the token for an object's status field. It never comes from stored data, which a user could edit."""
-    return str(uuid.uuid5(uuid.NAMESPACE_URL, f"opkit:{uid}/{field}"))
+_TIME_FORMAT = "%Y-%m-%dT%H:%M:%SZ"
+_LONG_AGO = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
+
+
+class Phase(enum.StrEnum):
+    """Say how an object has got its external resource, or why it has none."""
+
+    CREATING = "creating"
+    CREATED = "created"
+    IMPORTED = "imported"
+    """An administrator has set the ID, or `adopt=True` has found it."""
+    RESTORED = "restored"
+    """The ID comes from an earlier object with the same name in the same cluster."""
+    SHARED = "shared"
+    """The ID comes from an object that may still exist, so the resource must not be deleted."""
+    REJECTED = "rejected"
+    FORGOTTEN = "forgotten"
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Intent:
+    """Represent the annotation of one status field. Any editor of the object can change it, so it contains no ID."""
+
+    uid: str
+    time: datetime.datetime
+    nonce: str = "00000000"
+    phase: Phase = Phase.CREATING
+    path: str | None = None
+    """The object's namespace and name. 0.2.0 stored only the UID, the time and the nonce."""
+    crd: str | None = None
+    """The UID of the CRD, which identifies the cluster."""
+    digest: str | None = None
+    """The hash of the ID of the object's own resource."""
+    shared: str | None = None
+    """The hash of the ID of the object from which this one was copied."""
+    serial: int = 0
+    """The number of resources that this object has replaced."""
+    grace: float = GRACE
+
+    @classmethod
+    def parse(cls, text: str) -> Intent:
+        """Parse an annotation. A missing or malformed part gets its default."""
+        uid, stamp, nonce, *words = [*text.split(" "), "", ""]
+        parts = dict(word.split("=", 1) for word in words if "=" in word)
+        time = _LONG_AGO
+        with contextlib.suppress(ValueError):
+            time = datetime.datetime.strptime(stamp, _TIME_FORMAT).replace(tzinfo=datetime.UTC)
+        return cls(
+            uid=uid,
+            time=time,
+            nonce=nonce,
+            phase=next((phase for phase in Phase if phase == parts.get("phase")), Phase.CREATING),
+            path=parts.get("object"),
+            crd=parts.get("crd"),
+            digest=parts.get("digest"),
+            shared=parts.get("shared"),
+            serial=int(_number(parts.get("serial", ""), default=0)),
+            grace=_number(parts.get("grace", ""), default=GRACE),
+        )
+
+    def __str__(self) -> str:
+        parts = {
+            "phase": self.phase,
+            "object": self.path,
+            "crd": self.crd,
+            "digest": self.digest,
+            "shared": self.shared,
+            "serial": self.serial,
+            "grace": None if self.grace == GRACE else f"{self.grace:.3f}",
+        }
+        words = [f"{key}={value}" for key, value in parts.items() if value]
+        return " ".join([self.uid, self.time.strftime(_TIME_FORMAT), self.nonce, *words])
+
+    def is_for(self, raw: Raw) -> bool:
+        """Return whether the annotation was written for an object, and not copied or restored to it."""
+        return self.uid == identity(raw) and self.path in (None, reference(raw))
+
+
+def _number(text: str, *, default: float) -> float:
+    return float(text) if re.fullmatch(r"[0-9]{1,9}(\.[0-9]+)?", text) else default
+
+
+def token_of(uid: str, field: str, serial: int = 0) -> str:
+    """Return the token for an object's status field. A handler gets only tokens of its own object's UID."""
+    prefix = f"opkit-{serial}" if serial else "opkit"
+    return str(uuid.uuid5(uuid.NAMESPACE_URL, f"{prefix}:{uid}/{field}"))
+
+
+def digest_of(value: Any) -> str:
+    """Return the hash by which the annotation recognizes an ID."""
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
 
 
 def intent_key(field: str) -> str:
@@ -27,21 +124,28 @@ def intent_key(field: str) -> str:
     return f"opkit/{group_label_value(f'external-{field}')}"
 
 
-def new_intent(raw: Raw, now: datetime.datetime, nonce: int) -> str:
-    """Return the annotation for a new attempt: the object's UID, the time, and a number that tells attempts apart."""
-    return f"{identity(raw)} {now:%Y-%m-%dT%H:%M:%SZ} {nonce:08x}"
-
-
-def stored_intent(raw: Mapping[str, Any], field: str) -> str | None:
+def stored_intent(raw: Mapping[str, Any], field: str) -> Intent | None:
     """Return the annotation for a status field, even if it was written for another object."""
-    found = ((raw.get("metadata") or {}).get("annotations") or {}).get(intent_key(field))
-    return found if isinstance(found, str) else None
+    text = ((raw.get("metadata") or {}).get("annotations") or {}).get(intent_key(field))
+    return Intent.parse(text) if text and isinstance(text, str) else None
 
 
-def intent_of(raw: Raw, field: str) -> str | None:
-    """Return the annotation for a status field, unless it was copied from another object."""
-    found = stored_intent(raw, field)
-    return found if found is not None and found.partition(" ")[0] == identity(raw) else None
+def intent_patch(raw: Raw, field: str, intent: Intent | None) -> Raw:
+    """Return the merge patch that sets or removes the annotation for a status field."""
+    annotations = {intent_key(field): None if intent is None else str(intent)}
+    # After `kubectl apply` of a backup, applying the original manifest would remove the annotation.
+    with contextlib.suppress(KeyError, TypeError, ValueError, RecursionError):
+        applied = json.loads(raw["metadata"]["annotations"][LAST_APPLIED])
+        del applied["metadata"]["annotations"][intent_key(field)]
+        annotations[LAST_APPLIED] = json.dumps(applied, separators=(",", ":"), ensure_ascii=False) + "\n"
+    return {"metadata": {"annotations": annotations}}
+
+
+def stored_id(raw: Mapping[str, Any], field: str) -> Any:
+    """Return the value of a status field, or `None` if it names no resource."""
+    status = raw.get("status")
+    value = status.get(field) if isinstance(status, dict) else None
+    return value if is_set(value) else None
 
 
 def is_set(value: object) -> bool:

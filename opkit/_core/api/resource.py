@@ -294,3 +294,6 @@ def version_rank(version: str) -> tuple[int, int, int]:
         return (-1, 0, 0)
     major, stage, minor = match.groups()
     return ({None: 2, "beta": 1, "alpha": 0}[stage], int(major), int(minor or 0))
+
+
+CRDS = Resource("apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition", namespaced=False)

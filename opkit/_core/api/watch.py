@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from opkit._core.api.protocol import WatchScope
 
 # `kubectl apply` stores a copy of the whole object here, including the data of a Secret.
-_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -107,6 +107,6 @@ class MetadataBody(Body):
 def cached_metadata(raw: Raw) -> Raw:
     """Return the part of an object that a metadata-only cache keeps. The object itself is not modified."""
     meta = dict(metadata(raw))
-    if isinstance(annotations := meta.get("annotations"), dict) and _LAST_APPLIED in annotations:
-        meta["annotations"] = {key: value for key, value in annotations.items() if key != _LAST_APPLIED}
+    if isinstance(annotations := meta.get("annotations"), dict) and LAST_APPLIED in annotations:
+        meta["annotations"] = {key: value for key, value in annotations.items() if key != LAST_APPLIED}
     return {"apiVersion": raw.get("apiVersion"), "kind": raw.get("kind"), "metadata": meta}

@@ -7,13 +7,9 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw
-from opkit._core.api.resource import Resource
+from opkit._core.api.resource import CRDS, Resource
 from opkit._registry.plan import webhook_manifests
 from opkit._registry.plan.parts import Parts
-
-_CRDS = Resource(
-    "apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition", namespaced=False
-)
 
 
 class Service(NamedTuple):
@@ -54,7 +50,7 @@ class Target:
         return [test, *({"op": "add", "path": pointer, "value": bundle} for pointer in stale)] if stale else []
 
     def _entries(self, raw: Raw) -> Iterator[tuple[str, Raw]]:
-        if self.resource == _CRDS:
+        if self.resource == CRDS:
             yield "/spec/conversion/webhook", (raw["spec"].get("conversion") or {}).get("webhook") or {}
         for number, entry in enumerate(raw.get("webhooks") or ()):
             if entry["name"] in self.webhooks:
@@ -74,4 +70,4 @@ def targets(plan: Parts, service: Service) -> list[Target]:
         if names := frozenset(one.name for one in plan.webhooks if one.kind == verb):
             resource = Resource(group, version, f"{kind.lower()}s", kind, namespaced=False)
             found.append(Target(resource, service.name, service, names))
-    return found + [Target(_CRDS, one.name, service) for one in plan.conversions]
+    return found + [Target(CRDS, one.name, service) for one in plan.conversions]

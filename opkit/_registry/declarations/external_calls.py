@@ -12,14 +12,36 @@ METHODS = ("create_once", "lookup", "forget")
 
 def external_calls(function: Any) -> list[tuple[str, str | None]]:
     """Return the method and, if it is a literal, the field of each call. Calls in other functions are not found."""
-    try:
-        tree = ast.parse(textwrap.dedent(inspect.getsource(function)))
-    except (OSError, TypeError, SyntaxError):
-        return []
     found: list[tuple[str, str | None]] = []
-    for node in ast.walk(tree):
+    for node in _nodes(function):
         match node:
             case ast.Call(func=ast.Attribute(value=ast.Name(id="external"), attr=method)) if method in METHODS:
-                fields = [*node.args[:1], *(one.value for one in node.keywords if one.arg == "field")]
-                found.append((method, next((str(one.value) for one in fields if isinstance(one, ast.Constant)), None)))
+                fields = [*node.args[:1], *(keyword.value for keyword in node.keywords if keyword.arg == "field")]
+                literals = (str(field.value) for field in fields if isinstance(field, ast.Constant))
+                found.append((method, next(literals, None)))
     return found
+
+
+def shows_all_fields(function: Any) -> bool:
+    """Return whether a function's source is available, and neither passes `external` on nor computes a field."""
+    nodes = _nodes(function)
+    uses = sum(_is_external(node) for node in nodes)
+    # A handler from before that argument existed may read its object under this name.
+    reads = sum(
+        isinstance(node, ast.Attribute | ast.Subscript)
+        and _is_external(node.value)
+        and getattr(node, "attr", None) not in METHODS
+        for node in nodes
+    )
+    return bool(nodes) and uses == reads + sum(field is not None for _, field in external_calls(function))
+
+
+def _is_external(node: ast.AST) -> bool:
+    return isinstance(node, ast.Name) and node.id == "external"
+
+
+def _nodes(function: Any) -> list[ast.AST]:
+    try:
+        return list(ast.walk(ast.parse(textwrap.dedent(inspect.getsource(function)))))
+    except (OSError, TypeError, SyntaxError):
+        return []

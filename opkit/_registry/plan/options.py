@@ -142,6 +142,15 @@ def _throttle_key(value: Any) -> Any:
     return value
 
 
+def _external_fields(value: Any) -> tuple[str, ...] | None:
+    if value is None:
+        return None
+    fields = value if isinstance(value, list | tuple | set | frozenset) else [value]
+    if not all(isinstance(field, str) and field and not field.startswith(("status.", ".")) for field in fields):
+        raise TypeError(f'external_fields must be the JSON names of status fields, such as ["id"], not {value!r}')
+    return tuple(sorted(set(fields)))
+
+
 def _limit(what: str) -> Callable[[Any], float | FromSettings | None]:
     def check(value: Any) -> float | FromSettings | None:
         return value if value is FROM_SETTINGS else duration(value, what, off="None turns it off")
@@ -160,6 +169,7 @@ CONTROLLER: Mapping[str, Callable[[Any], Any]] = {
     "resync": _limit("resync"),
     "error_condition": _error_condition,
     "throttle_key": _throttle_key,
+    "external_fields": _external_fields,
 }
 """The validators of the `@opkit.reconcile` options that map directly to fields of `ControllerPlan`."""
 

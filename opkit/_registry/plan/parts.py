@@ -131,6 +131,8 @@ class ControllerPlan:
     """The type of the status condition that reports failed reconciles."""
     throttle_key: Callable[[Body], Hashable] | None = None
     """The function that tells which objects `opkit.Throttled` delays together."""
+    external_fields: tuple[str, ...] | None = None
+    """The status fields that are declared to hold the IDs of external resources."""
 
     @property
     def owns(self) -> tuple[ResourceSelector, ...]:

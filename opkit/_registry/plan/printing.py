@@ -94,6 +94,8 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
                 yield _row("children", "also in other namespaces, and cluster-scoped")
             case "throttle_key" if value:
                 yield _row("throttle", f"by {function_name(value)}")
+            case "external_fields" if value is not None:
+                yield _row("external", ", ".join(f"status.{name}" for name in value) or "none")
             case "retry":
                 yield _row("retry", _retry(value))
             case "resync":

@@ -162,6 +162,8 @@ class HandlerCalls:
             self._on_call(call)
         try:
             try:
+                if self._tools.external_fields.is_used:
+                    await self._tools.hide_foreign_ids(run, handler)
                 returned = await self._invoker.call(handler, run, timeout)
             finally:
                 # Deliver a pending cancellation here, not in the code that follows.

@@ -5,6 +5,11 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
+from opkit._core.api.intents import Intent
+
+_Field = tuple[str, str]
+"""The UID of an object, and the name of a status field."""
+
 # Forgetting an attempt only makes its outcome unknown, as after a restart.
 _MAX_REMEMBERED = 100_000
 
@@ -22,17 +27,17 @@ class Attempt:
 
 
 class Attempts:
-    """Store the attempts by the value of their annotation, which is unique."""
+    """Store the attempts by their field and annotation. The annotation alone could be copied to another object."""
 
     def __init__(self) -> None:
-        self._attempts: dict[str, Attempt] = {}
+        self._attempts: dict[tuple[_Field, Intent | None], Attempt] = {}
 
-    def of(self, intent: str) -> Attempt:
+    def of(self, field: _Field, intent: Intent | None) -> Attempt:
         """Return an attempt, which is added if it is unknown."""
-        if intent not in self._attempts and len(self._attempts) >= _MAX_REMEMBERED:
+        if (field, intent) not in self._attempts and len(self._attempts) >= _MAX_REMEMBERED:
             del self._attempts[next(iter(self._attempts))]
-        return self._attempts.setdefault(intent, Attempt())
+        return self._attempts.setdefault((field, intent), Attempt())
 
-    def forget(self, intent: str | None) -> None:
+    def forget(self, field: _Field, intent: Intent | None) -> None:
         """Forget an attempt whose outcome is now stored in its object."""
-        self._attempts.pop(intent or "", None)
+        self._attempts.pop((field, intent), None)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import types
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from opkit._core.api.body import Raw, clone, map_at
-from opkit._core.api.intents import is_set, stored_intent
+from opkit._core.api.intents import is_set, stored_id
 from opkit._core.api.patches import combined, merged
 from opkit._core.api.placeholder import dump_as_dict
+from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json, is_model
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
     from opkit._crd.status_edit import StatusEdit
 
 Status = TypeVar("Status")
+
+_NO_EXTERNAL_FIELDS = ExternalFields()
 
 
 class PatchMeta(dict[str, Any]):
@@ -65,7 +68,8 @@ class Patch(dict[str, Any]):
         super().__init__(*args, **kwargs)
         self._stored = stored
         self._own_writes: Sequence[OwnWrite] = ()
-        self._external_fields: Container[str] = ()
+        self._external_fields = _NO_EXTERNAL_FIELDS
+        self._used_external_fields: Collection[str] = ()
         self._edit: StatusEdit | None = None
         self._models: dict[str, tuple[Any, dict[str, Any], dict[str, Any]]] = {}
         """
@@ -216,11 +220,13 @@ class Patch(dict[str, Any]):
             found = changes_after_writes(self._stored.get(part), written, model)
         else:
             found = changes(self._stored.get(part), model)
+        if self._external_fields.is_incomplete:
+            self._external_fields.written.update(key for key, value in found.items() if value)
         return {key: value for key, value in found.items() if self._may_change(key, value, model)}
 
     def _may_change(self, field: str, value: Any, model: Any) -> bool:
         """Return whether a model may change a status field. A default must not replace an external resource's ID."""
-        if not self._is_external(field):
+        if not (self._is_external(field) or self._may_erase_unknown_id(field, value)):
             return True
         import pydantic
 
@@ -231,7 +237,14 @@ class Patch(dict[str, Any]):
         return field in given(type(model), model) and self._is_meant(field, value)
 
     def _is_external(self, field: str) -> bool:
-        return field in self._external_fields or stored_intent(self._stored, field) is not None
+        return self._external_fields.holds_id(self._stored, field)
+
+    def _may_erase_unknown_id(self, field: str, value: Any) -> bool:
+        """Return whether a value would empty a field that a later run might pass to `external`."""
+        fields = self._external_fields
+        if value or not fields.is_incomplete or field in fields.written or self._used_external_fields:
+            return False
+        return not isinstance(stored_id(self._stored, field), bool | None)
 
     def _is_meant(self, field: str, value: Any) -> bool:
         """Return whether a handler can mean a status value. It can't mean to clear one that it has not received."""

@@ -21,6 +21,7 @@ from opkit._core.api.body import Body, Meta, Raw, clone, metadata
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
 from opkit._core.config.settings import Settings
+from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._crd.objects import Object, read_part
@@ -256,6 +257,7 @@ class Run(ObjectSource):
     memo: Memo
     cluster: Any
     external: Any
+    used_external_fields: set[str]
     requeue: Requeue
     event: Event
     conditions: Conditions
@@ -313,7 +315,7 @@ class Run(ObjectSource):
 class Tools(Protocol):
     """Build the handler arguments that depend on the controller, such as `cluster`, `requeue` and `event`."""
 
-    external_fields: set[str]
+    external_fields: ExternalFields
 
     def cluster(self, run: Run) -> Any: ...
 
@@ -348,7 +350,10 @@ class RunLogger(logging.LoggerAdapter[logging.Logger]):
 
 def _patch(run: Run) -> Patch:
     patch = Patch(stored=run.raw)
-    patch._own_writes, patch._external_fields = run.own_writes, run.tools.external_fields
+    patch._own_writes = run.own_writes
+    patch._external_fields = run.tools.external_fields
+    if patch._external_fields.is_incomplete:
+        patch._used_external_fields = run.used_external_fields
     return patch
 
 
@@ -358,6 +363,7 @@ _MAKERS: Makers = {
     "logger": RunLogger,
     "patch": _patch,
     "stopping": lambda run: Stopping(),
+    "used_external_fields": lambda run: set(),
     "calls": lambda run: Calls(),
     "memo": lambda run: run.tools.memo(run),
     "cluster": lambda run: run.tools.cluster(run),

@@ -12,12 +12,14 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import Resource
 from opkit._core.config.settings import Settings
 from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.handlers.external_attempts import Attempts
+from opkit._runtime.handlers.external_peers import Peers
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
 from opkit._runtime.handlers.run import current_run
 from opkit._runtime.handlers.values import Memo
@@ -61,6 +63,7 @@ class Runtime:
     kopf: KopfHost | None = None
     """The host of the operator's kopf handlers, if it has any."""
     attempts: Attempts = dataclasses.field(default_factory=Attempts)
+    peers: dict[Resource, Peers] = dataclasses.field(default_factory=dict)
     _client_writes: collections.deque[tuple[ClientWrite, Origin | None]] = dataclasses.field(
         default_factory=collections.deque
     )

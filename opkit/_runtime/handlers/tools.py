@@ -21,7 +21,7 @@ from opkit._runtime.children.targets import HandledObject
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster
 from opkit._runtime.handlers.external.argument import BlockingExternal, External
-from opkit._runtime.handlers.external.status_field import Caller
+from opkit._runtime.handlers.external.caller import Caller
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -115,7 +115,15 @@ class HandlerTools:
 
     def external(self, run: Run) -> External | BlockingExternal:
         """Return a handler's `external` argument, async or blocking like the handler."""
-        caller = Caller(
+        return (External if run.handler.is_async else BlockingExternal)(self._caller(run, run.handler), run.calls)
+
+    async def hide_foreign_ids(self, run: Run, handler: Handler) -> None:
+        """Remove the IDs of other objects' external resources from the body that a finalizer or delete handler gets."""
+        if (caller := self._caller(run, handler)).is_cleanup:
+            run.raw = await caller.without_foreign_ids()
+
+    def _caller(self, run: Run, handler: Handler) -> Caller:
+        return Caller(
             subject=Subject(run.raw, run.resource, run.controller, run.number, run.attempt),
             own_writes=run.own_writes,
             origin=(self._full_name, identity(run.raw)),
@@ -124,8 +132,11 @@ class HandlerTools:
             unsent=self._kind.unsent,
             runtime=self._runtime,
             fields=self.external_fields,
+            used_fields=run.used_external_fields,
+            namespaces=self._selection.namespaces,
+            started=self.now(),
+            is_cleanup=handler is not self._plan.reconcile and handler is not self._plan.on_invalid,
         )
-        return (External if run.handler.is_async else BlockingExternal)(caller, run.calls)
 
     def _parent(self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite]) -> Parent:
         uid = identity(raw)

@@ -9,6 +9,7 @@ Only this module knows all of them, and it has no part in a reconcile.
 from __future__ import annotations
 
 import functools
+import logging
 from collections.abc import Sequence
 
 from opkit._core.api.resource import Resource, TrackedResource
@@ -16,8 +17,9 @@ from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.config.settings import OnLeave, WatchStrategy
 from opkit._core.counters import ControllerCounters
+from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._registry.declarations.declarations import FromSettings
-from opkit._registry.declarations.external_calls import external_calls
+from opkit._registry.plan.external_fields import UNKNOWN_FIELD, known_fields, unclear_handlers
 from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
@@ -57,6 +59,8 @@ from opkit._runtime.sources.protected_references import Protections
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
 from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
+
+logger = logging.getLogger("opkit.operator")
 
 
 def secondary_informer(served: ServedResource, options: WatchOptions) -> Informer:
@@ -119,8 +123,7 @@ class Wiring:
         kind.selections.append(selection)
         kind.primary_stores.update(informer.store for informer in informers)
         kind.undeclared_finalizers.declared.update(names)
-        for handler in (one for plan in plans for one in plan.external_handlers):
-            kind.external_fields.update(field for _, field in external_calls(handler.function) if field is not None)
+        _note_external_fields(kind.external_fields, plans)
         if planned and kind.note_write not in runtime.writer.listeners:
             runtime.writer.listeners.append(kind.note_write)
             runtime.writer.skip_listeners.append(kind.note_skipped_apply)
@@ -424,3 +427,12 @@ def _watch_options(plan: ControllerPlan, *, watches_all: bool) -> WatchOptions:
     if plan.field_selector is not None:
         return WatchOptions(field_selector=plan.field_selector)
     return EVERYTHING if watches_all else WatchOptions(plan.label_selector)
+
+
+def _note_external_fields(fields: ExternalFields, plans: Sequence[ResourcePlan]) -> None:
+    """Record the status fields that hold external IDs, and warn about handlers that may use others."""
+    for plan in plans:
+        fields.names.update(known_fields(plan))
+        for handler in unclear_handlers(plan):
+            fields.is_incomplete = True
+            logger.warning("%s %s", handler.name, UNKNOWN_FIELD)

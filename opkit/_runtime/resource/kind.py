@@ -14,6 +14,7 @@ from typing import Any
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions
+from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin, Store, first_body
 from opkit._runtime.observers.decision_log import DecisionLog, OtherWrite
@@ -44,8 +45,7 @@ class KindState:
     has_in_use_finalizers: bool = False
     cleanups: FinalizerResults = dataclasses.field(default_factory=FinalizerResults)
     memos: dict[str, Any] = dataclasses.field(default_factory=dict)
-    external_fields: set[str] = dataclasses.field(default_factory=set)
-    """The status fields that handlers pass to `external`, as far as their source code and their calls show."""
+    external_fields: ExternalFields = dataclasses.field(default_factory=ExternalFields)
     stores: list[Mapping[WatchOptions, Store]] = dataclasses.field(default_factory=list)
     """The caches of each watched API version."""
     primary_stores: set[Store] = dataclasses.field(default_factory=set)

@@ -15,16 +15,12 @@ from typing import Any
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata
 from opkit._core.api.patches import same
 from opkit._core.api.protocol import ClusterApi, is_optional_request
-from opkit._core.api.resource import Resource
+from opkit._core.api.resource import CRDS
 from opkit._kubemodel import field_sets
 from opkit._kubemodel.structure import SchemaNode
 from opkit._registry.predicates.kopf_state import KopfState
 from opkit._runtime.writer import kopf_cleanups
 from opkit.errors import ApiError
-
-_CRDS = Resource(
-    "apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition", namespaced=False
-)
 
 _BOOKKEEPING = ("finalizers", "managedFields", "generation", "resourceVersion")
 
@@ -134,7 +130,7 @@ async def _with_defaults(request: Raw, before: Raw, after: Raw, cluster: Cluster
     token = is_optional_request.set(True)
     try:
         async with asyncio.timeout(_TIMEOUT):
-            crd = await cluster.get(_CRDS, f"{named['resource']}.{named['group']}")
+            crd = await cluster.get(CRDS, f"{named['resource']}.{named['group']}")
     except (ApiError, TimeoutError) as error:
         return before if isinstance(error, ApiError) and error.status == 404 else assumed
     finally:

@@ -32,6 +32,9 @@ def reconcile(options=""):
     [
         (creating("arn") + FINALIZER, 0, "create() can't store status.arn, which the CRD apps.example.com would drop"),
         (creating("id", "Config"), 0, "the CRD configs.example.com has no status subresource"),
+        (creating("id", "App, external_fields='arn'"), 0, "create() can't store status.arn"),
+        (creating("id").replace("'id'", "FIELD"), 0, "create() uses external with a status field that opkit can't"),
+        (reconcile("external_fields=['status.id']"), 1, "external_fields must be the JSON names of status fields"),
         (creating("id"), 0, "creates an external resource that outlives its object"),
         (
             reconcile() + "@opkit.delete(App)\ndef gone(external):\n    external.lookup('id')\n",

@@ -1,81 +1,22 @@
-"""
-Implement the `external` argument of handlers (rules 24.1 to 24.8).
-
-The steps are written once, as coroutines. For a synchronous handler, each blocks its thread instead of suspending, so
-that the user's functions run in that thread and the API requests in the event loop.
-"""
+"""Define the `external` argument of handlers (rules 24.1 to 24.12)."""
 
 from __future__ import annotations
 
 import datetime
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, cast
 
-from opkit._core.api.intents import is_set
+from opkit._core.api.intents import GRACE
 from opkit._core.reconcile.results import seconds
 from opkit._registry.declarations.signature import takes_one_argument
-from opkit._runtime.handlers.external.status_field import Caller, State, StatusField
+from opkit._runtime.handlers.external.caller import Caller
+from opkit._runtime.handlers.external.status_field import StatusField
+from opkit._runtime.handlers.external.steps import Function, InLoop, InThread, Steps
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
 from opkit._runtime.handlers.run import Calls
-from opkit.errors import NotCreated, Throttled
-
-T = TypeVar("T")
 
 Seconds = float | datetime.timedelta
-_Function = Callable[[str], Any]
-
-GRACE = 60.0
-"""The default seconds for which `find` must see nothing before a resource counts as missing."""
-
-
-class _Runner(Protocol):
-    async def step(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Run one of opkit's steps in the event loop."""
-
-    async def call(self, function: _Function, token: str) -> Any:
-        """Call one of the user's functions."""
-
-
-class _InLoop:
-    async def step(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        return await coroutine
-
-    async def call(self, function: _Function, token: str) -> Any:
-        return await result if inspect.isawaitable(result := function(token)) else result
-
-
-class _InThread:
-    def __init__(self, caller: Caller) -> None:
-        self._loop = caller.runtime.loop
-
-    async def step(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        return wait_for(coroutine, self._loop)
-
-    async def call(self, function: _Function, token: str) -> Any:
-        return wait_for(result, self._loop) if inspect.iscoroutine(result := function(token)) else result
-
-
-async def _resolve(
-    runner: _Runner, field: StatusField, create: _Function | None, find: _Function | None, grace: float
-) -> Any:
-    """Return the value of a field. If the resource does not exist, create it, or without `create` return `None`."""
-    state: State = await runner.step(field.read(may_create=create is not None))
-    if state.is_unknown:
-        if find is None:
-            raise field.unresolved()
-        if is_set(found := await runner.call(find, field.token)):
-            return await runner.step(field.store(found))
-        await runner.step(field.wait(grace, state))
-    if state.value is not None or create is None:
-        return state.value
-    await runner.step(field.begin())
-    try:
-        created = await runner.call(create, field.token)
-    except (NotCreated, Throttled):
-        await runner.step(field.cancel())
-        raise
-    return await runner.step(field.store(created))
 
 
 def _checked(grace: Seconds, **functions: object) -> float:
@@ -93,13 +34,20 @@ def _checked(grace: Seconds, **functions: object) -> float:
     return found
 
 
+def _check_adopt(adopt: object, find: object) -> None:
+    if not isinstance(adopt, bool):
+        raise TypeError(f"external: adopt must be True or False, not a {type(adopt).__name__}")
+    if adopt and find is None:
+        raise TypeError("external: adopt=True needs a find= function that looks for the resource by its name")
+
+
 class External:
     """
     Create resources outside the cluster from an async handler, and keep their IDs in the status.
 
     An annotation on the object records each attempt before it is made, so that no failure, restart or second replica
     causes a duplicate. The kind needs the status subresource. Each function may be async or plain, and takes a token:
-    a UUID that depends only on the object's UID and the field.
+    a UUID that depends on the object's UID and the field, and changes only after `forget`.
 
     ```python
     @opkit.reconcile("widgets.v1.example.com")
@@ -119,6 +67,7 @@ class External:
         *,
         find: Callable[[str], Awaitable[object] | object] | None = None,
         grace: Seconds = GRACE,
+        adopt: bool = False,
     ) -> Coroutine[Any, Any, Any]:
         """
         Return `status[field]`. If it is empty, call `create(token)`, and store and return its result, as JSON.
@@ -128,10 +77,15 @@ class External:
         `create` called again. Without `find`, it raises that error until a user resolves it.
 
         `create` can raise `opkit.NotCreated` or `opkit.Throttled` to say that it has certainly made nothing.
+
+        For an object that was restored without its status, this raises `OutcomeUnknown` until the ID is restored too.
+        With `adopt=True`, it calls `find` first, also for a new object, and takes the resource unless another object
+        has it. That `find` must search by name, because a new object has a new token.
         """
         period = _checked(grace, create=create, find=find)
-        steps = _resolve(_InLoop(), StatusField(self._caller, field), create, find, period)
-        return self._calls.note("external.create_once", steps)
+        _check_adopt(adopt, find)
+        steps = Steps(InLoop(), StatusField(self._caller, field), find, period)
+        return self._calls.note("external.create_once", steps.create_once(create, adopt=adopt))
 
     def lookup(
         self, field: str, *, find: Callable[[str], Awaitable[object] | object] | None = None, grace: Seconds = GRACE
@@ -139,14 +93,20 @@ class External:
         """
         Return `status[field]`, or `None` if no resource was created. Use this in a finalizer.
 
-        An unknown outcome is resolved as in `create_once`, so the finalizer stays until that is done.
+        An unknown outcome is resolved as in `create_once`, so the finalizer stays until that is done. A finalizer also
+        gets `None` if the ID was copied from another object, so that deleting a copy keeps the original's resource.
         """
-        steps = _resolve(_InLoop(), StatusField(self._caller, field), None, find, _checked(grace, find=find))
-        return self._calls.note("external.lookup", steps)
+        steps = Steps(InLoop(), StatusField(self._caller, field), find, _checked(grace, find=find))
+        return self._calls.note("external.lookup", steps.lookup())
 
-    def forget(self, field: str) -> Coroutine[Any, Any, None]:
-        """Clear `status[field]`, because its resource no longer exists. The next `create_once` makes a new one."""
-        return self._calls.note("external.forget", StatusField(self._caller, field).clear())
+    def forget(self, field: str, *, grace: Seconds | None = None) -> Coroutine[Any, Any, None]:
+        """
+        Clear `status[field]`, because its resource no longer exists. The next `create_once` uses a new token.
+
+        Raises `OutcomeUnknown` within `grace` seconds of the creation, when the service may not show the resource yet.
+        The default is the value that `create_once` had. Pass 0 if the handler has deleted the resource itself.
+        """
+        return self._calls.note("external.forget", StatusField(self._caller, field).clear(seconds(grace, "grace")))
 
 
 class BlockingExternal:
@@ -165,21 +125,23 @@ class BlockingExternal:
         self._calls = calls
 
     def create_once(
-        self, field: str, create: _Function, *, find: _Function | None = None, grace: Seconds = GRACE
+        self, field: str, create: Function, *, find: Function | None = None, grace: Seconds = GRACE, adopt: bool = False
     ) -> Any:
         if (external := self._if_awaited()) is not None:
-            return external.create_once(field, create, find=find, grace=grace)
-        return self._run(field, create, find, _checked(grace, create=create, find=find))
+            return external.create_once(field, create, find=find, grace=grace, adopt=adopt)
+        period = _checked(grace, create=create, find=find)
+        _check_adopt(adopt, find)
+        return _complete(self._steps(field, find, period).create_once(create, adopt=adopt))
 
-    def lookup(self, field: str, *, find: _Function | None = None, grace: Seconds = GRACE) -> Any:
+    def lookup(self, field: str, *, find: Function | None = None, grace: Seconds = GRACE) -> Any:
         if (external := self._if_awaited()) is not None:
             return external.lookup(field, find=find, grace=grace)
-        return self._run(field, None, find, _checked(grace, find=find))
+        return _complete(self._steps(field, find, _checked(grace, find=find)).lookup())
 
-    def forget(self, field: str) -> None:
+    def forget(self, field: str, *, grace: Seconds | None = None) -> None:
         if (external := self._if_awaited()) is not None:
-            return cast(None, external.forget(field))
-        return wait_for(StatusField(self._caller, field).clear(), self._caller.runtime.loop)
+            return cast(None, external.forget(field, grace=grace))
+        return wait_for(StatusField(self._caller, field).clear(seconds(grace, "grace")), self._caller.runtime.loop)
 
     def _if_awaited(self) -> External | None:
         """Return the async variant if the caller is a coroutine that a synchronous decorator has returned."""
@@ -189,9 +151,13 @@ class BlockingExternal:
             raise RuntimeError("a synchronous handler's `external` can't be used in the event loop; make it async")
         return External(self._caller, self._calls)
 
-    def _run(self, field: str, create: _Function | None, find: _Function | None, grace: float) -> Any:
-        try:
-            _resolve(_InThread(self._caller), StatusField(self._caller, field), create, find, grace).send(None)
-        except StopIteration as end:
-            return end.value
-        raise AssertionError("unreachable: no step suspends in a thread")
+    def _steps(self, field: str, find: Function | None, grace: float) -> Steps:
+        return Steps(InThread(self._caller), StatusField(self._caller, field), find, grace)
+
+
+def _complete(steps: Coroutine[Any, Any, Any]) -> Any:
+    try:
+        steps.send(None)
+    except StopIteration as end:
+        return end.value
+    raise AssertionError("unreachable: no step suspends in a thread")

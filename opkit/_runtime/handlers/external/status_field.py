@@ -10,19 +10,20 @@ from typing import Any, NamedTuple
 
 from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.intents import intent_key, intent_of, is_set, new_intent, token_of
+from opkit._core.api.intents import Intent, Phase, intent_key, intent_patch, is_set, stored_id, stored_intent, token_of
 from opkit._core.api.protocol import ClusterApi
-from opkit._core.reconcile.report import Subject
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json
 from opkit._runtime.cache.freshness import UNKNOWN
-from opkit._runtime.cache.store import Origin
-from opkit._runtime.handlers.external_attempts import Attempt
-from opkit._runtime.handlers.runtime import Runtime
-from opkit._runtime.writer.own_writes import OwnWrite, as_known
-from opkit._runtime.writer.unsent import UnsentPatch, UnsentPatches
-from opkit._runtime.writer.writer import Writer, version_of
-from opkit.errors import ApiError, Conflict, OpkitError, OutcomeUnknown, describe, shortened
+from opkit._runtime.handlers.external import ownership
+from opkit._runtime.handlers.external.caller import KEPT, Caller
+from opkit._runtime.handlers.external.messages import Messages, shown
+from opkit._runtime.handlers.external.ownership import Absence
+from opkit._runtime.handlers.external_peers import Peer
+from opkit._runtime.writer.own_writes import as_known
+from opkit._runtime.writer.unsent import UnsentPatch
+from opkit._runtime.writer.writer import version_of
+from opkit.errors import ApiError, Conflict, OpkitError, OutcomeUnknown, describe
 
 logger = logging.getLogger("opkit.objects")
 
@@ -30,30 +31,15 @@ logger = logging.getLogger("opkit.objects")
 _TRIES = 10
 
 # The most seconds between two calls of `find`, and between two checks for a user's repair.
-_FIND_INTERVAL, _REPAIR_INTERVAL = 10.0, 60.0
-
-
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class Caller:
-    """Describe the handler call that uses `external`."""
-
-    subject: Subject
-    own_writes: list[OwnWrite]
-    origin: Origin
-    manager: str
-    writer: Writer
-    unsent: UnsentPatches
-    runtime: Runtime
-    fields: set[str]
-    """The kind's status fields that belong to `external`."""
+_FIND_INTERVAL = 10.0
+_REPAIR_INTERVAL = 60.0
 
 
 class State(NamedTuple):
     """Describe what is known about an external resource."""
 
     value: Any = None
-    is_unknown: bool = False
-    """Whether an earlier attempt may have created it, although there is no value."""
+    absence: Absence | None = None
     missing_for: float = math.inf
     """The seconds for which `find` has seen nothing; negative infinity if it has not been called yet."""
 
@@ -64,13 +50,27 @@ class StatusField:
     def __init__(self, caller: Caller, name: str) -> None:
         if not isinstance(name, str) or not name:
             raise TypeError(f'external takes the name of a status field, such as "id", not {safe_repr(name)}')
-        caller.fields.add(name)
+        caller.fields.names.add(name)
+        caller.used_fields.add(name)
         self.name = name
-        self.token = token_of(identity(caller.subject.body), name)
+        self.is_cleanup = caller.is_cleanup
+        self._messages = Messages(caller.subject, name)
         self._caller = caller
         self._resource = caller.subject.resource
         self._attempts = caller.runtime.attempts
+        self._key = (identity(caller.subject.body), name)
         self._body = as_known(caller.subject.body, caller.own_writes)
+
+    @property
+    def token(self) -> str:
+        """Return the token of the current resource, or of the next one."""
+        return token_of(identity(self._body), self.name, ownership.serial_of(self._body, self._intent()))
+
+    @property
+    def own_digest(self) -> str | None:
+        """Return the hash of the ID that the annotation records for this very object."""
+        intent = self._intent()
+        return intent.digest if intent is not None and intent.is_for(self._body) else None
 
     async def read(self, *, may_create: bool) -> State:
         """Return the state, from the API server unless the handler's body settles it."""
@@ -81,21 +81,51 @@ class StatusField:
             )
         if self._value() is None and (may_create or self._intent() is not None):
             await self._refresh()
-        value, intent = self._value(), self._intent()
-        if value is not None or intent is None:
-            self._attempts.forget(intent)
+        await self._record()
+        if (value := self._value()) is not None:
             return State(value)
-        attempt = self._attempts.of(intent)
+        absence = await self._absence()
+        if absence is not Absence.UNKNOWN_OUTCOME:
+            return State(absence=absence)
+        attempt = self._attempts.of(self._key, self._intent())
         if attempt.value is not None:
             return State(await self.store(attempt.value))
-        waited = (
-            -math.inf if attempt.missing_since is None else self._caller.runtime.clock.now() - attempt.missing_since
-        )
-        return State(is_unknown=not attempt.is_void, missing_for=waited)
+        since = math.inf if attempt.missing_since is None else attempt.missing_since
+        return State(None, Absence.NEW if attempt.is_void else absence, self._caller.runtime.clock.now() - since)
+
+    async def _absence(self) -> Absence:
+        caller = self._caller
+        intent = self._intent()
+        if intent is None or intent.path is not None or intent.is_for(self._body):
+            return ownership.absence(self._body, intent)
+        others = await caller.peers.others(self._body, self.name, caller.namespaces, caller.writer)
+        return ownership.absence(self._body, intent, others)
+
+    async def _record(self) -> None:
+        """Make the annotation describe the stored ID, so that a copy or a restore of the object is recognized."""
+        for _ in range(_TRIES):
+            earlier = self._intent()
+            if (value := self._value()) is None:
+                return
+            self._attempts.forget(self._key, earlier)
+            if self.is_cleanup or (intent := await self._caller.current_intent(self._body, self.name)) == earlier:
+                return
+            if await self._annotate(intent):
+                self._report_change(earlier, intent, value)
+                return
+        raise Conflict(f"{reference(self._body)} keeps changing, so {intent_key(self.name)} is not updated yet")
+
+    def _report_change(self, earlier: Intent | None, intent: Intent, value: Any) -> None:
+        before = earlier.phase if earlier is not None and earlier.is_for(self._body) else None
+        if before is Phase.CREATED and intent.phase is not Phase.CREATED:
+            self._caller.warn("ExternalIDChanged", self._messages.replaced(value, self.token))
+        if before is not Phase.SHARED and intent.phase is Phase.SHARED:
+            self._caller.warn("ExternalResourceShared", self._messages.shared(value))
 
     async def wait(self, grace: float, state: State) -> None:
         """Raise `OutcomeUnknown` unless the call of `find` that has just seen nothing began after the grace period."""
-        now, attempt = self._caller.runtime.clock.now(), self._attempts.of(self._intent() or "")
+        now = self._caller.runtime.clock.now()
+        attempt = self._attempts.of(self._key, self._intent())
         if max(state.missing_for, 0.0) >= grace:
             return
         if attempt.missing_since is None:
@@ -108,38 +138,85 @@ class StatusField:
 
     def unresolved(self) -> OutcomeUnknown:
         """Return the error for an unknown outcome that only a user can resolve."""
-        meta = metadata(self._body)
-        target = f"{self._resource.kind_name} {meta['name']}" + (f" -n {ns}" if (ns := meta.get("namespace")) else "")
-        return OutcomeUnknown(
-            f"an earlier attempt may have created the resource for status.{self.name}, with the token {self.token}, "
-            "and there is no find= function to look for it. If it exists, store it: `kubectl patch "
-            f"""{target} --subresource status --type merge -p '{{"status": {{"{self.name}": "..."}}}}'`. """
-            f"If not, run: `kubectl annotate {target} {intent_key(self.name)}-`. Either takes effect within a minute",
-            delay=_REPAIR_INTERVAL,
-        )
+        return OutcomeUnknown(self._messages.unknown_outcome(self.token), delay=_REPAIR_INTERVAL)
 
-    async def begin(self) -> None:
+    def taken(self) -> OutcomeUnknown:
+        """Return the error for a resource that can't be adopted."""
+        return OutcomeUnknown(self._messages.taken(), delay=_REPAIR_INTERVAL)
+
+    async def wait_for_status(self) -> None:
+        """Raise `OutcomeUnknown` for a restored object. The first retries are quick, as the status may soon follow."""
+        intent = self._intent()
+        assert intent is not None
+        # Changing the annotation takes it from the restoring client, whose next apply could remove it.
+        intent = dataclasses.replace(intent, nonce=identity(self._body)[:8])
+        if intent != self._intent():
+            await self._annotate(intent)
+        now = self._caller.runtime.clock.now()
+        attempt = self._attempts.of(self._key, intent)
+        if attempt.missing_since is None:
+            attempt.missing_since = now
+        delay = min(1 + now - attempt.missing_since, _REPAIR_INTERVAL)
+        raise OutcomeUnknown(self._messages.not_restored(intent), delay=delay)
+
+    async def report_never_restored(self) -> None:
+        """Warn that a restored object is deleted without its resource."""
+        intent = self._intent()
+        assert intent is not None
+        self._caller.warn(KEPT, self._messages.never_restored(intent))
+
+    async def report_taken(self) -> None:
+        """Warn that `lookup` ignores a result of `find`."""
+        self._caller.warn(KEPT, self._messages.taken())
+
+    async def report_kept(self, owners: list[Peer]) -> None:
+        """Warn that the resource is kept, unless that was done when the ID was removed from the handler's body."""
+        if stored_id(as_known(self._caller.subject.body, self._caller.own_writes), self.name) is not None:
+            self._caller.warn(KEPT, self._messages.kept(self._value(), owners))
+
+    async def check_deletion(self) -> tuple[bool, list[Peer]]:
+        """Return whether the object may delete its resource, and the other objects that claim the same ID."""
+        return await self._caller.check_deletion(self._body, self.name)
+
+    async def is_taken(self, value: Any) -> bool:
+        """Return whether another object has an ID."""
+        return bool(await self._caller.holders(self._body, self.name, value))
+
+    async def begin(self, grace: float, *, is_copy: bool) -> None:
         """Record the intent to create the resource. Raises `Conflict` if the reason for that may be outdated."""
-        caller, earlier = self._caller, self._intent()
+        caller = self._caller
+        earlier = self._intent()
         await self._check_schema(caller.runtime.cluster)
-        intent = new_intent(self._body, caller.runtime.clock.wall(), caller.runtime.random.getrandbits(32))
+        intent = Intent(
+            uid=identity(self._body),
+            time=caller.runtime.clock.wall(),
+            nonce=f"{caller.runtime.random.getrandbits(32):08x}",
+            path=reference(self._body),
+            crd=await caller.peers.crd_uid(caller.writer),
+            shared=ownership.shared_digest(self._body, earlier),
+            serial=ownership.serial_of(self._body, earlier),
+            grace=grace,
+        )
+        intent = Intent.parse(str(intent))  # with the precision of the annotation
         try:
             for _ in range(_TRIES):
                 self._check_unchanged((earlier, intent))
-                if await self._write({"metadata": {"annotations": {intent_key(self.name): intent}}}):
+                if await self._annotate(intent):
                     break
             else:
                 raise Conflict(f"{reference(self._body)} keeps changing, so its external resource was not created")
         except BaseException:
-            self._attempts.of(intent).is_void = True  # the write may have succeeded
+            self._attempts.of(self._key, intent).is_void = True  # the write may have succeeded
             raise
         if self._intent() != intent:
             raise OpkitError(
                 f"nothing was created for status.{self.name}, because the API server drops the annotation "
                 f"{intent_key(self.name)}; exempt it from the admission webhook or policy that removes it"
             )
+        if is_copy and earlier is not None:
+            caller.warn("ExternalResourceNotCopied", self._messages.copied(earlier))
 
-    def _check_unchanged(self, intents: tuple[str | None, ...]) -> None:
+    def _check_unchanged(self, intents: tuple[Intent | None, ...]) -> None:
         """Raise `Conflict` unless the object is as the handler knows it, as far as the creation depends on that."""
         received = self._caller.subject.body
         known = (received, *(response for _, response in self._caller.own_writes))
@@ -171,27 +248,32 @@ class StatusField:
             )
 
     async def cancel(self) -> None:
-        """Remove the intent, because `create` has certainly made nothing."""
+        """Withdraw the intent, because `create` has certainly made nothing."""
         intent = self._intent()
-        self._attempts.of(intent or "").is_void = True
+        assert intent is not None
+        self._attempts.of(self._key, intent).is_void = True
+        remainder = dataclasses.replace(intent, phase=Phase.REJECTED) if intent.serial or intent.shared else None
         try:
             for _ in range(_TRIES):
-                if self._intent() != intent or await self._write(
-                    {"metadata": {"annotations": {intent_key(self.name): None}}}
-                ):
-                    self._attempts.forget(intent)
+                if self._intent() != intent or await self._annotate(remainder):
+                    self._attempts.forget(self._key, intent)
                     return
         except ApiError as error:
             logger.debug("Failed to remove %s from %s: %s", intent_key(self.name), reference(self._body), error)
 
+    async def store_unless_taken(self, value: Any) -> Any:
+        """Store and return a result of `find`, or return `None` if another object has that ID."""
+        async with self._caller.peers.adoption:
+            return None if await self.is_taken(value) else await self.store(value)
+
     async def store(self, result: Any) -> Any:
         """Write the result of `create` or `find` to the status, and return the stored value."""
-        caller, intent = self._caller, self._intent()
-        value = str(result) if isinstance(result, uuid.UUID) else as_json(result)
+        caller = self._caller
+        value = as_id(result)
         if not is_set(value):
             raise TypeError(f"create() must return the value for status.{self.name}, not {safe_repr(result)}")
-        attempt = self._attempts.of(intent) if intent is not None else Attempt()
-        attempt.value = value
+        if (intent := self._intent()) is not None:
+            self._attempts.of(self._key, intent).value = value
         # If this run can't deliver it, it is sent before the next one, or before another process takes over.
         subject, patch = dataclasses.replace(caller.subject), {"status": {self.name: value}}
         caller.unsent.add(UnsentPatch(subject, caller.own_writes, patch, None, caller.origin, caller.manager))
@@ -203,7 +285,8 @@ class StatusField:
                 self._log_lost(value, describe(error))
             raise
         caller.unsent.release(subject)
-        self._attempts.forget(intent)
+        self._attempts.forget(self._key, intent)
+        await self._record()
         return stored
 
     async def _store(self, value: Any) -> Any:
@@ -219,20 +302,28 @@ class StatusField:
         raise Conflict(f"{reference(self._body)} keeps changing, so status.{self.name} is not stored yet")
 
     def _log_lost(self, value: Any, reason: str) -> None:
-        what, extra = shortened(safe_repr(value), 200), self._caller.subject.log_fields()
-        logger.error("The external resource %s is not stored in status.%s: %s", what, self.name, reason, extra=extra)
+        message = "The external resource %s is not stored in status.%s: %s"
+        logger.error(message, shown(value), self.name, reason, extra=self._caller.subject.log_fields())
 
-    async def clear(self) -> None:
-        """Remove the intent, and then the value. In the other order, a kill would leave an unknown outcome."""
-        known = self._value()
+    async def clear(self, grace: float | None) -> None:
+        """Mark the resource as forgotten, and then remove its ID. In the other order, a kill would reuse the token."""
+        if (known := self._value()) is None:
+            return
         await self._refresh()
-        patches: list[tuple[Raw, str | None]] = [
-            ({"metadata": {"annotations": {intent_key(self.name): None}}}, None),
-            ({"status": {self.name: None}}, "status"),
-        ]
-        for patch, subresource in patches if known is not None else ():
-            if self._value() != known or not await self._write(patch, subresource):
-                raise Conflict(f"{reference(self._body)} has changed during the run, so status.{self.name} is kept")
+        if self._value() == known:
+            intent = await self._caller.current_intent(self._body, self.name)
+            # From the start of the run, because the handler may have asked the service at any time since then.
+            remaining = ownership.remaining_grace(intent, grace, self._caller.started)
+            if remaining and not self.is_cleanup:
+                await self._record()
+                raise OutcomeUnknown(self._messages.too_new(), delay=min(_FIND_INTERVAL, remaining + 0.01))
+            forgotten = dataclasses.replace(intent, phase=Phase.FORGOTTEN)
+            if await self._annotate(forgotten) and await self._write({"status": {self.name: None}}, "status"):
+                return
+        raise Conflict(f"{reference(self._body)} has changed during the run, so status.{self.name} is kept")
+
+    async def _annotate(self, intent: Intent | None) -> bool:
+        return await self._write(intent_patch(self._body, self.name, intent))
 
     async def _write(self, patch: Raw, subresource: str | None = None) -> bool:
         """Patch the object if it is as last read. Otherwise read it again, and return `False`."""
@@ -248,18 +339,22 @@ class StatusField:
                 raise
             await self._refresh()
             return False
+        caller.peers.note(self._body, self.name)
         return True
 
     async def _refresh(self) -> None:
         self._body = await self._caller.writer.refresh(self._resource, self._body)
 
     def _value(self) -> Any:
-        status = self._body.get("status")
-        value = status.get(self.name) if isinstance(status, dict) else None
-        return as_json(value) if is_set(value) else None  # a copy, because the body is cached
+        return as_json(stored_id(self._body, self.name))  # a copy, because the body is cached
 
-    def _intent(self) -> str | None:
-        return intent_of(self._body, self.name)
+    def _intent(self) -> Intent | None:
+        return stored_intent(self._body, self.name)
+
+
+def as_id(result: Any) -> Any:
+    """Convert a result of `create` or `find` to JSON."""
+    return str(result) if isinstance(result, uuid.UUID) else as_json(result)
 
 
 def _objects_to_value(error: ApiError, field: str) -> bool:

@@ -184,22 +184,6 @@ def test_a_live_process_needs_no_find_after_a_failed_write(event_injector, decla
 
 
 @pytest.mark.rule("24.2")
-@pytest.mark.parametrize("name", ["a", "copy"])
-def test_a_copied_manifest_gets_its_own_resource(event_injector, declare, service, name):
-    op = event_injector(declare())
-    app = op.add("apps", "a")
-    op.settle()
-    annotations = op.get(app).annotations
-    if name == "a":
-        op.modify(app, {"metadata": {"finalizers": None}})
-        op.delete(app)
-    op.add({"apiVersion": "example.com/v1", "kind": "App", "metadata": {"name": name, "annotations": annotations}})
-    op.drain()
-    assert op.get("apps", name).status["id"] == "r2"
-    assert len({uuid.UUID(token) for token in service.tokens.values()}) == 2
-
-
-@pytest.mark.rule("24.2")
 def test_a_lost_status_is_found_again(event_injector, declare, service):
     op = event_injector(declare())
     app = op.add("apps", "a")
@@ -359,6 +343,39 @@ def test_a_run_that_returns_early_neither_sets_nor_erases_the_field(event_inject
     assert op.get(app).status == {"id": imported or 1, "runs": 1}
 
 
+FIELD = "id"
+
+
+class StatusWithMessage(pydantic.BaseModel):
+    id: str | None = None
+    message: str | None = None
+
+
+async def by_constant(spec, external, patch):
+    patch.status = StatusWithMessage(**spec["status"])
+    if not spec["waits"]:
+        await external.create_once(FIELD, lambda token: "duplicate")
+
+
+async def by_helper(spec, external, patch):
+    await by_constant(spec, external, patch)
+
+
+@pytest.mark.rule("24.7")
+@pytest.mark.parametrize("handler", [by_constant, by_helper])
+@pytest.mark.parametrize("declared", [None, ["id"]])
+def test_an_imported_id_survives_however_the_call_is_spelled(event_injector, registry, caplog, handler, declared):
+    opkit.reconcile(*APPS, external_fields=declared, registry=registry)(handler)
+    op = event_injector(registry)
+    app = op.add("apps", "a", spec={"waits": True, "status": {"message": "waiting"}}, status={"id": "imported"})
+    op.drain()
+    for change in ({"status": {"message": None}}, {"waits": False}):
+        op.modify(app, {"spec": change})
+        op.drain()
+        assert op.get(app).status == {"id": "imported"}
+    assert ("declare the fields" in caplog.text) == (declared is None)
+
+
 @pytest.mark.rule("24.7", "24.8")
 @pytest.mark.parametrize("way", ["forget", "patch", "model"])
 def test_a_resource_that_was_deleted_outside_is_replaced(event_injector, registry, service, way):
@@ -375,7 +392,7 @@ def test_a_resource_that_was_deleted_outside_is_replaced(event_injector, registr
 
     op = event_injector(registry)
     app = op.add("apps", "a")
-    op.drain()
+    op.advance(61)
     service.tokens.clear()
     op.trigger(app)
     op.advance(0 if way == "forget" else 61)
@@ -404,6 +421,7 @@ def test_another_process_finds_what_a_killed_one_created(replicas, registry, ser
     [
         (lambda external: external.create_once("id", "value"), "create must be a function that takes the token"),
         (lambda external: external.create_once("id", lambda: 1), "not one with other parameters"),
+        (lambda external: external.create_once("id", str, adopt=True), "adopt=True needs a find="),
         (lambda external: external.lookup(None), "takes the name of a status field"),
         (lambda external: external.lookup("id", grace=-1), "grace must be finite and not negative"),
         (lambda external: external.create_once("id", lambda token: None), "must return the value for status.id"),

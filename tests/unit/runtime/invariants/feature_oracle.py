@@ -115,7 +115,7 @@ class FeatureOracle(Oracle):
         if body is None:
             return "gone"
         meta = body["metadata"]
-        marks = {**meta.get("labels", {}), "intent": meta.get("annotations", {}).get("opkit/external-id", "")[-8:]}
+        marks = {**meta.get("labels", {}), "intent": meta.get("annotations", {}).get("opkit/external-id", "")[58:]}
         facts = [is_going(body) and "terminating", finalizers(body), body.get("spec"), body.get("status")]
         return " ".join(map(str, filter(None, [meta["uid"][:8], *facts, *(one[:16] for one in marks.values())])))
 

@@ -171,14 +171,12 @@ class FeatureScenario(Scenario):
         self.maybe(self.delete)
 
     def repair(self):
-        """Do what the errors ask of a user: resolve the outcomes that have no `find` (24.5), and free the names."""
+        """Do what the errors ask of a user: resolve unknown outcomes (24.5) and restores (24.9), and free the names."""
         for widget in self.oracle.all("Widget"):
             self.name, intent = name_of(widget), widget["metadata"].get("annotations", {}).get("opkit/external-id", "")
-            if (
-                intent.startswith(uid_of(widget))
-                and not widget["spec"]["find"]
-                and "id" not in widget.get("status", {})
-            ):
+            is_restored = intent and not intent.startswith(uid_of(widget))
+            is_unresolved = intent and not widget["spec"]["find"]
+            if (is_restored or is_unresolved) and "id" not in widget.get("status", {}):
                 ids = self.world.service.ids_of(uid_of(widget))
                 self.patch(
                     {"status": {"id": ids[0]}} if ids else {"metadata": {"annotations": {"opkit/external-id": None}}}

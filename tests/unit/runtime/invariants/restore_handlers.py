@@ -1,4 +1,4 @@
-"""Define an operator whose widget lists one child of each sort, with the fields that its spec names."""
+"""Define an operator whose widget has a bucket, and one child of each sort with the fields that its spec names."""
 
 import copy
 import dataclasses
@@ -56,16 +56,24 @@ def registry_of(pod):
     """Return the handlers of one process."""
     registry = opkit.Registry()
     owns = ["configmaps", "secrets", "persistentvolumeclaims", "clusterroles"]
+    oracle = pod.world.oracle
+    search = {"find": oracle.find_bucket, "grace": 3}
 
     @opkit.reconcile(*WIDGETS, owns=owns, cross_namespace=True, registry=registry)
-    async def reconcile(spec, namespace, cluster, patch):
+    async def reconcile(spec, namespace, cluster, patch, external):
         pod.world.reach("handler")
+        await external.create_once("bucket", lambda token: oracle.create_bucket(namespace, token), **search)
         try:
             await cluster.sync([child_manifest(name, spec, namespace) for name in spec["children"]])
         except Exception as error:
             pod.world.oracle.log(f"sync for the widget in {namespace} raises {error!r}")
             raise
         patch.status["revision"] = spec["revision"]
+
+    @opkit.finalizer(*WIDGETS, registry=registry)
+    async def delete_bucket(spec, namespace, external):
+        if not spec.get("retainsBucket") and (bucket := await external.lookup("bucket", **search)):
+            oracle.delete_bucket(namespace, bucket)
 
     @opkit.references("persistentvolumeclaims", of=WIDGETS, registry=registry)
     def existing_claim(spec):

@@ -1,6 +1,7 @@
-"""Check invariant 6, using only the API server's state and history."""
+"""Check invariant 6, using only the state and history of the API server and of a storage service."""
 
 import contextlib
+import itertools
 
 from tests.unit.runtime.invariants.feature_oracle import name_of, owner_of, uid_of
 from tests.unit.runtime.invariants.oracle import Oracle, is_going, owners
@@ -46,6 +47,8 @@ class RestoreOracle(Oracle):
         self._client = None
         self._last_write = 0
         self._confirmed = {}  # the owner's UID and the installation when a child was last settled, by its UID
+        self.buckets = {}  # the creator's namespace and the token, by ID
+        self._numbers = itertools.count()
 
     @contextlib.contextmanager
     def client(self, name):
@@ -58,6 +61,23 @@ class RestoreOracle(Oracle):
 
     def require(self, holds, message):
         self.check(holds, "6", message)
+
+    def buckets_of(self, namespace):
+        return [bucket for bucket, (creator, _) in self.buckets.items() if creator == namespace]
+
+    def create_bucket(self, namespace, token):
+        self.require(not self.buckets_of(namespace), f"the widget in {namespace} gets a second bucket")
+        bucket = f"bucket-{next(self._numbers)}"
+        self.buckets[bucket] = (namespace, token)
+        self.log(f"the widget in {namespace} creates {bucket}")
+        return bucket
+
+    def find_bucket(self, token):
+        return next((bucket for bucket, (_, tag) in self.buckets.items() if tag == token), None)
+
+    def delete_bucket(self, namespace, bucket):
+        creator, _ = self.buckets.pop(bucket, (namespace, None))
+        self.require(creator == namespace, f"the widget in {namespace} deletes the bucket of the one in {creator}")
 
     def on_commit(self, commit):
         writer = "operator" if self._sender else self._client or "collector"
@@ -130,6 +150,8 @@ class RestoreOracle(Oracle):
         if owner:
             self.require(not is_going(owner), "the owner's deletion hangs")
             self.require(owner.get("status", {}).get("revision") == owner["spec"]["revision"], "sync does not succeed")
+        stored = [owner.get("status", {}).get("bucket")] if owner else []
+        self.require(list(self.buckets) == stored, f"the buckets are {list(self.buckets)} instead of {stored}")
         for name in CHILDREN:
             child = self.objects.get(name)
             if owner and name in owner["spec"]["children"]:

@@ -76,7 +76,8 @@ class RestoreScenario:
 
     def play(self):
         others = [self.release, self.refer_to_claim, self.copy_child, self.edit_children, self.visit_namesake]
-        episodes = [self.restore, self.restore, self.reinstall, self.drop_field, *self.random.sample(others, 3)]
+        episodes = [self.restore, self.restore, self.reinstall, self.drop_field, self.try_backup]
+        episodes += self.random.sample(others, 3)
         self.random.shuffle(episodes)
         last = self.random.sample([self.drop_field, self.edit_children], self.random.randint(0, 2))
         for episode in [self.create_owner, self.add_foreign_fields, *episodes, *last, self.delete_owner]:
@@ -150,6 +151,23 @@ class RestoreScenario:
             self.world.advance(30)
             self.oracle.require(NAMESAKE not in self.objects, "the namesake's deletion hangs")
 
+    def try_backup(self):
+        """Restore the owner into another namespace, with an early, a late or no status, and delete that copy."""
+        body = exported(self.objects[OWNER], ["status"])
+        status = body.pop("status")
+        body["metadata"]["namespace"] = "away"
+        body["spec"]["children"] = []
+        self.maybe(self.world.stop_operator, 0.3)
+        self.create(body, "restore")
+        self.world.advance(self.pick([0, 5]))
+        self.maybe(lambda: self.patch(NAMESAKE, {"status": status}, "restore", "status"), 0.7)
+        self.maybe(self.disturb)
+        self.world.advance(self.pick([0, 0.1, 5]))
+        self.delete(NAMESAKE)
+        self.world.start_operator()
+        self.world.advance(30)
+        self.oracle.require(NAMESAKE not in self.objects, "the copy's deletion hangs")
+
     def reinstall(self):
         self.world.stop_operator()
         if self.world.installation:
@@ -163,6 +181,7 @@ class RestoreScenario:
             self.world.stop_operator()
             self.maybe(self.drop_field)  # the children in the backup still have it
         parts = self.some(OPTIONAL_PARTS)
+        bucket = self.objects[OWNER]["status"]["bucket"]
         backup = {key: exported(body, parts) for key, body in self.objects.items()}
         lost = self.pick([list(backup), self.some(backup)])
         self.oracle.log(f"the backup has {parts}; {lost} are lost")
@@ -185,6 +204,8 @@ class RestoreScenario:
             self.world.advance(self.pick([0, 0, 0.05, 2]))
         self.maybe(self.drop_field)
         self.maybe(self.drop_child, 0.2)
+        if "status" not in parts:  # the administrator does what the error says
+            self.patch(OWNER, {"status": {"bucket": bucket}}, "restore", "status")
 
     def delete_owner(self):
         self.maybe(self.world.stop_operator)
@@ -227,6 +248,7 @@ class RestoreScenario:
 
     def lose(self, keys):
         if OWNER in keys:
+            self.patch(OWNER, {"spec": {"retainsBucket": True}})
             self.delete(OWNER, self.pick(["Background", "Orphan"]))
             self.world.advance(5)
         for key in keys:

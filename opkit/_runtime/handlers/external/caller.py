@@ -1,0 +1,96 @@
+"""Describe the handler call that uses `external`, and look up whose a resource is on its behalf."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import logging
+from collections.abc import Collection
+from typing import Any
+
+from opkit._core.api.body import Raw
+from opkit._core.api.intents import Intent, Phase, stored_id, stored_intent
+from opkit._core.reconcile.external_fields import ExternalFields
+from opkit._core.reconcile.report import Subject
+from opkit._runtime.cache.store import Origin
+from opkit._runtime.handlers.external import ownership
+from opkit._runtime.handlers.external.messages import Messages
+from opkit._runtime.handlers.external_peers import Peer, Peers
+from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.writer.own_writes import OwnWrite
+from opkit._runtime.writer.unsent import UnsentPatches
+from opkit._runtime.writer.writer import Writer
+
+logger = logging.getLogger("opkit.objects")
+
+KEPT = "ExternalResourceKept"
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Caller:
+    """Describe the handler call that uses `external`."""
+
+    subject: Subject
+    own_writes: list[OwnWrite]
+    origin: Origin
+    manager: str
+    writer: Writer
+    unsent: UnsentPatches
+    runtime: Runtime
+    fields: ExternalFields
+    used_fields: set[str]
+    """The fields that this call has passed to `external`."""
+    namespaces: Collection[str | None]
+    """The namespaces in which the resource is watched."""
+    started: datetime.datetime
+    is_cleanup: bool
+    """Whether the handler is a finalizer or a delete handler."""
+
+    @property
+    def peers(self) -> Peers:
+        """Return the reader of the resource's other objects."""
+        resource = self.subject.resource
+        if resource not in self.runtime.peers:
+            self.runtime.peers[resource] = Peers(resource, self.runtime.cluster, self.runtime.clock)
+        return self.runtime.peers[resource]
+
+    def warn(self, reason: str, message: str) -> None:
+        """Log a warning, and post it as an Event."""
+        logger.warning("%s", message, extra=self.subject.log_fields())
+        self.runtime.events.post(self.subject.body, reason, message, "Warning", action="Reconcile", is_ours=True)
+
+    async def current_intent(self, raw: Raw, field: str) -> Intent:
+        """Return the annotation that describes an object with an ID, whether or not it is stored yet."""
+        intent = stored_intent(raw, field)
+        value = stored_id(raw, field)
+        if intent is not None and ownership.is_up_to_date(raw, intent, value):
+            return intent
+        return ownership.updated(raw, intent, value, await self.peers.crd_uid(self.writer), self.runtime.clock.wall())
+
+    async def holders(self, raw: Raw, field: str, value: Any) -> list[Peer]:
+        """Return the other objects that have an ID. A match is confirmed with a new list."""
+        for may_reuse in (True, False):
+            others = await self.peers.others(raw, field, self.namespaces, self.writer, may_reuse=may_reuse)
+            if not (matches := [peer for peer in others.values() if peer.value == value]):
+                break
+        return matches
+
+    async def check_deletion(self, raw: Raw, field: str) -> tuple[bool, list[Peer]]:
+        """Return whether an object may delete its resource, and the other objects that claim the same ID."""
+        phase = (await self.current_intent(raw, field)).phase
+        value = stored_id(raw, field)
+        owners = [] if phase is Phase.SHARED else ownership.co_owners(await self.holders(raw, field, value), value)
+        return ownership.may_delete(phase, owners), owners
+
+    async def without_foreign_ids(self) -> Raw:
+        """Return the object without the IDs of resources that it must not delete, and warn about each."""
+        raw = self.subject.body
+        if not isinstance(raw.get("status"), dict):
+            return raw
+        status = dict(raw["status"])
+        for field in raw["status"]:
+            if stored_id(raw, field) is not None and self.fields.holds_id(raw, field):
+                may_delete, owners = await self.check_deletion(raw, field)
+                if not may_delete:
+                    self.warn(KEPT, Messages(self.subject, field).kept(status.pop(field), owners))
+        return {**raw, "status": status}
