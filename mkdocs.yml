@@ -88,6 +88,7 @@ nav:
       - docs/operations/connecting.md
       - docs/operations/monitoring.md
       - docs/operations/troubleshooting.md
+      - docs/operations/backup-and-restore.md
       - docs/operations/high-availability.md
       - docs/operations/shared-queues.md
   - Reference:

@@ -39,7 +39,15 @@ async def connect(bucket: Bucket, cluster: opkit.Cluster, memo: opkit.Memo) -> t
     return Storage(memo.session, base64.b64decode(secret["data"]["apiKey"]).decode()), config
 
 
-@opkit.reconcile(Bucket, owns=SECRETS, cross_namespace=True, throttle_key=provider, resync=600, error_condition="Ready")
+@opkit.reconcile(
+    Bucket,
+    owns=SECRETS,
+    cross_namespace=True,
+    throttle_key=provider,
+    external_fields=["id"],
+    resync=600,
+    error_condition="Ready",
+)
 async def reconcile(
     bucket: Bucket,
     namespace: str,
