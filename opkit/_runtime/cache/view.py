@@ -1,5 +1,5 @@
 """
-Apply one controller's label selector to the changes of a cache that several controllers may share.
+Apply one controller's selector to the changes of a cache that several controllers may share.
 
 An object that starts to match counts as added, and one that stops matching as deleted (see rule 3.5 in
 docs/specification.md). The old and new bodies are compared, so this also works across a relist.
@@ -10,22 +10,22 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, is_deleting, metadata
-from opkit._core.api.selector import LabelSelector
+from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit._runtime.cache.store import Change, ChangeType
 
 
 class View:
     """
-    Filter a cache and its changes by one controller's label selector.
+    Filter a cache and its changes by one controller's label selector, or by a field selector that its watch lacks.
 
-    `by_server` means that the watch already applies the label selector, and `fields` that the watch has a field
-    selector. `needs_finalizing` returns whether an object that does not match still has this operator's finalizers; the
+    `by_server` means that the watch already applies the selector, and `fields` that the watch has a field selector.
+    `needs_finalizing` returns whether an object that does not match still has this operator's finalizers; the
     controller sees such an object again only for its deletion.
     """
 
     def __init__(
         self,
-        selector: LabelSelector | None,
+        selector: LabelSelector | FieldSelector | None,
         *,
         by_server: bool,
         fields: bool = False,
@@ -38,26 +38,28 @@ class View:
         Whether the watch has a selector, so that a DELETED event may only mean that the object stopped matching it.
         """
         self.matches_all = selector is None
-        """Whether the controller has no label selector, so that every object matches."""
+        """Whether the view has no selector, so that every object matches."""
         self.shows_all = selector is None or by_server
         """
-        Whether the cache's changes need no filtering here, because there is no label selector or the watch applies it.
+        Whether the cache's changes need no filtering here, because there is no selector or the watch applies it.
         """
 
     def selects(self, raw: Raw) -> bool:
-        """Return whether the label selector matches an object."""
+        """Return whether the selector matches an object."""
+        if isinstance(self._selector, FieldSelector):
+            return self._selector.matches(raw)
         return self._selector is None or self._selector.matches(metadata(raw).get("labels"))
 
     def matches(self, raw: Raw) -> bool:
         """
-        Return whether an object matches the label selector, or is being deleted and still has this operator's
+        Return whether an object matches the selector, or is being deleted and still has this operator's
         finalizers.
         """
         return self.selects(raw) or (is_deleting(raw) and self._needs_finalizing(raw))
 
     def of(self, change: Change) -> Change | None:
         """
-        Filter a change by the label selector: starting or ceasing to match becomes an addition or a deletion.
+        Filter a change by the selector: starting or ceasing to match becomes an addition or a deletion.
 
         Return `None` if the object matched neither before nor after the change.
         """

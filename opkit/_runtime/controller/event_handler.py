@@ -122,9 +122,11 @@ class EventHandler:
         """Return whether this controller's delete handler is responsible for a deletion."""
         if change.precedes_takeover:
             return False
-        # If only another controller selects the object, this one has seen it only to run its finalizers.
         raw = change.old or change.body
-        return self._selector.view.shows_all or self._selector.selects(raw) or not self._selection.is_selected(raw)
+        if self._selector.view.shows_all or self._selector.selects(raw):
+            return True
+        # This controller has seen the object only for its finalizers. It may be another controller's or installation's.
+        return not self._selection.is_selected(raw) and self._selection.kept.attached.get(change.uid, False)
 
     def _forget(self, uid: str) -> None:
         self._scheduler.cancel(uid)

@@ -46,13 +46,15 @@ class FinalizerCalls:
 
     async def finalize_if_ours(self, raw: Raw, request: Request) -> Report:
         """Finalize a terminating object, unless it is unselected and its finalizers are another installation's."""
-        view, store = self._selector.view, self._selector.store
+        if self._selector.view.selects(raw) or self._selection.is_selected(raw):
+            return await self.finalize(raw, request, is_settled=True)
         try:
-            if not view.selects(raw) and not await self._selection.may_finalize(raw, store):
-                return skipped("its finalizers were not added by this deployment of the operator")
+            kept = await self._selection.kept_finalizers(raw, self._selector.store)
         except ApiError as error:
             return failed_request("reading the object", error, finalizing=True)
-        return await self.finalize(raw, request, is_settled=True)
+        if not kept:
+            return skipped("its finalizers were not added by this deployment of the operator")
+        return await self.finalize(raw, request, kept, is_settled=True)
 
     async def finalize(
         self, raw: Raw, request: Request, only: Collection[str] | None = None, *, is_settled: bool = False

@@ -50,6 +50,11 @@ class Reconciler:
             # The cached state may lack a new spec or the start of a deletion.
             return undecodable(reason)
         try:
+            if self._selection.kept.names and view.selects(raw):
+                await self._selection.claim(raw, self._selector.finalizer_manager)
+                if (newest := store.get(request.key)) is None:
+                    raise ObjectGone.was(raw)
+                raw = newest
             raw = await self._current.of(raw)
         except ObjectGone:
             return skipped("the object is gone")

@@ -22,6 +22,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.cache.store import Change, ChangeType
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
 from opkit._runtime.controller.run_spans import traced
+from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.selection import Selection
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
@@ -50,6 +51,8 @@ class SelectorExit:
         finalizers: Finalizers,
         controller: str,
         finalizer_calls: FinalizerCalls,
+        policy: OnLeave,
+        events: EventRecorder,
         finalizes_here: bool,
         coordinator: Coordinator,
         settings: Settings,
@@ -69,7 +72,8 @@ class SelectorExit:
         self._finalizer_calls = finalizer_calls
         self._finalizes_here = finalizes_here
         self._coordinator = coordinator
-        self._policy = settings.finalizers.on_leave
+        self._policy = policy
+        self._events = events
         self._retries = RetryPolicy(settings.retry, resync=None)
         self._field_manager = settings.name
         self._cluster = cluster
@@ -100,7 +104,7 @@ class SelectorExit:
         elif change.type is ChangeType.UPDATED and old is not None and not self._selection.is_selected(body):
             if self._selection.is_selected(old):
                 if self._policy is OnLeave.KEEP:
-                    self._selection.kept.attached[change.uid] = True
+                    self._selection.kept.note_exit(change.uid)
                 self._note(body, was_deleting=is_deleting(old))
             elif is_deleting(body) and not is_deleting(old):
                 self._note(body, was_selected=False)
@@ -189,15 +193,30 @@ class SelectorExit:
                 reference(raw),
             )
             return None
+        present = [finalizer for finalizer in self._finalizers.of(raw) if only is None or finalizer.name in only]
         if is_pending or self._policy is OnLeave.FINALIZE:
             report = await self._finalizer_calls.finalize(raw, request, only)
             _tracing.note_report(report)
-            return self._retries.after_selector_exit(request, report, self._now(), self._random)
+            again = self._retries.after_selector_exit(request, report, self._now(), self._random)
+            if again is None and not is_deleting(raw):  # the children of a live object are not deleted
+                self._report_skipped(raw, [finalizer.name for finalizer in present if finalizer.is_builtin])
+            return again
         level = logging.WARNING if is_deleting(raw) else logging.INFO
         logger.log(level, "%s is no longer selected: its finalizers are removed without calling them.", reference(raw))
+        # Report first, because a retry finds no finalizer if only the removal's response was lost.
+        self._report_skipped(raw, [finalizer.name for finalizer in present])
         await self._finalizers.strip(raw, self._field_manager, only)
         _tracing.note_outcome(Outcome.SUCCESS)
         return None
+
+    def _report_skipped(self, raw: Raw, names: list[str]) -> None:
+        if names:
+            message = (
+                f"{self._resource.current.kind} {reference(raw)} no longer matches the operator's selectors, so the "
+                f"cleanup of {', '.join(names)} is skipped. Make it match again before you delete it, or clean up "
+                'manually. To prevent this, set finalizers.on_leave to "keep".'
+            )
+            self._events.post(raw, "CleanupSkipped", message, "Warning", action="Finalize", is_ours=True)
 
     async def _sweep(self, namespace: str | None) -> None:
         for raw in await self._cluster.list(self._resource.current, namespace):

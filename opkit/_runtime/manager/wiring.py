@@ -86,18 +86,23 @@ class Wiring:
         runtime, settings = self._runtime, self._runtime.settings
         declared = [finalizer for plan in plans for finalizer in plan.finalizers]
         planned = [controller for plan in plans for controller in plan.controllers]
-        if resource.namespaced and any(plan.cross_namespace for plan in planned):
+        crosses_namespaces = resource.namespaced and any(plan.cross_namespace for plan in planned)
+        if crosses_namespaces:
             declared.append(children_finalizer(settings.name))
         names = [finalizer.name for finalizer in declared]
         if runtime.kopf is not None:
             runtime.kopf.check_finalizers(resource, names)
         tracked, kind = TrackedResource(resource), self._kind(resource)
         caches = Caches(kind, runtime.clock.now, keep_managed_fields=settings.watch.keep_managed_fields)
-        kept_names = names if settings.finalizers.on_leave is OnLeave.KEEP else []
-        kept = KeptObjects(kept_names)
-        # A shared watch serves several selectors, and an object that keeps its finalizers must stay in the cache.
-        watches_all = bool(kept_names) or (settings.watch.strategy is WatchStrategy.SHARED and len(planned) > 1)
-        informers = [caches.informer(_watch_options(plan, watches_all=watches_all)) for plan in planned]
+        # The whole resource decides: an object may not show its external resource yet, as during its creation.
+        may_leak = crosses_namespaces or any(plan.external_handlers for plan in plans)
+        on_leave = settings.finalizers._on_leave_for(may_leak=may_leak)
+        # An object can only become unselected if every controller has a selector.
+        can_leave = bool(declared and planned) and all(plan.label_selector or plan.field_selector for plan in planned)
+        kept = KeptObjects(names if can_leave and on_leave is OnLeave.KEEP else [])
+        is_shared = settings.watch.strategy is WatchStrategy.SHARED and len(planned) > 1
+        watches = [_watch_options(plan, is_shared=is_shared, keeps_finalizers=bool(kept.names)) for plan in planned]
+        informers = [caches.informer(options) for options in watches]
         selectors = [self._selector(*pair, resource, kept) for pair in zip(planned, informers, strict=True)]
         selection = Selection(
             tracked,
@@ -133,9 +138,8 @@ class Wiring:
             controller = self._controller(plan, informer.options, selector, served, siblings)
             served.controllers.append(controller)
             informer.event_handlers.append(controller.event_handler)
-        # An object can only become unselected if every controller has a selector.
-        if declared and planned and all(plan.label_selector or plan.field_selector for plan in planned):
-            served.selector_exit = self._selector_exit(served)
+        if can_leave:
+            served.selector_exit = self._selector_exit(served, on_leave)
         for informer in dict.fromkeys(informers):
             if served.selector_exit is not None:
                 unseen = any(one.view.may_leave_unseen for one in selectors if one.store is informer.store)
@@ -185,15 +189,18 @@ class Wiring:
         operator = self._runtime.settings.name
         # Include the resource: controllers of different resources may share a name, but are different write origins.
         full_name = f"{plan.name}@{resource}"
+        labels = LabelSelector.parse(plan.label_selector) if plan.label_selector else None
+        fields = FieldSelector.parse(plan.field_selector) if plan.field_selector else None
+        watches_fields = informer.options.field_selector is not None
         return ControllerSelector(
             store=informer.store,
             view=View(
-                LabelSelector.parse(plan.label_selector) if plan.label_selector else None,
+                labels if fields is None or watches_fields else fields,
                 by_server=informer.options != EVERYTHING,
-                fields=plan.field_selector is not None,
+                fields=watches_fields,
                 needs_finalizing=kept.needs_finalizing,
             ),
-            fields=FieldSelector.parse(plan.field_selector) if plan.field_selector else None,
+            fields=fields if watches_fields else None,
             filters=FilterEvaluator(full_name, self._runtime.clock.now, self._stats(plan).filter_errors, plan.when),
             field_manager=field_manager(operator, plan.name),
             finalizer_manager=finalizer_manager(operator, plan.name, plan.label_selector, plan.field_selector),
@@ -404,7 +411,7 @@ class Wiring:
             deletions=deletions,
         )
 
-    def _selector_exit(self, served: ServedResource) -> SelectorExit:
+    def _selector_exit(self, served: ServedResource, policy: OnLeave) -> SelectorExit:
         runtime = self._runtime
         return SelectorExit(
             served.served_as,
@@ -412,6 +419,8 @@ class Wiring:
             finalizers=served.finalizers,
             controller=served.controllers[0].plan.name,
             finalizer_calls=served.controllers[0].finalizer_calls,
+            policy=policy,
+            events=runtime.events,
             finalizes_here=self._mode.scheduler.runs_here,
             coordinator=served.coordinator,
             settings=runtime.settings,
@@ -422,11 +431,13 @@ class Wiring:
         )
 
 
-def _watch_options(plan: ControllerPlan, *, watches_all: bool) -> WatchOptions:
-    """Return the selectors of the watch that feeds a controller. With `watches_all`, labels are matched locally."""
-    if plan.field_selector is not None:
-        return WatchOptions(field_selector=plan.field_selector)
-    return EVERYTHING if watches_all else WatchOptions(plan.label_selector)
+def _watch_options(plan: ControllerPlan, *, is_shared: bool, keeps_finalizers: bool) -> WatchOptions:
+    """Return the selectors of the watch that feeds a controller. An object that keeps finalizers must stay in it."""
+    if plan.field_selector is None:
+        return EVERYTHING if is_shared or keeps_finalizers else WatchOptions(plan.label_selector)
+    paths = {path for path, _, _ in FieldSelector.parse(plan.field_selector).terms}
+    is_immutable = paths <= {"metadata.name", "metadata.namespace"}
+    return EVERYTHING if keeps_finalizers and not is_immutable else WatchOptions(field_selector=plan.field_selector)
 
 
 def _note_external_fields(fields: ExternalFields, plans: Sequence[ResourcePlan]) -> None:

@@ -157,6 +157,9 @@ class Finalizers:
         The removal finishes even if the caller is cancelled. Raises `ApiError` if the patch keeps failing.
         """
         self._cleanups.succeeded.add((identity(raw), name))
+        return await self._remove(raw, name, manager)
+
+    async def _remove(self, raw: Raw, name: str, manager: str) -> Raw | None:
         removal = asyncio.get_running_loop().create_task(self._detach(raw, name, manager), name=f"removal of {name}")
         self._removals.add(removal)  # the loop itself keeps only weak references
         removal.add_done_callback(self._removals.discard)
@@ -185,7 +188,7 @@ class Finalizers:
         body: Raw | None = raw
         for finalizer in self.of(raw):
             if body is not None and (only is None or finalizer.name in only):
-                body = await self.detach(body, finalizer.name, manager)
+                body = await self._remove(body, finalizer.name, manager)
 
     def removals(self) -> Sequence[asyncio.Task[Raw | None]]:
         """Return the tasks of the finalizer removals in progress."""

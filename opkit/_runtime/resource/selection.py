@@ -7,10 +7,11 @@ See rules 3.5 and 8.11 in docs/specification.md.
 from __future__ import annotations
 
 import dataclasses
+import logging
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
-from opkit._core.api.body import Raw, finalizers, identity, is_deleting
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
 from opkit._core.api.resource import TrackedResource
 from opkit._core.api.selector import FieldSelector
 from opkit._registry.plan.parts import Finalizer
@@ -18,24 +19,41 @@ from opkit._runtime.cache.predicates import FilterEvaluator
 from opkit._runtime.cache.store import Store
 from opkit._runtime.cache.view import View
 from opkit._runtime.resource.foreign_finalizers import attached_by
+from opkit._runtime.writer import finalizer_list
+from opkit._runtime.writer.field_managers import is_selector_manager, managers_of_finalizer
 from opkit._runtime.writer.writer import ObjectGone, Writer
+from opkit.errors import ApiError
 
 if TYPE_CHECKING:
     from opkit._leaderelection.shard_ownership import ShardOwnership
 
+logger = logging.getLogger("opkit.finalizers")
+
 
 class KeptObjects:
-    """Track the objects that match no selector, but keep their finalizers because `finalizers.on_leave` is "keep"."""
+    """Track the objects that match no selector, but keep their finalizers until their deletion."""
 
     def __init__(self, names: Collection[str]) -> None:
         """Create the tracker. `names` are the finalizers that objects keep, and so empty with any other policy."""
-        self._names = frozenset(names)
+        self.names = frozenset(names)
         self.attached: dict[str, bool] = {}
         """By UID: whether this operator installation attached the object's finalizers, if that is known."""
+        self.claimed: set[str] = set()
+        """The UIDs of the selected objects whose finalizers this installation has attached or taken over."""
+
+    def note_exit(self, uid: str) -> None:
+        """Record that an object has left the selectors, after which another installation may take it over."""
+        self.attached[uid] = True
+        self.claimed.discard(uid)
+
+    def forget(self, uid: str) -> None:
+        """Forget an object that is no longer cached."""
+        self.attached.pop(uid, None)
+        self.claimed.discard(uid)
 
     def needs_finalizing(self, raw: Raw) -> bool:
         """Return whether an object has kept a finalizer that this operator installation may have attached."""
-        return not self._names.isdisjoint(finalizers(raw)) and self.attached.get(identity(raw), True)
+        return not self.names.isdisjoint(finalizers(raw)) and self.attached.get(identity(raw), True)
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -45,6 +63,7 @@ class ControllerSelector:
     store: Store
     view: View
     fields: FieldSelector | None
+    """The field selector, if the watch applies it. Otherwise, the view does."""
     filters: FilterEvaluator
     field_manager: str
     finalizer_manager: str
@@ -86,6 +105,7 @@ class Selection:
         self.is_sharded = shards is not None
         self.namespaces: Collection[str | None] = (None,)
         """The namespaces in which the resource is watched. `None` stands for the whole cluster."""
+        self._managers = {selector.finalizer_manager for selector in selectors}
         self._resource = resource
         self._declared = declared
         self._auto_attach = auto_attach
@@ -112,24 +132,51 @@ class Selection:
 
     def attached(self, raw: Raw) -> list[str]:
         """Return the finalizers that this operator installation attached to an object, according to `managedFields`."""
-        managers, present = [selector.finalizer_manager for selector in self.selectors], finalizers(raw)
-        names = [finalizer.name for finalizer in self._declared if finalizer.name in present]
-        return attached_by(managers, names, raw, self._resource.current)
+        return attached_by(self._managers, self._present(raw), raw, self._resource.current)
 
-    async def may_finalize(self, raw: Raw, store: Store) -> bool:
-        """
-        Return whether an object from `store` is selected, or else has finalizers that this installation attached.
+    def _present(self, raw: Raw) -> list[str]:
+        return [finalizer.name for finalizer in self._declared if finalizer.name in finalizers(raw)]
 
-        Raises `ApiError` if the object can't be read.
-        """
-        uid = identity(raw)
-        if self.is_selected(raw) or self.kept.attached.get(uid):
-            return True
+    def _unclaimed(self, live: Raw) -> list[str]:
+        """Return the declared finalizers on an object that none of this installation's field managers owns."""
+        return [name for name in self._present(live) if self._managers.isdisjoint(managers_of_finalizer(live, name))]
+
+    async def claim(self, raw: Raw, manager: str) -> None:
+        """Take over the finalizers that a selected object has from another installation, or from a backup."""
+        if identity(raw) in self.kept.claimed or is_deleting(raw):
+            return
+        self.kept.claimed.add(identity(raw))
+        if not self._present(raw):
+            return
         try:
-            # The cache has no managedFields.
-            is_attached = bool(self.attached(await self._writer.fresh(self._resource.current, raw)))
+            await finalizer_list.take_over(
+                self._writer,
+                self._resource.current,
+                await self._writer.fresh(self._resource.current, raw),  # the cache has no managedFields
+                lambda live: self._unclaimed(live) if self.is_selected(live) else [],
+                manager,
+            )
+        except ApiError as error:
+            if error.status in (400, 403, 422):  # a role or an admission policy must not stop all reconciles
+                logger.warning("Failed to take over the finalizers of %s: %s", reference(raw), error)
+                return
+            self.kept.claimed.discard(identity(raw))
+            raise
+
+    async def kept_finalizers(self, raw: Raw, store: Store) -> list[str]:
+        """Return the finalizers to call for an unselected object from `store`. Raises `ApiError`."""
+        uid = identity(raw)
+        try:
+            live = await self._writer.fresh(self._resource.current, raw)  # the cache has no managedFields
         except ObjectGone:
-            return False
+            return []
+        names = [name for name in self._present(live) if not self._is_claimed_elsewhere(live, name)]
+        if not (names and self.kept.attached.get(uid)) and not self.attached(live):
+            names = []
         if uid in store:
-            self.kept.attached[uid] = is_attached
-        return is_attached
+            self.kept.attached[uid] = bool(names)
+        return names
+
+    def _is_claimed_elsewhere(self, live: Raw, name: str) -> bool:
+        managers = managers_of_finalizer(live, name)
+        return self._managers.isdisjoint(managers) and any(map(is_selector_manager, managers))

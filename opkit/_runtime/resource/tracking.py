@@ -33,7 +33,7 @@ class ObjectTracker:
         has_finalizers = bool(body["metadata"].get("finalizers"))
         if change.type is ChangeType.DELETED:
             if has_primaries:
-                self._kept.attached.pop(uid, None)
+                self._kept.forget(uid)
             self._kind.forget(uid, reference(body), is_deleted=is_complete)
         elif is_primary and has_finalizers and (change.type is ChangeType.ADDED or is_deleting(body)):
             self._kind.kopf_leftovers.note(body, self._version)
@@ -43,5 +43,5 @@ class ObjectTracker:
     def forget(self, uid: str, name: str) -> None:
         """Drop the state of an object that was evicted from a cache, although it still exists."""
         self.terminating.pop(uid, None)
-        self._kept.attached.pop(uid, None)  # without a watch, no event would invalidate it
+        self._kept.forget(uid)  # without a watch, no event would invalidate it
         self._kind.forget(uid, name)

@@ -14,6 +14,8 @@ from opkit._kubemodel.field_sets import FieldPath, field, path_of, union
 # The API server's limit.
 _MAX_LENGTH = 128
 
+_SELECTOR = "/selector-"
+
 
 def field_manager(operator: str, controller: str) -> str:
     """Return the field manager name for a controller's writes: `<operator>/<controller>`."""
@@ -30,13 +32,37 @@ def finalizer_manager(operator: str, controller: str, labels: str | None, fields
     if not labels and not fields:
         return field_manager(operator, controller)
     terms = [sorted("".join((selector or "").split()).split(",")) for selector in (labels, fields)]
-    suffix = f"/selector-{hashlib.sha256(json.dumps(terms).encode()).hexdigest()[:10]}"
+    suffix = f"{_SELECTOR}{hashlib.sha256(json.dumps(terms).encode()).hexdigest()[:10]}"
     return operator[: _MAX_LENGTH - len(suffix)] + suffix
 
 
 def managers_of_finalizer(raw: Raw, name: str) -> set[str]:
     """Return the field managers that own a finalizer on an object."""
-    return managers_of(raw, (*path_of("metadata", "finalizers"), field_sets.item_step(name)))
+    return managers_of(raw, _finalizer_path(name))
+
+
+def _finalizer_path(name: str) -> FieldPath:
+    return (*path_of("metadata", "finalizers"), field_sets.item_step(name))
+
+
+def is_selector_manager(manager: str) -> bool:
+    """Return whether a field manager attaches finalizers for a controller with a selector, in any installation."""
+    return _SELECTOR in manager
+
+
+def with_finalizers_moved(live: Raw, names: Collection[str], manager: str) -> list[Raw]:
+    """Return an object's `managedFields`, in which `manager` owns these finalizers instead of other installations."""
+    moved = field_sets.only({}, map(_finalizer_path, names))
+    own: Raw = {"manager": manager, "operation": "Update", "apiVersion": live["apiVersion"]}
+    others = []
+    for entry in entries_of(live):
+        if own.items() <= entry.items():
+            own = entry
+        elif not is_selector_manager(entry.get("manager", "")):
+            others.append(entry)
+        elif remaining := field_sets.difference(field_sets.tree_of(entry), moved):
+            others.append(field_sets.with_tree(entry, remaining))
+    return [*others, field_sets.with_tree(own, union(field_sets.tree_of(own), moved))]
 
 
 def managers_of_label(raw: Raw, key: str) -> set[str]:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata, reference
 from opkit._core.api.resource import Resource
+from opkit._runtime.writer.field_managers import with_finalizers_moved
 from opkit._runtime.writer.kopf_cleanups import recording
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, NotFound
@@ -51,6 +52,22 @@ async def remove(writer: Writer, resource: Resource, raw: Raw, name: str, manage
         # An admission policy that rejects the annotation must not block the deletion.
         logger.debug("Failed to record the cleanup of %s: %s", reference(raw), error)
         return await _change(writer, resource, raw, lambda body: _removing(body, name), manager)
+
+
+async def take_over(
+    writer: Writer, resource: Resource, live: Raw, names_for: Callable[[Raw], Collection[str]], manager: str
+) -> Raw:
+    """Make `manager` the owner of the finalizers that `names_for` returns. Raises the same errors as `append`."""
+
+    def patch_of(body: Raw) -> list[Raw] | None:
+        if not (names := names_for(body)) or not metadata(body).get("managedFields"):
+            return None
+        return [
+            {"op": "test", "path": "/metadata/resourceVersion", "value": metadata(body)["resourceVersion"]},
+            {"op": "replace", "path": "/metadata/managedFields", "value": with_finalizers_moved(body, names, manager)},
+        ]
+
+    return await _change(writer, resource, live, patch_of, manager)
 
 
 async def _change(

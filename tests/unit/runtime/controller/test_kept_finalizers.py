@@ -1,0 +1,161 @@
+"""Test that leaving a selector leaks no external resource or child, and that a skipped cleanup is reported."""
+
+import copy
+
+import pytest
+
+import opkit
+from opkit._runtime.writer.field_managers import finalizer_manager, managers_of_finalizer
+from opkit.settings import FinalizerSettings
+
+pytestmark = pytest.mark.rule("8.11")
+
+BUCKETS = "buckets.v1.example.com"
+CLEANUP = "example.com/cleanup"
+RED = {"team": "red"}
+TO_BLUE = {"metadata": {"labels": {"team": "blue"}}}
+
+
+def declare(registry, resource=BUCKETS, **options):
+    """Declare a resource whose handler takes `external`. Return the names of the objects that were cleaned up."""
+    cleaned = []
+
+    @opkit.reconcile(resource, registry=registry, **(options or {"label_selector": RED}))
+    async def reconcile(external): ...
+
+    @opkit.finalizer(resource, name=CLEANUP, registry=registry)
+    async def cleanup(name):
+        cleaned.append(name)
+
+    return cleaned
+
+
+def skipped_cleanups(op):
+    warnings = [event for event in op.list("events") if event["type"] == "Warning"]
+    return [event["message"] for event in warnings if event["reason"] == "CleanupSkipped"]
+
+
+@pytest.mark.rule("3.4")
+@pytest.mark.parametrize("strategy", ["shared", "per-controller"])
+@pytest.mark.parametrize("selector", [{"label_selector": RED}, {"field_selector": "status.phase!=Failed"}])
+@pytest.mark.parametrize("is_observed", [True, False])
+def test_an_unselected_object_is_cleaned_up_at_its_deletion(event_injector, registry, strategy, selector, is_observed):
+    cleaned = declare(registry, "pods", **selector)
+    settings = opkit.Settings()
+    settings.watch.strategy = strategy
+    op = event_injector(registry, settings)
+    pod = op.add("pods", "a", labels=RED, spec={"containers": [{"name": "app", "image": "app"}]})
+    op.settle()
+    op.watch().hold()
+    op.modify(pod, TO_BLUE)
+    op.modify_status(pod, {"phase": "Failed"})
+    if not is_observed:
+        op.restart(kill=True)
+    op.watch().release()
+    op.settle()
+    assert (op.get(pod).metadata["finalizers"], cleaned) == ([CLEANUP], [])
+    op.delete(pod)
+    op.settle()
+    assert (op.exists(pod), cleaned, skipped_cleanups(op)) == (False, ["a"], [])
+
+
+@pytest.mark.parametrize("on_leave", [None, "detach", "finalize"])
+def test_children_in_other_namespaces_are_deleted_or_reported(event_injector, registry, on_leave):
+    @opkit.reconcile(BUCKETS, label_selector=RED, owns=["secrets"], cross_namespace=True, registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a", "namespace": "apps"}}])
+
+    settings = opkit.Settings()
+    if on_leave:
+        settings.finalizers.on_leave = on_leave
+    op = event_injector(registry, settings)
+    op.add("namespaces", "apps")
+    bucket = op.add("buckets", "a", labels=RED)
+    op.settle()
+    op.modify(bucket, TO_BLUE)
+    op.settle()
+    op.delete(bucket)
+    op.settle()
+    assert not op.exists(bucket)
+    assert op.exists("secrets", "a", "apps") == bool(skipped_cleanups(op)) == bool(on_leave)
+
+
+@pytest.mark.parametrize("value", ["detach", opkit.OnLeave.DETACH])
+@pytest.mark.parametrize("is_argument", [True, False])
+def test_an_explicit_detach_skips_the_cleanup_with_a_warning(event_injector, registry, value, is_argument):
+    cleaned = declare(registry)
+    settings = opkit.Settings()
+    assert settings.finalizers.on_leave is opkit.OnLeave.DETACH
+    if is_argument:
+        settings.finalizers = FinalizerSettings(on_leave=value)
+    else:
+        settings.finalizers.on_leave = value
+    op = event_injector(registry, copy.deepcopy(settings))
+    bucket = op.add("buckets", "a", labels=RED)
+    op.settle()
+    op.modify(bucket, TO_BLUE)
+    op.settle()
+    assert not op.get(bucket).metadata.get("finalizers") and not cleaned
+    assert [CLEANUP in message for message in skipped_cleanups(op)] == [True]
+
+
+def test_other_resources_detach_by_default_with_a_warning(event_injector, registry):
+    opkit.reconcile(BUCKETS, label_selector=RED, registry=registry)(lambda: None)
+    opkit.finalizer(BUCKETS, name=CLEANUP, registry=registry)(lambda: None)
+    op = event_injector(registry)
+    bucket = op.add("buckets", "a", labels=RED)
+    op.settle()
+    op.modify(bucket, TO_BLUE)
+    op.settle()
+    assert not op.get(bucket).metadata.get("finalizers")
+    assert len(skipped_cleanups(op)) == 1
+
+
+def test_a_failed_detach_does_not_count_as_a_cleanup(event_injector, registry):
+    cleaned = declare(registry)
+    op = event_injector(registry, opkit.Settings(finalizers=FinalizerSettings(on_leave="detach")))
+    bucket = op.add("buckets", "a", labels=RED)
+    op.settle()
+    op.fail("patch", "buckets").times(1, status=403)
+    op.modify(bucket, TO_BLUE)
+    op.drain()
+    op.modify(bucket, {"metadata": {"labels": RED}})
+    op.settle()
+    op.delete(bucket)
+    op.settle()
+    assert cleaned == ["a"]
+
+
+@pytest.mark.rule("8.12")
+@pytest.mark.parametrize("returns", [True, False])
+def test_the_installation_that_selected_an_object_last_cleans_it_up(event_injector, registry, returns):
+    cleaned = declare(registry)
+    red, blue = (finalizer_manager("opkit", "", f"team={team}", None) for team in ("red", "blue"))
+    op = event_injector(registry)
+    bucket = op.add("buckets", "a", labels=RED)
+    op.settle()
+    op.modify(bucket, TO_BLUE)
+    entries = op.get(bucket).metadata["managedFields"]
+    taken_over = [{**entry, "manager": entry["manager"].replace(red, blue)} for entry in entries]
+    op.modify(bucket, {"metadata": {"managedFields": taken_over}})
+    op.settle()
+    for labels in [RED, None] if returns else []:
+        op.modify(bucket, {"metadata": {"labels": labels}})
+        op.settle()
+    assert managers_of_finalizer(dict(op.get(bucket)), CLEANUP) == {red if returns else blue}
+    op.delete(bucket)
+    op.settle()
+    assert cleaned == (["a"] if returns else [])
+
+
+@pytest.mark.rule("8.12")
+def test_a_restored_finalizer_is_called_after_the_object_has_left(event_injector, registry):
+    cleaned = declare(registry)
+    op = event_injector(registry)
+    bucket = op.add("buckets", "a", labels=RED, finalizers=[CLEANUP])
+    op.settle()
+    op.modify(bucket, TO_BLUE)
+    op.restart()
+    op.delete(bucket)
+    op.settle()
+    assert cleaned == ["a"]
