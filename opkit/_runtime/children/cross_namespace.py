@@ -18,6 +18,7 @@ from typing import Any, Literal
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
 from opkit._core.api.children import ANCHOR_LABEL, CHILDREN_FINALIZER, OWNER_LABEL
+from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import dns_label
 from opkit._registry.plan.parts import ANCHORS
@@ -28,6 +29,7 @@ from opkit._runtime.children.marks import is_cross_namespace, read_marks
 from opkit._runtime.children.owner_references import reference_to, references_of
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.writer import finalizer_list
+from opkit._runtime.writer.writer import Writer
 from opkit.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound, is_not_leading
 
 logger = logging.getLogger("opkit.objects")
@@ -38,6 +40,29 @@ _TEMPORARY = "-temporary"
 def finalizer_name(operator: str) -> str:
     """Return the name of the finalizer that deletes an operator's cross-namespace children."""
     return CHILDREN_FINALIZER + dns_label(operator)[:51].rstrip("-")
+
+
+async def has_orphaned_anchor(server: ClusterApi, writer: Writer, operator: str, owner: Raw) -> bool:
+    """Return whether an owner's anchor has lost its owner reference, which only an orphan deletion removes."""
+    anchors = await server.resolve(ANCHORS.resource)
+    for suffix in ("", _TEMPORARY):
+        anchor = await _read_anchor(server, writer, anchors, _anchor_name(operator, identity(owner)) + suffix, owner)
+        if anchor is not None and reference_to(anchor, identity(owner)) is None:
+            return True
+    return False
+
+
+def _anchor_name(operator: str, uid: str) -> str:
+    return f"{dns_label(operator)}-anchor-{uid}"
+
+
+async def _read_anchor(server: ClusterApi, writer: Writer, anchors: Resource, name: str, owner: Raw) -> Raw | None:
+    try:
+        return await writer.bounded(lambda: server.get(anchors, name, metadata(owner)["namespace"]))
+    except NotFound as error:
+        if not error.is_about_an_object:
+            raise
+        return None
 
 
 class CrossNamespaceChildren:
@@ -128,13 +153,10 @@ class CrossNamespaceChildren:
             return "orphan"
         if not (self._parent.crosses_namespaces and self._parent.resource.namespaced):
             return "cascade"
-        # Any other deletion leaves the anchor's owner reference, or deletes the anchor.
-        anchors = await self._executor.server.resolve(ANCHORS.resource)
-        for suffix in ("", _TEMPORARY):
-            anchor = await self._read_anchor(anchors, self._anchor_name(identity(live)) + suffix)
-            if anchor is not None and reference_to(anchor, identity(live)) is None:
-                return "orphan"
-        return "cascade"
+        is_orphaned = await has_orphaned_anchor(
+            self._executor.server, self._executor.writer, self._author.operator, live
+        )
+        return "orphan" if is_orphaned else "cascade"
 
     async def finalize(self) -> None:
         """Delete the cross-namespace children, or orphan them in an orphan deletion."""
@@ -214,7 +236,7 @@ class CrossNamespaceChildren:
         return None
 
     def _anchor_name(self, uid: str) -> str:
-        return f"{dns_label(self._author.operator)}-anchor-{uid}"
+        return _anchor_name(self._author.operator, uid)
 
     def _cached_anchors(self, anchors: Resource, uid: str) -> Sequence[Raw]:
         return self._executor.writer.cached(anchors, self._anchor_name(uid), metadata(self._owner)["namespace"])
@@ -236,10 +258,4 @@ class CrossNamespaceChildren:
         }
 
     async def _read_anchor(self, anchors: Resource, name: str) -> Raw | None:
-        namespace = metadata(self._owner)["namespace"]
-        try:
-            return await self._executor.writer.bounded(lambda: self._executor.server.get(anchors, name, namespace))
-        except NotFound as error:
-            if not error.is_about_an_object:
-                raise
-            return None
+        return await _read_anchor(self._executor.server, self._executor.writer, anchors, name, self._owner)

@@ -2,22 +2,32 @@
 Allow an object's deletion: call the handler of each of this operator's finalizers, and then remove that finalizer.
 
 A finalizer stays if its handler fails or requests a requeue, or if another installation of the operator attached it.
+None is called while the object is in use.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, is_deleting
+from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Outcome, Report, failed_request, skipped
+from opkit._core.reconcile.results import success
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.results import Results
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.selection import ControllerSelector, Selection
+from opkit._runtime.sources.object_usage import ObjectUsage
+from opkit._runtime.sources.usage_graph import Node
+from opkit._runtime.sources.wait_reports import WaitReports
 from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError
+
+# Seconds between checks of an object that is in use: if no event may report the end of that, and if one should.
+_RECHECK = 10.0
+_FALLBACK_RECHECK = 60.0
 
 
 class FinalizerCalls:
@@ -27,6 +37,9 @@ class FinalizerCalls:
         self,
         finalizers: Finalizers,
         *,
+        resource: TrackedResource,
+        usage: ObjectUsage,
+        wait_reports: WaitReports,
         selector: ControllerSelector,
         selection: Selection,
         calls: HandlerCalls,
@@ -36,6 +49,9 @@ class FinalizerCalls:
         has_error_condition: bool,
     ) -> None:
         self._finalizers = finalizers
+        self._resource = resource
+        self._usage = usage
+        self._wait_reports = wait_reports
         self._selector = selector
         self._selection = selection
         self._calls = calls
@@ -68,6 +84,8 @@ class FinalizerCalls:
         """
         report = skipped("being deleted, and has none of our finalizers")
         pending = self._finalizers.pending(raw)
+        if pending and (waiting := await self._wait_if_in_use(raw)) is not None:
+            return waiting
         for finalizer in pending:
             if only is not None and finalizer.name not in only:
                 continue
@@ -89,6 +107,21 @@ class FinalizerCalls:
             raw = left  # the next finalizer sees spec changes made during the deletion
             # This handler's patch triggers no other run, but may have made another finalizer's `when=` true.
             pending += [one for one in self._finalizers.inherited(raw) if one not in pending]
+        return report
+
+    async def _wait_if_in_use(self, raw: Raw) -> Report | None:
+        """Return the report that postpones an object's finalizers, unless nothing uses the object."""
+        node = Node(self._resource.current, raw)
+        try:
+            use = await self._usage.find_use(node)
+        except ApiError as error:
+            return failed_request("checking whether the object is in use", error, finalizing=True)
+        if use is None:
+            return None
+        self._wait_reports.report_finalizers(node, use.reason)
+        report = skipped(f"its finalizers wait, because {self._usage.describe_cycle(node) or use.reason}")
+        is_watched = is_deleting(raw) and self._selection.is_wanted(raw)
+        report.result = success(_FALLBACK_RECHECK if use.ends_with_event and is_watched else _RECHECK)
         return report
 
     async def _finalize_one(self, finalizer: Finalizer, raw: Raw, request: Request, is_settled: bool) -> Report:

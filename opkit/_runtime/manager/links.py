@@ -21,11 +21,13 @@ from opkit._runtime.manager.modes import Mode
 from opkit._runtime.manager.served_resource import Controller, ServedResource
 from opkit._runtime.manager.wiring import secondary_informer
 from opkit._runtime.sources.mapper import Mapper
+from opkit._runtime.sources.object_usage import ObjectUsage
 from opkit._runtime.sources.protected_references import Hop
 from opkit._runtime.sources.protection import Protector, Referrers
 from opkit._runtime.sources.reader import SecondaryReader
 from opkit._runtime.sources.references import ChainedIndex, Referenced, ReferenceIndex
 from opkit._runtime.sources.secondary import Dependents, Name, named, owners
+from opkit._runtime.sources.wait_reports import WaitReports
 from opkit._runtime.writer.no_op_applies import OwnedCache
 
 logger = logging.getLogger("opkit.objects")
@@ -56,7 +58,9 @@ class _Connected:
 class Linker:
     """Create the components that make changes of secondary resources trigger reconciles."""
 
-    def __init__(self, runtime: Runtime, mode: Mode) -> None:
+    def __init__(self, runtime: Runtime, mode: Mode, usage: ObjectUsage, wait_reports: WaitReports) -> None:
+        self._usage = usage
+        self._wait_reports = wait_reports
         self._runtime = runtime
         self._mode = mode
         self._references: dict[tuple[Controller, Reference], _Connected] = {}
@@ -117,12 +121,14 @@ class Linker:
                 settings=runtime.settings,
                 cluster=runtime.cluster,
                 writer=runtime.writer,
-                events=runtime.events,
+                reports=self._wait_reports,
+                wake=referenced.kind.queue_finalizers,
                 lost_roles=referenced.kind.lost_roles,
                 now=runtime.clock.now,
                 random=runtime.random,
             )
             referring.protectors.append(protector)
+            self._usage.protectors[referenced.resource.kind_key].append(protector)
         return self._protectors[key]
 
     def _attach(self, link: Link, watch: Informer, dependents: Dependents) -> SecondaryReader:

@@ -107,6 +107,13 @@ class ServedResource:
         stores = [store for store in self.stores.values() if len(store)]
         return len(stores[0]) if len(stores) == 1 else len({uid for store in stores for uid in store})
 
+    def queue_finalizers(self, raw: Raw) -> None:
+        """Queue a run of a terminating object that has pending finalizers."""
+        for controller in self.controllers:
+            cached = controller.store.get(identity(raw))
+            if cached is not None and self.finalizers.pending(cached):
+                controller.scheduler.schedule(identity(raw), 0.0, Trigger.FINALIZER, reset_backoff=True, low=False)
+
     def find(self, name: str, namespace: str | None) -> Raw | None:
         """Return the newest cached body with this name."""
         return next(iter(self.caches.bodies(name, namespace) or self.caches.partial_bodies(name, namespace)), None)

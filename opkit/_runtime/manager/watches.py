@@ -73,7 +73,7 @@ class Watches:
         self._clusterwide = clusterwide
         self._mode = choose_mode(runtime.settings, runtime.queue_client, runtime.clock)
         self._wiring = Wiring(runtime, self._mode)
-        self._linker = Linker(runtime, self._mode)
+        self._linker = Linker(runtime, self._mode, self._wiring.usage, self._wiring.wait_reports)
         self._served: dict[ResourceKey, ServedResource] = {}
         self.caches = CacheLookup()
         self._running: dict[_WatchKey, _Running] = {}

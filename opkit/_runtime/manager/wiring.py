@@ -55,7 +55,9 @@ from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
 from opkit._runtime.scheduling.priority import LowPriorityRuns
 from opkit._runtime.scheduling.retry_policy import RetryPolicy
 from opkit._runtime.scheduling.throttle import Throttle
+from opkit._runtime.sources.object_usage import ObjectUsage
 from opkit._runtime.sources.protected_references import Protections
+from opkit._runtime.sources.wait_reports import WaitReports
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
 from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
@@ -80,6 +82,8 @@ class Wiring:
         self._kinds: dict[tuple[str, str], KindState] = {}
         self._error_conditions: dict[KindState, ErrorConditions] = {}
         self._low_runs = LowPriorityRuns()
+        self.usage = ObjectUsage(runtime.settings.name, runtime.cluster, runtime.writer)
+        self.wait_reports = WaitReports(self.usage.describe_cycle, runtime.events, runtime.clock.now)
 
     def resource(self, resource: Resource, plans: Sequence[ResourcePlan]) -> ServedResource:
         """Create the caches and the controllers of a resource. Raises `StartupError`."""
@@ -124,6 +128,8 @@ class Wiring:
         tracker = ObjectTracker(WatchedVersion(tracked, caches.stores, selection, finalizers), kind)
         served = ServedResource(tracked, plans, kind, caches, selection, finalizers, tracker)
 
+        self.usage.caches.append((tracked, caches.stores))
+        kind.finalizer_triggers.append(served.queue_finalizers)
         kind.stores.append(caches.stores)
         kind.selections.append(selection)
         kind.primary_stores.update(informer.store for informer in informers)
@@ -309,6 +315,9 @@ class Wiring:
         )
         finalizer_calls = FinalizerCalls(
             finalizers,
+            resource=resource,
+            usage=self.usage,
+            wait_reports=self.wait_reports,
             selector=selector,
             selection=selection,
             calls=calls,

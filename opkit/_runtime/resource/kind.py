@@ -8,10 +8,10 @@ watched. A finalizer that has succeeded in one version counts for all.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from typing import Any
 
-from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.reconcile.external_fields import ExternalFields
@@ -54,6 +54,13 @@ class KindState:
     """The selection of each watched API version."""
     pending_deletes: list[Container[str]] = dataclasses.field(default_factory=list)
     """For each delete handler, the UIDs of the objects for which a call is pending."""
+    finalizer_triggers: list[Callable[[Raw], None]] = dataclasses.field(default_factory=list)
+    """For each API version, a function that queues the pending finalizers of an object."""
+
+    def queue_finalizers(self, raw: Raw) -> None:
+        """Queue the finalizers of an object if it is terminating, regardless of the filters."""
+        for trigger in self.finalizer_triggers if is_deleting(raw) else ():
+            trigger(raw)
 
     def close(self) -> None:
         """Stop starting reconciles and background checks, because the operator is shutting down."""

@@ -44,6 +44,8 @@ class RetryPolicy:
         """Return the request for the retry, requeue or resync that follows a reconcile, or `None`."""
         if report.filtered_by:
             return self._resync(request, now, rng)  # so that `when=` is evaluated again
+        if report.outcome is Outcome.SKIPPED and report.requeue_after is not None:
+            return _request(request, now + report.requeue_after, Trigger.RESYNC)  # its finalizers wait
         if report.outcome in (Outcome.CANCELLED, Outcome.SKIPPED):
             return None
         if report.outcome is Outcome.THROTTLED:
@@ -86,7 +88,8 @@ class RetryPolicy:
             if not has_failed:
                 return None
             delay = self.retry.delay(request.attempt, rng.random())
-        again = _request(request, now + delay, Trigger.FINALIZER)
+        is_waiting = report is not None and report.outcome is Outcome.SKIPPED
+        again = _request(request, now + delay, Trigger.RESYNC if is_waiting else Trigger.FINALIZER)
         again.attempt, again.body = request.attempt + 1 if has_failed else 1, request.body
         return again
 

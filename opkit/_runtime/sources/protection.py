@@ -16,9 +16,9 @@ import logging
 import math
 import random
 import weakref
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
 
-from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.operator_name import dns_label
@@ -26,17 +26,17 @@ from opkit._core.config.settings import Settings
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
-from opkit._runtime.recorder.recorder import EventRecorder
-from opkit._runtime.resource.foreign_finalizers import edit_command
 from opkit._runtime.resource.lost_role import LostRoles
 from opkit._runtime.sources.references import ReferenceIndex
 from opkit._runtime.sources.secondary import Name, name_of
+from opkit._runtime.sources.usage_graph import Node
+from opkit._runtime.sources.wait_reports import WaitReports
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import InMemoryQueue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
-from opkit.errors import ApiError, NotFound
+from opkit.errors import ApiError, Forbidden, NotFound
 
 logger = logging.getLogger("opkit.finalizers")
 
@@ -66,8 +66,8 @@ class Referrers:
 class _Usage:
     """Hold the result of listing the referrers in one scope."""
 
-    users: dict[Name, str] = dataclasses.field(default_factory=dict)
-    """A description of one referrer, for each name that is in use."""
+    users: dict[Name, list[Node]] = dataclasses.field(default_factory=dict)
+    """The referrers of each name that is in use."""
     doubt: str | None = None
     """The reason why any other name may be in use too."""
     error: ApiError | None = None
@@ -85,19 +85,25 @@ class Protector:
         settings: Settings,
         cluster: ClusterApi,
         writer: Writer,
-        events: EventRecorder,
+        reports: WaitReports,
+        wake: Callable[[Raw], None],
         lost_roles: LostRoles,
         now: Callable[[], float],
         random: random.Random,
     ) -> None:
-        """Create the component. Without a coordinator, as in a worker, it only adds finalizers when it is asked to."""
+        """
+        Create the component. Without a coordinator, as in a worker, it only adds finalizers when it is asked to.
+
+        `wake` queues the own finalizers of a terminating object, after a change in its use.
+        """
         self._resource = resource
         self._prefix = f"{dns_label(settings.name)}.in-use.{referring_kind}/"
         self._coordinator = coordinator
         self._settings = settings
         self._cluster = cluster
         self._writer = writer
-        self._events = events
+        self._reports = reports
+        self._wake = wake
         self._lost_roles = lost_roles
         self._now = now
         self._random = random
@@ -108,9 +114,12 @@ class Protector:
         self._users: dict[Name, collections.Counter[str | None]] = {}
         """The number of cached referrers of each name, by their namespace."""
         self._due: dict[Name, None] = {}
-        self._kept: set[Name] = set()
-        """The names whose finalizers stay for referrers that are not cached, so that no event will release them."""
-        self._reported: dict[Name, str] = {}
+        self._kept: dict[Name, list[Node]] = {}
+        """The uncached referrers for which each name's finalizers stay, so that no event will release them."""
+        self._terminating: dict[str, Name] = {}
+        self._unused: dict[Scope, tuple[float, set[str]]] = {}
+        """When each scope's last list began, and the UIDs that were terminating by then and had no referrer."""
+        self._listing = asyncio.Lock()
         self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
         self._releasing: set[str] = set()
         """The UIDs of the objects with a removal whose outcome is not known, so that the cache can't be trusted."""
@@ -158,6 +167,42 @@ class Protector:
             self._releasing.discard(uid)
         return True
 
+    def cached_users(self, raw: Raw) -> Iterator[Node]:
+        """Yield the cached objects that protect an object."""
+        name = name_of(raw)
+        for referrers in self._referrers:
+            for user in referrers.index.bodies(name):
+                if name in self._uses.get((referrers, identity(user)), (None, ()))[1]:
+                    yield Node(referrers.resource.current, user)
+
+    def known_users(self, raw: Raw) -> list[Node]:
+        """Return the objects that protect an object, according to the caches and the last list."""
+        return [*self.cached_users(raw), *self._kept.get(name_of(raw), ())]
+
+    async def list_users(self, raw: Raw) -> list[Node]:
+        """Return the objects that protect an object, according to the API server. Raises `ApiError`."""
+        held = {self._scope_of(finalizer) for finalizer in self.present(raw)}
+        watched = [referrers.informer.progress.scopes for referrers in self._referrers if referrers.protects]
+        users: list[Node] = []
+        for scope in sorted(held.union(*watched), key=str):
+            # In a mass deletion, one list serves all objects that were terminating when it began.
+            async with self._listing:
+                began, unused = self._unused.get(scope, (0.0, set()))
+                if identity(raw) in unused and self._now() < began + _URGENT_RECHECK:
+                    continue
+                usage = await self._list(scope)
+            # A deleted namespace takes the operator's Role with it, and must not block every deletion elsewhere.
+            is_optional = isinstance(usage.error, Forbidden) and scope not in {None, name_of(raw)[0], *held}
+            if usage.error is not None and not is_optional:
+                raise usage.error
+            if usage.doubt and scope in held:
+                raise ApiError(usage.doubt, status=422, reason="Invalid")
+            users += usage.users.get(name_of(raw), ())
+        return users
+
+    def _scope_of(self, finalizer: str) -> Scope:
+        return None if (end := finalizer.removeprefix(self._prefix)) == _ALL_NAMESPACES else end
+
     def _finalizer_of(self, namespace: str | None) -> str:
         """Return the finalizer for a watch's scope, so that installations for other namespaces don't remove it."""
         return self._prefix + (self._referrers[0].informer.progress.scope_of(namespace) or _ALL_NAMESPACES)
@@ -176,7 +221,10 @@ class Protector:
                     del counts[namespace]
                 if not counts:
                     del self._users[name]
-                if counts[namespace] == max(step, 0):  # the first referrer has come, or the last one has gone
+                if (used := self._find(name)) is not None and is_deleting(used):
+                    self._check_soon(name)  # any reference may close a cycle
+                    self._wake(used)
+                elif counts[namespace] == max(step, 0):  # the first referrer has come, or the last one has gone
                     self._check_soon(name)
 
     def _names_in(self, referrers: Referrers, raw: Raw) -> tuple[Name, ...]:
@@ -187,10 +235,15 @@ class Protector:
         return tuple(name for name in referrers.index.names(raw) if not (is_same_kind and name == name_of(raw)))
 
     def _on_referenced(self, informer: Informer, uid: str) -> None:
-        if (raw := informer.store.get(uid)) is not None and (name_of(raw) in self._users or self._present(raw)):
+        if (raw := informer.store.get(uid)) is not None and is_deleting(raw):
+            self._terminating[uid] = name_of(raw)
+        else:
+            self._terminating.pop(uid, None)
+        if raw is not None and (name_of(raw) in self._users or self.present(raw)):
             self._check_soon(name_of(raw))
 
-    def _present(self, raw: Raw) -> list[str]:
+    def present(self, raw: Raw) -> list[str]:
+        """Return the in-use finalizers of an object that this protector can remove."""
         return [name for name in finalizers(raw) if name.startswith(self._prefix)]
 
     def _wanted(self, name: Name) -> set[str]:
@@ -201,9 +254,8 @@ class Protector:
 
     def _check_soon(self, name: Name) -> None:
         assert self._coordinator is not None
-        if (raw := self._find(name)) is None:
-            self._reported.pop(name, None)
-        elif is_deleting(raw) or self._wanted(name) != set(self._present(raw)):
+        raw = self._find(name)
+        if raw is not None and (is_deleting(raw) or self._wanted(name) != set(self.present(raw))):
             self._due[name] = None
             self._coordinator.add(self._queue, Request(self._key, self._now(), _FINALIZER, reset_backoff=True))
 
@@ -244,13 +296,12 @@ class Protector:
 
     async def _check(self, name: Name, usages: dict[Scope, _Usage], may_list: bool) -> bool:
         """Add and remove one object's finalizers. Return `False` if that must wait for the next list."""
-        self._kept.discard(name)
+        self._kept.pop(name, None)
         if (raw := self._find(name)) is None:
-            self._reported.pop(name, None)
             return True
         await self.protect(raw, self._users.get(name, ()))
-        for finalizer in self._present(raw):
-            scope = None if (end := finalizer.removeprefix(self._prefix)) == _ALL_NAMESPACES else end
+        for finalizer in self.present(raw):
+            scope = self._scope_of(finalizer)
             if finalizer in self._wanted(name):
                 self._report(raw, finalizer)
             elif is_deleting(raw) or self._is_responsible(scope):
@@ -261,8 +312,9 @@ class Protector:
                 if (error := usages[scope].error) is not None:
                     self._report(raw, finalizer, f"the objects that may refer to it can't be listed: {error}")
                     raise error
-                if reason := usages[scope].users.get(name) or usages[scope].doubt:
-                    self._kept.add(name)
+                users = usages[scope].users.get(name, [])
+                if reason := f"{users[0]} refers to it" if users else usages[scope].doubt:
+                    self._kept.setdefault(name, []).extend(users)
                     delay = _URGENT_RECHECK if is_deleting(raw) else _RECHECK
                     self._next_recheck = min(self._next_recheck, self._now() + delay)
                     self._report(raw, finalizer, reason)
@@ -279,6 +331,7 @@ class Protector:
     async def _list(self, scope: Scope) -> _Usage:
         """Return the names that objects in a scope refer to, according to the API server."""
         usage, began = _Usage(), self._now()
+        terminating = dict(self._terminating)
         relevant = [one for one in self._referrers if one.protects] or self._referrers
         for tracked in dict.fromkeys(one.resource for one in relevant):
             resource = tracked.current
@@ -290,14 +343,17 @@ class Protector:
                     usage.error = error
                 continue
             self._note_uses(usage, [one for one in relevant if one.resource is tracked], found)
+        if usage.error is None:
+            self._unused[scope] = (began, {uid for uid, name in terminating.items() if name not in usage.users})
         self._next_list = self._now() + _LIST_SPACING * (self._now() - began)
         return usage
 
     def _note_uses(self, usage: _Usage, functions: Collection[Referrers], found: Iterable[Raw]) -> None:
         for raw in found:
             for one in functions:
-                user = f"{one.resource.current.kind} {reference(raw)}"
-                usage.users |= dict.fromkeys(self._names_in(one, raw), f"{user} refers to it")
+                user = Node(one.resource.current, raw)
+                for name in self._names_in(one, raw):
+                    usage.users.setdefault(name, []).append(user)
                 # An object without finalizers has no cleanup that could need what it refers to.
                 if finalizers(raw) and not one.index.is_known(raw):
                     usage.doubt = f"the references of {user} can't be read"
@@ -312,17 +368,10 @@ class Protector:
                     self._writer, self._resource.current, raw, finalizer, self._settings.name, lambda raw, name: None
                 )
             self._releasing.discard(uid)
-        self._reported.pop(name_of(raw), None)
+        self._wake(raw)  # the filters drop the event of an own write
 
     def _report(self, raw: Raw, finalizer: str, reason: str | None = None) -> None:
-        """Say once why an object's deletion waits. The default reason is a cached referrer."""
-        if not is_deleting(raw) or self._reported.get(name_of(raw)) == identity(raw):
-            return
-        self._reported[name_of(raw)] = identity(raw)
-        if reason is None:
-            one, uid = next(key for key, (_, names) in self._uses.items() if name_of(raw) in names)
-            reason = f"{one.resource.current.kind} {reference(one.informer.store.get(uid) or {})} refers to it"
-        message = f"The deletion of {self._resource.current.kind} {reference(raw)} waits, because {reason}."
-        self._events.post(raw, "InUse", message, action="Protect", is_ours=True)
-        command = edit_command(raw, self._resource.current)
-        logger.info("%s To delete it anyway, remove the finalizer %s with: %s", message, finalizer, command)
+        """Report why an object's deletion waits. The default reason is a cached referrer."""
+        if is_deleting(raw):
+            reason = reason or f"{next(self.cached_users(raw), 'another object')} refers to it"
+            self._reports.report(Node(self._resource.current, raw), reason, finalizer)

@@ -31,6 +31,7 @@ from opkit._core.api.body import identity
 from opkit._core.api.protocol import Batch, Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.handlers.run import current_run
+from opkit._runtime.sources.usage_graph import is_in_use_finalizer
 from opkit.errors import ApiError
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._guesses import PlaceholderCrds
@@ -326,6 +327,16 @@ class Pod(Protocol):
         """Run a network callback in the replica's event loop, or after the replica resumes if it is paused."""
 
 
+def _edits_protection(patch: object) -> bool:
+    """Return whether a patch adds or removes in-use finalizers, which a referrer's replica does in any shard."""
+    names = []
+    for step in patch if isinstance(patch, list) else ():
+        if isinstance(step, dict) and str(step.get("path")).startswith("/metadata/finalizers"):
+            value = step.get("value", [])
+            names += value if isinstance(value, list) else [value]
+    return bool(names) and all(is_in_use_finalizer(str(name)) for name in names)
+
+
 class NetworkConnection(ProcessConnection):
     """Act as a replica's API client over the simulated network. A cancelled request may never reach the server."""
 
@@ -364,7 +375,7 @@ class NetworkConnection(ProcessConnection):
             REQUESTS.note(verb, resource, subresource)
         loop = asyncio.get_running_loop()
         response: asyncio.Future[_T] = loop.create_future()
-        if verb not in _READS:
+        if verb not in _READS and not _edits_protection(sent.body):
             request = self._with_write_callback(verb, request)
         message = NetworkRequest(
             verb,

@@ -111,6 +111,28 @@ def test_other_resources_detach_by_default_with_a_warning(event_injector, regist
     assert len(skipped_cleanups(op)) == 1
 
 
+@pytest.mark.parametrize("restarts", [True, False])
+def test_an_intent_keeps_the_finalizers_if_no_signature_names_external(event_injector, registry, restarts):
+    cleaned = []
+
+    @opkit.reconcile(BUCKETS, label_selector=RED, registry=registry)
+    async def reconcile(**kwargs):
+        await kwargs["external"].create_once("id", lambda token: "bucket-1", find=lambda token: None)
+
+    opkit.finalizer(BUCKETS, name=CLEANUP, registry=registry)(lambda status: cleaned.append(status["id"]))
+    op = event_injector(registry)
+    bucket = op.add("buckets", "a", labels=RED)
+    op.settle()
+    op.modify(bucket, TO_BLUE)
+    if restarts:
+        op.restart(kill=True)
+    op.settle()
+    assert cleaned == []
+    op.delete(bucket)
+    op.advance(31)
+    assert (cleaned, op.exists(bucket)) == (["bucket-1"], False)
+
+
 def test_a_failed_detach_does_not_count_as_a_cleanup(event_injector, registry):
     cleaned = declare(registry)
     op = event_injector(registry, opkit.Settings(finalizers=FinalizerSettings(on_leave="detach")))

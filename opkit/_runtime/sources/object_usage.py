@@ -1,0 +1,115 @@
+"""
+Find out whether an object is in use, across all protected references of the operator (rule 13.26).
+
+The caches can only make finalizers wait. A cleanup can't be undone, so it starts only after a list of the referrers.
+"""
+
+from __future__ import annotations
+
+import collections
+import dataclasses
+import functools
+from collections.abc import Mapping, Sequence
+
+from opkit._core.api.body import finalizers, metadata
+from opkit._core.api.children import labeled_owner_of
+from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import TrackedResource
+from opkit._core.api.watch import WatchOptions
+from opkit._runtime.cache.store import Store, first_body
+from opkit._runtime.children.cross_namespace import has_orphaned_anchor
+from opkit._runtime.sources.protection import Protector
+from opkit._runtime.sources.usage_graph import Node, find_path, in_use_finalizers, waiting_lineage
+from opkit._runtime.writer.writer import Writer
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Use:
+    """Describe why an object's finalizers wait."""
+
+    reason: str
+    ends_with_event: bool = False
+    """Whether the wait lasts until an in-use finalizer is removed from the object, which triggers a run."""
+
+
+class ObjectUsage:
+    """Combine the protectors of all kinds."""
+
+    def __init__(self, operator: str, cluster: ClusterApi, writer: Writer) -> None:
+        self.protectors = collections.defaultdict[tuple[str, str], list[Protector]](list)
+        """The protectors of each referenced kind, by its API group and plural."""
+        self.caches: list[tuple[TrackedResource, Mapping[WatchOptions, Store]]] = []
+        self._operator = operator
+        self._cluster = cluster
+        self._writer = writer
+
+    async def find_use(self, target: Node) -> Use | None:
+        """Return why an object's finalizers must wait, if they must. Raises `ApiError`."""
+        held_by = in_use_finalizers(target.raw)
+        if foreign := self._foreign_finalizers(target):
+            return Use(f"another operator protects it with the finalizer {foreign[0]}", ends_with_event=True)
+        for protector in self._protectors_of(target):
+            for user in protector.cached_users(target.raw):
+                if not waiting_lineage(user, target, self._find):
+                    return Use(f"{user} refers to it", ends_with_event=bool(held_by))
+        if users := await self._list_users(target):
+            return await self._find_outside_use(target, users)
+        return Use(f"it still has the finalizer {held_by[0]}", ends_with_event=True) if held_by else None
+
+    async def _find_outside_use(self, target: Node, users: Sequence[Node]) -> Use | None:
+        """Return a use by any object but the target's descendants, which can't be deleted before its finalizers run."""
+        listed = {user.uid: user for user in users}
+        pending = [(user, "it") for user in users]
+        for user, used in pending:
+            if self._foreign_finalizers(user) or not await self._is_deleted_after(user, target, listed):
+                return Use(f"{user} refers to {used}")
+            for indirect in await self._list_users(user):
+                if indirect.uid not in listed:
+                    listed[indirect.uid] = indirect
+                    pending.append((indirect, f"{user}, which uses it"))
+        return None
+
+    async def _is_deleted_after(self, user: Node, target: Node, listed: Mapping[str, Node]) -> bool:
+        lineage = waiting_lineage(user, target, lambda uid: listed.get(uid) or self._find(uid))
+        owners = {
+            owner.uid: Node(owner.resource, await self._writer.fresh(owner.resource, owner.raw))
+            for owner in lineage[1:]
+        }
+        if not (lineage := waiting_lineage(user, target, owners.get)):
+            return False
+        if labeled_owner_of(lineage[-1].raw) is None or not metadata(target.raw).get("namespace"):
+            return True
+        return not await has_orphaned_anchor(self._cluster, self._writer, self._operator, target.raw)
+
+    def describe_cycle(self, target: Node) -> str | None:
+        """Return the cycle that keeps a terminating object forever, with the remedy, if one is known."""
+        search = functools.partial(find_path, target, self._known_users)
+        if path := search(lambda user: user.uid == target.uid):
+            return f"its references form a cycle: {' -> '.join(map(str, path))}. Remove one of these references."
+        if len(in_use_finalizers(target.raw)) < len(finalizers(target.raw)):
+            return None  # another finalizer may yet delete the children
+        if path := search(lambda user: bool(waiting_lineage(user, target, self._find))):
+            return (
+                f"it owns {path[0]}, which forms a cycle with the references {' -> '.join(map(str, path))}. "
+                f"Delete {path[0]}, and use --cascade=foreground for such owners."
+            )
+        return None
+
+    def _protectors_of(self, node: Node) -> Sequence[Protector]:
+        return self.protectors.get(node.resource.kind_key, ())
+
+    def _foreign_finalizers(self, node: Node) -> list[str]:
+        own = {name for protector in self._protectors_of(node) for name in protector.present(node.raw)}
+        return [name for name in in_use_finalizers(node.raw) if name not in own]
+
+    def _known_users(self, node: Node) -> list[Node]:
+        return [user for protector in self._protectors_of(node) for user in protector.known_users(node.raw)]
+
+    async def _list_users(self, node: Node) -> list[Node]:
+        return [user for protector in self._protectors_of(node) for user in await protector.list_users(node.raw)]
+
+    def _find(self, uid: str) -> Node | None:
+        for resource, stores in self.caches:
+            if (raw := first_body(stores.values(), uid)) is not None:
+                return Node(resource.current, raw)
+        return None

@@ -1,0 +1,78 @@
+"""Report in the log and in Events that an object waits until nothing uses it (rule 13.26)."""
+
+from __future__ import annotations
+
+import dataclasses
+import logging
+from collections.abc import Callable
+
+from opkit._core.api.body import is_deleting
+from opkit._runtime.recorder.recorder import EventRecorder
+from opkit._runtime.resource.foreign_finalizers import edit_command
+from opkit._runtime.sources.usage_graph import Node, in_use_finalizers
+
+logger = logging.getLogger("opkit.finalizers")
+
+# Seconds after which waiting finalizers get a warning, because a cycle may pass through code or another operator.
+_LONG_WAIT = 1800.0
+
+# A worker does not see deletions, so the oldest waits are forgotten instead.
+_REMEMBERED = 10_000
+
+
+@dataclasses.dataclass(slots=True)
+class _Wait:
+    since: float
+    is_announced: bool = False
+    warning: str | None = None
+
+
+class WaitReports:
+    """Report each wait once, and warn of those that may never end."""
+
+    def __init__(
+        self, describe_cycle: Callable[[Node], str | None], events: EventRecorder, now: Callable[[], float]
+    ) -> None:
+        self._describe_cycle = describe_cycle
+        self._events = events
+        self._now = now
+        self._waits: dict[str, _Wait] = {}
+
+    def report(self, node: Node, reason: str, finalizer: str | None = None) -> None:
+        """Report why an object waits. `finalizer` is the in-use finalizer that holds it, if any."""
+        wait = self._wait_of(node)
+        what = f"The {'deletion' if is_deleting(node.raw) else 'cleanup'} of {node}"
+        if not wait.is_announced:
+            wait.is_announced = True
+            message = f"{what} waits, because {reason}."
+            self._events.post(node.raw, "InUse", message, action="Protect", is_ours=True)
+            remedy = "Delete the referrer, or remove its reference."
+            if finalizer is not None:
+                command = edit_command(node.raw, node.resource)
+                remedy += f" To give up the protection, remove the finalizer {finalizer} with: {command}"
+            logger.info("%s %s", message, remedy)
+        if cycle := self._describe_cycle(node):
+            self._warn(node, "ReferenceCycle", f"{what} can't finish, because {cycle}")
+
+    def report_finalizers(self, node: Node, reason: str) -> None:
+        """Report why an object's own finalizers wait."""
+        if not (is_deleting(node.raw) and in_use_finalizers(node.raw)):  # otherwise, its protector reports it
+            self.report(node, reason)
+        wait = self._wait_of(node)
+        if wait.warning is None and self._now() - wait.since >= _LONG_WAIT:
+            message = (
+                f"The finalizers of {node} still wait, because {reason}. If the referrer waits for them in turn, "
+                "that is a cycle: delete the referrer, or remove its reference."
+            )
+            self._warn(node, "StillInUse", message)
+
+    def _wait_of(self, node: Node) -> _Wait:
+        if len(self._waits) > _REMEMBERED:
+            del self._waits[next(iter(self._waits))]
+        return self._waits.setdefault(node.uid, _Wait(self._now()))
+
+    def _warn(self, node: Node, reason: str, message: str) -> None:
+        if (wait := self._wait_of(node)).warning != message:
+            wait.warning = message
+            self._events.post(node.raw, reason, message, "Warning", action="Protect", is_ours=True)
+            logger.warning("%s", message)
