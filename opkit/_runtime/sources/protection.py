@@ -221,11 +221,13 @@ class Protector:
                     del counts[namespace]
                 if not counts:
                     del self._users[name]
-                if (used := self._find(name)) is not None and is_deleting(used):
-                    self._check_soon(name)  # any reference may close a cycle
-                    self._wake(used)
-                elif counts[namespace] == max(step, 0):  # the first referrer has come, or the last one has gone
+                used = self._find(name)
+                may_close_cycle = step > 0 and used is not None and is_deleting(used)
+                is_first_or_last = counts[namespace] == max(step, 0)
+                if is_first_or_last or may_close_cycle:
                     self._check_soon(name)
+                if step < 0 and used is not None:
+                    self._wake(used)
 
     def _names_in(self, referrers: Referrers, raw: Raw) -> tuple[Name, ...]:
         """Return the names that an object protects. Its deletion must not wait for one that waits for it."""

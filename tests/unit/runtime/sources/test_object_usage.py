@@ -15,7 +15,7 @@ def declare(registry, **options):
     cleaned = []
 
     @opkit.reconcile(BUCKETS, owns=[SITES], cross_namespace=True, registry=registry, **options)
-    async def reconcile(name, namespace, spec, cluster):
+    async def reconcile(name, spec, cluster):
         if "childIn" in spec:
             meta = {"name": "child", "namespace": spec["childIn"]}
             await cluster.sync([site(meta, bucket=name)])
@@ -189,6 +189,37 @@ def test_finalizing_on_a_selector_exit_waits_too(event_injector, registry):
     op.delete(user)
     op.advance(11)
     assert cleaned == ["a", "b"]
+
+
+def test_a_namespace_is_cleaned_up_in_the_order_of_use(event_injector, registry):
+    cleaned = []
+    opkit.references(BUCKETS, of=SITES, protect=True, registry=registry)(lambda: "b")
+    for resource in (BUCKETS, SITES):
+        opkit.reconcile(resource, registry=registry)(lambda: None)
+        opkit.finalizer(resource, name="example.com/cleanup", registry=registry)(lambda name: cleaned.append(name))
+    op = event_injector(registry)
+    shop = op.add("namespaces", "shop")
+    op.add("buckets", "b", namespace="shop")
+    op.add("sites", "a", namespace="shop")
+    op.settle()
+    op.delete(shop)
+    op.settle()
+    assert (cleaned, op.exists(shop)) == (["a", "b"], False)
+
+
+def test_a_finalizer_can_delete_the_child_that_refers_to_its_owner(event_injector, registry):
+    cleaned = declare(registry)
+
+    @opkit.finalizer(BUCKETS, registry=registry)
+    async def delete_child(cluster):
+        await cluster.delete(SITES, "child")
+
+    op = event_injector(registry)
+    bucket = op.add("buckets", "b", spec={"childIn": "default"})
+    op.settle()
+    op.delete(bucket)
+    op.settle()
+    assert (cleaned, op.exists(bucket), messages(op, "ReferenceCycle")) == (["b", "child"], False, [])
 
 
 def test_a_failed_list_starts_no_cleanup(event_injector, registry):
