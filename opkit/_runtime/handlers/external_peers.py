@@ -81,7 +81,8 @@ class Peers:
         ):
             listing = _Listing(self._clock.now() + _REUSE_SECONDS, {})
             for namespace in sorted(namespaces, key=str):
-                with contextlib.suppress(Forbidden):  # a deleted Role must not block the other namespaces
+                # A deleted Role must not block the other namespaces, nor a deleted CRD the delete handlers.
+                with contextlib.suppress(Forbidden, NotFound):
                     bodies = await writer.bounded(functools.partial(self._cluster.list, self._resource, namespace))
                     listing.by_uid.update({identity(body): Peer.of(body, field) for body in bodies})
             self._listings[field] = listing

@@ -5,6 +5,7 @@ The formats are spelled out here, so that a change of the code can't change the 
 """
 
 import copy
+import hashlib
 import json
 import uuid
 
@@ -31,6 +32,24 @@ def test_a_stored_intent_is_resolved_with_the_same_token(event_injector, registr
     op.modify(app, {"metadata": {"annotations": {"opkit/external-bucketId": f"{uid} 2030-01-01T00:00:00Z 0badf00d"}}})
     op.drain()
     assert op.get(app).status["bucketId"] == str(uuid.uuid5(uuid.NAMESPACE_URL, f"opkit:{uid}/bucketId"))
+
+
+def test_the_intent_and_the_token_of_a_replacement_keep_their_format(event_injector, registry):
+    @opkit.reconcile(*APPS, registry=registry)
+    async def reconcile(external):
+        await external.forget("id")
+        await external.create_once("id", lambda token: token, grace=90)
+
+    op = event_injector(registry)
+    app = op.add("apps", "a", status={"id": "old"})
+    op.drain()
+    body = op.get(app)
+    token = str(uuid.uuid5(uuid.NAMESPACE_URL, f"opkit-1:{body.uid}/id"))
+    digest = hashlib.sha256(f'"{token}"'.encode()).hexdigest()[:16]
+    crd = op.get("customresourcedefinitions", "apps.example.com").uid
+    uid, _, _, rest = body.annotations["opkit/external-id"].split(" ", 3)
+    assert (uid, body.status["id"]) == (body.uid, token)
+    assert rest == f"phase=created object=default/a crd={crd} digest={digest} serial=1 grace=90.000"
 
 
 def test_finalizers_and_marks_keep_their_names(event_injector, registry):

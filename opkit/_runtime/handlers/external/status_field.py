@@ -216,6 +216,12 @@ class StatusField:
         if is_copy and earlier is not None:
             caller.warn("ExternalResourceNotCopied", self._messages.copied(earlier))
 
+    async def check_current(self) -> None:
+        """Read the object again, and raise `Conflict` if the reason to adopt a resource may be outdated."""
+        earlier = self._intent()
+        await self._refresh()
+        self._check_unchanged((earlier,))
+
     def _check_unchanged(self, intents: tuple[Intent | None, ...]) -> None:
         """Raise `Conflict` unless the object is as the handler knows it, as far as the creation depends on that."""
         received = self._caller.subject.body

@@ -73,6 +73,8 @@ class Steps:
                 raise OpkitError(f"status.{field.name} names another object's resource; use lookup() in a finalizer")
             return state.value
         if (found := await self._search(state, adopt=adopt)) is not None:
+            if state.absence is not Absence.UNKNOWN_OUTCOME:
+                await self.runner.step(field.check_current())
             if (stored := await self._claim(found)) is None:
                 raise field.taken()
             return stored

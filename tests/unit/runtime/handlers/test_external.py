@@ -261,6 +261,27 @@ def test_an_outdated_run_creates_nothing(event_injector, registry, change):
     assert created == {"spec": [2], "deletion": [], "label": [1]}[change]
 
 
+@pytest.mark.rule("24.12")
+@pytest.mark.parametrize("change", ["spec", "deletion"])
+def test_an_outdated_run_adopts_nothing(event_injector, registry, change):
+    deleted = []
+    opkit.finalizer(*APPS, name="example.com/x", registry=registry)(lambda status: deleted.append(status.get("id")))
+
+    @opkit.reconcile(*APPS, registry=registry)
+    async def reconcile(spec, external):
+        await external.create_once("id", str, find=lambda token: asyncio.sleep(1, spec["bucket"]), adopt=True)
+
+    op = event_injector(registry)
+    app = op.add("apps", "a", spec={"bucket": "wrong"})
+    op.drain()
+    if change == "spec":
+        op.modify(app, {"spec": {"bucket": "right"}})
+        op.advance(10)
+    op.delete(app)
+    op.advance(10)
+    assert deleted == ["right" if change == "spec" else None]
+
+
 @pytest.mark.rule("24.3")
 def test_a_value_that_appears_during_the_creation_is_kept(event_injector, registry, caplog):
     @opkit.reconcile(*APPS, registry=registry)
