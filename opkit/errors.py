@@ -492,9 +492,10 @@ class Throttled(TemporaryError):
 
     `delay` may also be the text of a `Retry-After` header. If it is `None` or invalid text, the pause lasts 1 s.
 
-    Handlers then resume gradually. This is no failure: it costs no attempt, condition or Event. From the `create`
-    function of `external.create_once`, it also says that nothing was made. `throttle_key=` of `@opkit.reconcile` limits
-    the pause to some objects. Each process throttles its own handlers.
+    Handlers then resume gradually. This is no failure: it costs no attempt and sets no condition, but a wait of ten
+    minutes posts an Event. It also works inside an exception group. From the `create` function of
+    `external.create_once`, it says that nothing was made. `throttle_key=` of `@opkit.reconcile` limits the pause to
+    some objects. Each process throttles its own handlers.
 
     ```python
     def check_response(status, headers):

@@ -50,6 +50,8 @@ def status_sections(found: dict[str, Any]) -> Iterator[str]:
         yield _listed("Running, longest first:", [_RUNNING, *rows])
     if found["failing"]:
         yield _listed("Failing:", [_FAILING, *map(_failure, found["failing"])])
+    if throttled := [row for row in found["controllers"] if row.get("throttled")]:  # older operators don't send it
+        yield "\n".join(map(_throttling, throttled))
     if troubles := [*_unwatched_resources(found), *_watch_problems(found["streams"]), *_poll_problems(found["polls"])]:
         yield "\n".join(troubles)
     for one in found.get("undeclared_finalizers", ()):  # older operators don't send it
@@ -147,6 +149,13 @@ def _next(one: dict[str, Any]) -> str:
 
 def _name(one: dict[str, Any]) -> str:
     return f"{one['namespace']}/{one['name']}" if one["namespace"] else str(one["name"])
+
+
+def _throttling(controller: dict[str, Any]) -> str:
+    count = controller["throttled"]
+    who = "1 object has waited for" if count == 1 else f"{count} objects have waited for up to"
+    waited = duration(controller["throttled_for"])
+    return f"{controller['controller']} is throttled by an external service: {who} {waited}."
 
 
 def _unwatched_resources(found: dict[str, Any]) -> Iterator[str]:

@@ -124,7 +124,7 @@ def _sum_series(values: Iterable[Sequence[int]]) -> list[int]:
 _CONTROLLER: Mapping[str, _Rule] = {
     "served": any, "objects": max, "running": sum, "limit": sum, "due": sum, "scheduled": sum, "failing": sum,
     "runs_per_minute": sum, "failures_per_minute": sum, "p50": _max_or_none, "p99": _max_or_none,
-    "history": _sum_series,
+    "history": _sum_series, "throttled": sum, "throttled_for": max,
 }  # fmt: skip
 _STREAM: Mapping[str, _Rule] = {
     "listed": all,
@@ -143,7 +143,8 @@ def _merge_rows(found: Responses, part: str, rules: Mapping[str, _Rule], *keys: 
         for row in one.get(part, ()):
             rows.setdefault(tuple(row[key] for key in keys), []).append(row)
     return [
-        {**same[0], **{name: rule(row[name] for row in same) for name, rule in rules.items()}} for same in rows.values()
+        {**same[0], **{name: rule(row[name] for row in same) for name, rule in rules.items() if name in same[0]}}
+        for same in rows.values()
     ]
 
 

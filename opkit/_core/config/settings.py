@@ -510,7 +510,10 @@ class EventSettings(Group):
     """
 
     failures: bool = True
-    """Post a `ReconcileFailed` Warning Event when an object's reconciles start to fail, or fail with a new error."""
+    """
+    Post a `ReconcileFailed` Warning Event when an object's reconciles start to fail, or fail with a new error, and a
+    `Throttled` one when a rate limit delays it for ten minutes.
+    """
 
 
 @dataclasses.dataclass(eq=False, repr=False)

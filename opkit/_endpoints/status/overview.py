@@ -98,6 +98,8 @@ def _controller(
         "due": due,
         "scheduled": scheduled,
         "failing": len(snapshot.controller.results.failing) if snapshot is not None else 0,
+        "throttled": len(snapshot.controller.throttle.waiting) if snapshot is not None else 0,
+        "throttled_for": round(snapshot.controller.throttle.longest_wait(), 3) if snapshot is not None else 0.0,
         **_rates(recent.rates(stats, operator.clock.now())),
     }
 
@@ -115,6 +117,8 @@ def _hosted(operator: Operator, recent: RecentCounters) -> Iterator[dict[str, An
             "due": 0,
             "scheduled": len(snapshot.scheduled),
             "failing": len(snapshot.failing),
+            "throttled": 0,
+            "throttled_for": 0.0,
             **_rates(recent.rates(snapshot.host.stats, operator.clock.now())),
         }
 

@@ -20,7 +20,7 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.declarations.declarations import FromSettings
 from opkit._registry.plan.parts import ControllerPlan, Handler
 from opkit._runtime.controller.results import Results
-from opkit._runtime.handlers.failures import describe_failure
+from opkit._runtime.handlers.failures import describe_failure, split_throttled
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, typed_values
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -157,6 +157,7 @@ class HandlerCalls:
             return _waiting(wait)
         timeout, started, subject = self._timeout, self._clock.now(), _subject(run)
         call: Call | None = None
+        refusals: list[Throttled] = []
         if self._on_call is not None:
             call = _call_of(handler, run, uid, started)
             self._on_call(call)
@@ -184,11 +185,6 @@ class HandlerCalls:
                 raise
             _withdraw_cancellation()
             report = _failed(error, "the handler was cancelled, but not by opkit")
-        except Throttled as error:
-            error._resolve(self._clock.wall())
-            delay = min(error.delay, LONGEST_DELAY)
-            self._throttle.slow_down(run.raw, delay)
-            report = Report(Outcome.THROTTLED, why=str(error), error=error, throttled_for=delay)
         except TimeoutError as error:
             expired = timeout is not None and self._clock.now() - started >= timeout
             # asyncio's TimeoutError has no message. One with a message came from the handler.
@@ -197,10 +193,16 @@ class HandlerCalls:
             report.timed_out = expired
         except BaseException as error:
             # No exception may stop the operator. Even SystemExit only fails this reconcile.
-            report = _failed(error, describe_failure(error))
+            refusals, others = split_throttled(error)
+            report = _failed(error, describe_failure(others[0] if refusals and others else error))
+            if refusals:
+                throttled = self._note_refused(run.raw, refusals, started)
+                report = report if others else throttled
         finally:
             if run.reason is None:  # a delete handler's object is gone, or no longer ours
                 self._results.keep(run, subject)
+        if not refusals:
+            self._throttle.note_accepted(run.raw, started)
         if run.reason is None:
             self._status_warnings.check(run)
         report.handler, report.duration = handler.name, self._clock.now() - started
@@ -219,6 +221,14 @@ class HandlerCalls:
             call.outcome, call.result, call.error = report.outcome, report.result, report.error
             report.call = call
         return report
+
+    def _note_refused(self, raw: Raw, refusals: list[Throttled], started: float) -> Report:
+        """Pause for the longest of the requested delays, and return the report of a throttled call."""
+        for refusal in refusals:
+            refusal._resolve(self._clock.wall())
+        longest = max(refusals, key=lambda refusal: refusal.delay)
+        wait = self._throttle.note_refused(raw, min(longest.delay, LONGEST_DELAY), started)
+        return Report(Outcome.THROTTLED, why=str(longest), error=longest, throttled_for=wait)
 
 
 def _saw_conditions(handler: Handler, run: Run) -> bool:

@@ -44,7 +44,7 @@ class FailureEvents:
             return
         self._posted[uid] = (*posted, key)[-_REMEMBERED:]
         raw = report.subject.body if report.subject is not None else self._body_of(uid)
-        if raw is not None and not _is_event(raw):
+        if raw is not None and not is_event(raw):
             handler, why = report.handler, report.why
             is_named = report.is_invalid or why.startswith((f"{handler}:", f"{handler} "))
             message = why if is_named else f"{handler} failed: {why}"
@@ -77,7 +77,7 @@ def _fitted(message: str) -> str:
     return message
 
 
-def _is_event(raw: Raw) -> bool:
+def is_event(raw: Raw) -> bool:
     """Return whether an object is itself an Event. Posting a failure Event about an Event could loop forever."""
     return raw.get("kind") == "Event" and str(raw.get("apiVersion")).partition("/")[0] in ("v1", "events.k8s.io")
 

@@ -108,6 +108,8 @@ class Results:
             (self.invalid.add if report.is_invalid else self.invalid.discard)(request.key)
         if self._throttle is not None and report.outcome is not Outcome.THROTTLED:
             self._throttle.waiting.discard(request.key)  # it may have been paused or unselected while it waited
+            if report.is_skipped:
+                self._throttle.forget(request.key)
         self._log(request, report)
         now = self._now()
         if not report.is_skipped:
@@ -283,7 +285,7 @@ class Results:
         if self._errors is not None:
             self._errors.forget(uid)
         if self._throttle is not None:
-            self._throttle.waiting.discard(uid)
+            self._throttle.waiting.discard(uid)  # it keeps its turn, because a worker forgets it after every request
 
     def warn(self, report: Report, message: str, *details: Any) -> None:
         """

@@ -7,7 +7,7 @@ import json
 import re
 
 from opkit._core.api.secret_errors import redact_error
-from opkit.errors import ApiError, describe, joined_lines, shortened
+from opkit.errors import ApiError, Throttled, describe, joined_lines, shortened
 
 # A validation error names its kind, and so is known to quote no Secret.
 _ABOUT_ANOTHER_KIND = re.compile(r'(?!Secret )[A-Z][\w.-]* "[^"]*" is invalid')
@@ -25,6 +25,22 @@ def describe_failure(error: BaseException) -> str:
             text = text.replace(str(cause).strip(), str(found))
         return shortened(f"{type(error).__name__}: {text.strip().splitlines()[0]}")
     return describe(error)
+
+
+def split_throttled(error: BaseException) -> tuple[list[Throttled], list[BaseException]]:
+    """Return the `Throttled` errors and the other errors in an exception, which may be a nested group."""
+    refusals: list[Throttled] = []
+    others: list[BaseException] = []
+    pending = [error]
+    while pending:
+        member = pending.pop()
+        if isinstance(member, BaseExceptionGroup):
+            pending += reversed(member.exceptions)
+        elif isinstance(member, Throttled):
+            refusals.append(member)
+        else:
+            others.append(member)
+    return refusals, others
 
 
 def _library_error(error: BaseException) -> ApiError | None:

@@ -37,6 +37,7 @@ from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.run_spans import traced
 from opkit._runtime.controller.runner import Runner
 from opkit._runtime.controller.selector_exit import SelectorExit
+from opkit._runtime.controller.throttle_events import ThrottleEvents
 from opkit._runtime.handlers.children_finalizer import children_finalizer
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -261,7 +262,8 @@ class Wiring:
             now=runtime.clock.wall,
         )
         resync = settings.reconcile.resync if isinstance(plan.resync, FromSettings) else plan.resync
-        throttle = Throttle(plan.name, plan.throttle_key, now)
+        long_waits = ThrottleEvents(plan.name, runtime.events, selector.store.get, now)
+        throttle = Throttle(plan.name, plan.throttle_key, now, long_waits.post if settings.events.failures else None)
         results = Results(
             controller=full_name,
             resource=resource,

@@ -2,6 +2,7 @@
 
 import asyncio
 import datetime
+import itertools
 import math
 
 import pytest
@@ -191,8 +192,9 @@ def test_a_delay_of_zero_is_no_hot_loop(webapps):
 
     op = webapps(reconcile)
     op.add("webapps", "a")
-    op.advance(10)
-    assert len(op.calls()) == 11
+    op.advance(1000)
+    waits = [round(later.at - earlier.at) for earlier, later in itertools.pairwise(op.calls())]
+    assert waits == [1, 1, 1, 3, 10, 41, 164, 300, 300]
 
 
 @pytest.mark.parametrize(
@@ -213,3 +215,129 @@ def test_the_delay_may_be_any_retry_after_header(webapps, delay, seconds):
 def test_an_invalid_delay_is_rejected(delay, error):
     with pytest.raises(error, match=r"opkit\.Throttled"):
         opkit.Throttled(delay)
+
+
+@pytest.mark.rule("6.14")
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("role", ["reconcile", "finalizer", "delete"])
+@pytest.mark.parametrize(("others", "outcome"), [([], "throttled"), ([ValueError("bad tier")], "failure")])
+def test_the_longest_delay_in_an_exception_group_applies(webapps, role, is_async, others, outcome):
+    nested = ExceptionGroup("inner", [opkit.Throttled("Tue, 01 Jan 2030 00:01:00 GMT"), *others])
+    errors = [ExceptionGroup("outer", [opkit.Throttled(5), nested, opkit.Throttled(7)])]
+
+    def refuse():
+        if errors:
+            raise errors.pop()
+
+    async def refuse_async():
+        refuse()
+
+    handler = refuse_async if is_async else refuse
+    op = webapps(finalizers=[handler]) if role == "finalizer" else webapps(**{role: handler})
+    web = op.add("webapps", "a")
+    op.drain()
+    if role != "reconcile":
+        op.delete(web)
+        op.drain()
+    other = op.add("webapps", "b")
+    op.advance(59)
+    assert other.uid not in [call.uid for call in op.calls()]
+    op.advance(5)
+    assert [call.outcome for call in op.calls(handler.__name__, web)] == [outcome, "success"]
+    assert other.uid in [call.uid for call in op.calls()]
+
+
+@pytest.mark.rule("6.14")
+def test_a_failure_beside_throttled_in_a_task_group_is_reported(webapps):
+    async def request(error):
+        raise error
+
+    async def reconcile():
+        async with asyncio.TaskGroup() as group:
+            group.create_task(request(opkit.Throttled(300)))
+            group.create_task(request(ValueError("bad tier")))
+
+    op = webapps(reconcile, error_condition="Ready")
+    web = op.add("webapps", "a")
+    op.advance(299)
+    assert len(op.calls()) == 1
+    assert "ValueError: bad tier" in op.get(web).status["conditions"][0]["message"]
+
+
+@pytest.mark.rule("6.14")
+def test_an_object_that_alone_is_refused_stops_pausing_the_others(webapps):
+    async def reconcile(name):
+        if name == "refused":
+            raise opkit.Throttled(3600)
+
+    op = webapps(reconcile)
+    refused = op.add("webapps", "refused")
+    op.drain()
+    early = op.add("webapps", "early")
+    op.advance(3599)
+    assert not op.calls("reconcile", early)
+    op.advance(2)
+    assert op.calls("reconcile", early)
+    op.advance(4000)
+    late = op.add("webapps", "late")
+    op.drain()
+    assert op.calls("reconcile", late)
+    assert len(op.calls("reconcile", refused)) == 3
+
+
+def test_an_object_that_keeps_failing_beside_throttled_does_not_slow_the_others(webapps):
+    async def reconcile(name):
+        if name == "refused":
+            raise ExceptionGroup("requests", [opkit.Throttled(1), ValueError()])
+
+    op = webapps(reconcile)
+    op.add("webapps", "refused")
+    op.advance(3600)
+    others = [op.add("webapps", name) for name in "abc"]
+    op.advance(2)
+    assert all(op.calls("reconcile", web) for web in others)
+
+
+def test_an_object_with_a_new_key_leaves_the_pause(webapps, outcomes):
+    async def reconcile(spec):
+        if spec["account"] == "busy":
+            raise opkit.Throttled(3600)
+
+    op = webapps(reconcile, throttle_key=lambda body: body.spec["account"])
+    web = op.add("webapps", "a", spec={"account": "busy"})
+    op.drain()
+    op.modify(web, {"spec": {"account": "idle"}})
+    op.drain()
+    assert (outcomes(op), op.metric("opkit_objects_throttled")) == (["throttled", "success"], 0)
+
+
+@pytest.mark.rule("6.16")
+def test_each_long_wait_posts_one_event(refusing):
+    op, refusals = refusing
+    refusals[:] = [60] * 30
+    web = op.add("webapps", "a")
+    op.advance(400)
+    assert not op.list("events")
+    op.advance(3 * 3600)
+    assert [(event["type"], event["reason"], event.get("series")) for event in op.list("events")] == [
+        ("Warning", "Throttled", None)
+    ]
+    refusals.append(3600)
+    op.modify(web, {"spec": {"n": 1}})
+    op.advance(5)
+    assert sum(event["count"] for event in op.list("events")) == 2
+
+
+@pytest.mark.rule("6.16")
+@pytest.mark.parametrize(("is_enabled", "count"), [(True, 20), (False, 0)])
+def test_objects_behind_a_long_pause_get_a_limited_number_of_events(webapps, is_enabled, count):
+    async def reconcile():
+        raise opkit.Throttled(3600)
+
+    settings = settings_with(1)
+    settings.events.failures = is_enabled
+    op = webapps(reconcile, settings=settings)
+    for number in range(50):
+        op.add("webapps", f"a{number}")
+    op.advance(500)
+    assert (len(op.calls()), len(op.list("events"))) == (1, count)
