@@ -130,15 +130,14 @@ def stored_intent(raw: Mapping[str, Any], field: str) -> Intent | None:
     return Intent.parse(text) if text and isinstance(text, str) else None
 
 
-def intent_patch(raw: Raw, field: str, intent: Intent | None) -> Raw:
-    """Return the merge patch that sets or removes the annotation for a status field."""
-    annotations = {intent_key(field): None if intent is None else str(intent)}
-    # After `kubectl apply` of a backup, applying the original manifest would remove the annotation.
-    with contextlib.suppress(KeyError, TypeError, ValueError, RecursionError):
+def last_applied_without_intent(raw: Raw, field: str) -> str | None:
+    """Return kubectl's record of the last apply without a field's annotation, or `None` if that is not in it."""
+    try:
         applied = json.loads(raw["metadata"]["annotations"][LAST_APPLIED])
         del applied["metadata"]["annotations"][intent_key(field)]
-        annotations[LAST_APPLIED] = json.dumps(applied, separators=(",", ":"), ensure_ascii=False) + "\n"
-    return {"metadata": {"annotations": annotations}}
+    except (KeyError, TypeError, ValueError, RecursionError):
+        return None
+    return json.dumps(applied, separators=(",", ":"), ensure_ascii=False) + "\n"
 
 
 def stored_id(raw: Mapping[str, Any], field: str) -> Any:

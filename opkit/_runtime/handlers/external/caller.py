@@ -12,14 +12,16 @@ from opkit._core.api.body import Raw
 from opkit._core.api.intents import Intent, Phase, stored_id, stored_intent
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.reconcile.report import Subject
+from opkit._kubemodel.field_sets import path_of
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.handlers.external import ownership
 from opkit._runtime.handlers.external.messages import Messages
 from opkit._runtime.handlers.external_peers import Peer, Peers
 from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.writer.field_managers import field_manager, managers_of
 from opkit._runtime.writer.own_writes import OwnWrite
 from opkit._runtime.writer.unsent import UnsentPatches
-from opkit._runtime.writer.writer import Writer
+from opkit._runtime.writer.writer import ObjectGone, Writer
 
 logger = logging.getLogger("opkit.objects")
 
@@ -54,10 +56,11 @@ class Caller:
             self.runtime.peers[resource] = Peers(resource, self.runtime.cluster, self.runtime.clock)
         return self.runtime.peers[resource]
 
-    def warn(self, reason: str, message: str) -> None:
-        """Log a warning, and post it as an Event."""
-        logger.warning("%s", message, extra=self.subject.log_fields())
-        self.runtime.events.post(self.subject.body, reason, message, "Warning", action="Reconcile", is_ours=True)
+    def report(self, reason: str, message: str, type: str = "Warning") -> None:
+        """Log a message, and post it as an Event."""
+        level = logging.WARNING if type == "Warning" else logging.INFO
+        logger.log(level, "%s", message, extra=self.subject.log_fields())
+        self.runtime.events.post(self.subject.body, reason, message, type, action="Reconcile", is_ours=True)
 
     async def current_intent(self, raw: Raw, field: str) -> Intent:
         """Return the annotation that describes an object with an ID, whether or not it is stored yet."""
@@ -80,7 +83,19 @@ class Caller:
         phase = (await self.current_intent(raw, field)).phase
         value = stored_id(raw, field)
         owners = [] if phase is Phase.SHARED else ownership.co_owners(await self.holders(raw, field, value), value)
-        return ownership.may_delete(phase, owners), owners
+        may_delete = ownership.may_delete(phase, owners)
+        if may_delete and owners:  # an edited annotation could claim the creation
+            may_delete = await self._has_stored(raw, field)
+        return may_delete, owners
+
+    async def _has_stored(self, raw: Raw, field: str) -> bool:
+        """Return whether `managedFields` show that this operator wrote an ID, and no client that copied a status."""
+        try:
+            live = await self.writer.fresh(self.subject.resource, raw)
+        except ObjectGone:
+            return False
+        prefix = field_manager(self.runtime.settings.name, "")
+        return any(manager.startswith(prefix) for manager in managers_of(live, path_of("status", field)))
 
     async def without_foreign_ids(self) -> Raw:
         """Return the object without the IDs of resources that it must not delete, and warn about each."""
@@ -92,5 +107,5 @@ class Caller:
             if stored_id(raw, field) is not None and self.fields.holds_id(raw, field):
                 may_delete, owners = await self.check_deletion(raw, field)
                 if not may_delete:
-                    self.warn(KEPT, Messages(self.subject, field).kept(status.pop(field), owners))
+                    self.report(KEPT, Messages(self.subject, field).kept(status.pop(field), owners))
         return {**raw, "status": status}

@@ -69,6 +69,10 @@ class Messages:
             f"To hand it over to this object, run: {self._unmark}"
         )
 
+    def imported(self, value: Any) -> str:
+        """Describe an import, an adoption or a handover."""
+        return f"This object now owns the external resource {shown(value)}, which its finalizers may delete"
+
     def replaced(self, value: Any, token: str) -> str:
         """Describe an ID that was overwritten."""
         return (

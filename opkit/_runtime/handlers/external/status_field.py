@@ -10,8 +10,18 @@ from typing import Any, NamedTuple
 
 from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.intents import Intent, Phase, intent_key, intent_patch, is_set, stored_id, stored_intent, token_of
+from opkit._core.api.intents import (
+    Intent,
+    Phase,
+    intent_key,
+    is_set,
+    last_applied_without_intent,
+    stored_id,
+    stored_intent,
+    token_of,
+)
 from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.watch import LAST_APPLIED
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json
 from opkit._runtime.cache.freshness import UNKNOWN
@@ -33,6 +43,9 @@ _TRIES = 10
 # The most seconds between two calls of `find`, and between two checks for a user's repair.
 _FIND_INTERVAL = 10.0
 _REPAIR_INTERVAL = 60.0
+
+# `kubectl apply --server-side` takes all fields from the manager of its annotation, so that must not be the operator.
+_KUBECTL = "kubectl-client-side-apply"
 
 
 class State(NamedTuple):
@@ -118,9 +131,11 @@ class StatusField:
     def _report_change(self, earlier: Intent | None, intent: Intent, value: Any) -> None:
         before = earlier.phase if earlier is not None and earlier.is_for(self._body) else None
         if before is Phase.CREATED and intent.phase is not Phase.CREATED:
-            self._caller.warn("ExternalIDChanged", self._messages.replaced(value, self.token))
+            self._caller.report("ExternalIDChanged", self._messages.replaced(value, self.token))
+        if before is not Phase.IMPORTED and intent.phase is Phase.IMPORTED:
+            self._caller.report("ExternalResourceImported", self._messages.imported(value), "Normal")
         if before is not Phase.SHARED and intent.phase is Phase.SHARED:
-            self._caller.warn("ExternalResourceShared", self._messages.shared(value))
+            self._caller.report("ExternalResourceShared", self._messages.shared(value))
 
     async def wait(self, grace: float, state: State) -> None:
         """Raise `OutcomeUnknown` unless the call of `find` that has just seen nothing began after the grace period."""
@@ -163,16 +178,16 @@ class StatusField:
         """Warn that a restored object is deleted without its resource."""
         intent = self._intent()
         assert intent is not None
-        self._caller.warn(KEPT, self._messages.never_restored(intent))
+        self._caller.report(KEPT, self._messages.never_restored(intent))
 
     async def report_taken(self) -> None:
         """Warn that `lookup` ignores a result of `find`."""
-        self._caller.warn(KEPT, self._messages.taken())
+        self._caller.report(KEPT, self._messages.taken())
 
     async def report_kept(self, owners: list[Peer]) -> None:
         """Warn that the resource is kept, unless that was done when the ID was removed from the handler's body."""
         if stored_id(as_known(self._caller.subject.body, self._caller.own_writes), self.name) is not None:
-            self._caller.warn(KEPT, self._messages.kept(self._value(), owners))
+            self._caller.report(KEPT, self._messages.kept(self._value(), owners))
 
     async def check_deletion(self) -> tuple[bool, list[Peer]]:
         """Return whether the object may delete its resource, and the other objects that claim the same ID."""
@@ -214,7 +229,7 @@ class StatusField:
                 f"{intent_key(self.name)}; exempt it from the admission webhook or policy that removes it"
             )
         if is_copy and earlier is not None:
-            caller.warn("ExternalResourceNotCopied", self._messages.copied(earlier))
+            caller.report("ExternalResourceNotCopied", self._messages.copied(earlier))
 
     async def check_current(self) -> None:
         """Read the object again, and raise `Conflict` if the reason to adopt a resource may be outdated."""
@@ -329,13 +344,23 @@ class StatusField:
         raise Conflict(f"{reference(self._body)} has changed during the run, so status.{self.name} is kept")
 
     async def _annotate(self, intent: Intent | None) -> bool:
-        return await self._write(intent_patch(self._body, self.name, intent))
+        # After kubectl has restored a backup, applying the original manifest would remove the annotation.
+        applied = last_applied_without_intent(self._body, self.name)
+        if applied and not await self._write({"metadata": {"annotations": {LAST_APPLIED: applied}}}, manager=_KUBECTL):
+            return False
+        text = None if intent is None else str(intent)
+        return await self._write({"metadata": {"annotations": {intent_key(self.name): text}}})
 
-    async def _write(self, patch: Raw, subresource: str | None = None) -> bool:
+    async def _write(self, patch: Raw, subresource: str | None = None, *, manager: str | None = None) -> bool:
         """Patch the object if it is as last read. Otherwise read it again, and return `False`."""
         caller, meta = self._caller, metadata(self._body)
         patch = {**patch, "metadata": {**metadata(patch), "resourceVersion": version_of(self._body)}}
-        options: Raw = {"subresource": subresource, "origin": caller.origin, "manager": caller.manager, "seen": UNKNOWN}
+        options: Raw = {
+            "subresource": subresource,
+            "origin": caller.origin,
+            "manager": manager or caller.manager,
+            "seen": UNKNOWN,
+        }
         try:
             self._body = await caller.writer.patch(
                 self._resource, meta["name"], meta.get("namespace"), patch, **options

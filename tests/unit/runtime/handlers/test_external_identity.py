@@ -242,10 +242,11 @@ def test_the_old_object_can_be_deleted_after_a_handover(start, service):
 @pytest.mark.rule("24.2", "24.11")
 @pytest.mark.parametrize("has_status", [False, True])
 @pytest.mark.parametrize("forged", ["name", "uid", "name and uid", "nonsense"])
-def test_an_edited_annotation_gives_no_access(start, service, forged, has_status):
+@pytest.mark.parametrize("reads_status", [False, True])
+def test_an_edited_annotation_gives_no_access(start, service, forged, has_status, reads_status):
     op = start()
     original = op.get(create(op))
-    other = op.add("apps", "b", status={"id": "r1"} if has_status else None)
+    other = op.add("apps", "b", spec={"readsStatus": reads_status}, status={"id": "r1"} if has_status else None)
     text = original.annotations[KEY]
     if "name" in forged:
         text = text.replace("default/a", "default/b")
@@ -288,6 +289,7 @@ def test_a_rebuilt_cluster_adopts_its_resource(start, service, is_plain):
     op = start(is_plain, seed=1)
     app = create(op, bucket="photos")
     assert (op.get(app).status["id"], service.created) == ("r1", 1)
+    assert [event["reason"] for event in op.list("events")] == ["ExternalResourceImported"]
     delete(op, app)
     assert service.tokens == {}
 
