@@ -100,6 +100,8 @@ class Pacer:
         self._persistent_resume_at = -math.inf
         self._accepted_at = -math.inf
         self._idle_at = -math.inf
+        self._shared_delay = 0.0
+        """The longest delay after which the refused object was accepted."""
 
     def admit(self, uid: str, now: float) -> float:
         """Return the seconds after which an object must ask again. Zero counts as the start of its call."""
@@ -140,6 +142,7 @@ class Pacer:
         self.remove(uid)
         self._accepted_at = max(self._accepted_at, started)
         if waiter is not None and waiter.refusals:
+            self._shared_delay = max(self._shared_delay, waiter.delay)
             self._repeated.interval = self._interval(waiter, now)
             self._repeated.speed_up(len(self._waiters) + 1)
             self._first.interval = min(self._first.interval, self._repeated.interval)
@@ -198,11 +201,13 @@ class Pacer:
     def _count_ahead(self, waiter: _Waiter, next_turn: float, now: float) -> int:
         """Count the objects ahead in the queue, from the first that is worth waiting for."""
         place = bisect.bisect_left(self._queue, waiter.position)
+        # A long delay may be this object's own, and its next call would then pause the others again.
+        own_delay = max(0.0, waiter.delay - self._shared_delay)
         # Objects with more refusals may never succeed, so they go first only while calls are being accepted.
-        yields_until = max(self._accepted_at, waiter.backoff_ends_at) + waiter.delay / 2
+        yields_until = max(self._accepted_at, waiter.backoff_ends_at) + min(own_delay, _MAX_INTERVAL) / 2
         for index in range(place):
             other = self._waiters[self._queue[index][-1]]
-            is_due_soon = now - _MAX_LATENESS <= other.due < next_turn + waiter.delay
+            is_due_soon = now - _MAX_LATENESS <= other.due < next_turn + own_delay
             if is_due_soon and (other.refusals <= waiter.refusals + 1 or other.due < yields_until):
                 return place - index
         return 0

@@ -80,6 +80,11 @@ def test_an_operator_finishes_in_time(start, workload, in_finalizer):
     check(service)
 
 
+def test_objects_do_not_wait_for_an_always_refused_one_after_a_long_pause():
+    workload = Workload("fixed", 1200, 3600, 1200, requests=4, objects=450, always_refused={0}, parallel=16)
+    assert len(simulate(dataclasses.replace(workload, latency=0.001), Pacer(), 4000).finished) == 450
+
+
 def test_a_single_object_waits_until_its_whole_run_fits():
     workload = Workload(limit=60, window=3600, burst=4, requests=4, objects=2, has_retry_after=False, parallel=1)
     assert len(simulate(workload, Pacer(), workload.deadline).finished) == 2
