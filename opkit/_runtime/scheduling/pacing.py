@@ -27,7 +27,10 @@ _DECAY = 0.2
 # The further decay for each accepted call in a row, which restores full speed once a limit is lifted.
 _ACCELERATION = 0.0013
 
-# An object's own backoff. It starts low, so that its first few repeats follow the service's delay exactly.
+# The repeats for which a single waiting object follows the service's delay exactly.
+_EXACT_REPEATS = 10
+
+# An object's own backoff, unless it is alone.
 _INITIAL_BACKOFF = 0.04
 _BACKOFF_FACTOR = 4.0
 
@@ -122,7 +125,8 @@ class Pacer:
         waiter = self._waiters.get(uid) or self._add(uid, now)
         if waiter.refusals:
             self._repeated.interval = self._interval(waiter, now)
-            self._repeated.slow_down(len(self._waiters), now)
+            if not self._is_alone(waiter) or waiter.refusals >= _EXACT_REPEATS:
+                self._repeated.slow_down(len(self._waiters), now)
         elif not is_concurrent:
             self._first.interval = self._first_interval(started)
             self._first.slow_down(len(self._waiters), now)
@@ -173,7 +177,9 @@ class Pacer:
     def _move_to_back(self, uid: str, delay: float, now: float) -> float:
         """Count an object's refusal, move it back in the queue, and return its backoff in seconds."""
         waiter = self._waiters[uid]
-        backoff = max(delay, 1.0, exponential(_INITIAL_BACKOFF, waiter.refusals, _MAX_INTERVAL, _BACKOFF_FACTOR))
+        backoff = max(delay, 1.0)
+        if not self._is_alone(waiter):
+            backoff = max(backoff, exponential(_INITIAL_BACKOFF, waiter.refusals, _MAX_INTERVAL, _BACKOFF_FACTOR))
         waiter.refusals += 1
         waiter.delay = delay
         waiter.first_refused_at = min(waiter.first_refused_at, now)
@@ -221,6 +227,10 @@ class Pacer:
 
     def _first_interval(self, now: float) -> float:
         return self._first.interval if now <= self._idle_at else 0.0
+
+    def _is_alone(self, waiter: _Waiter) -> bool:
+        """Return whether no other object waits, or has been accepted since this one was first refused."""
+        return len(self._waiters) == 1 and waiter.first_refused_at >= self._accepted_at
 
     def _is_persistent(self, waiter: _Waiter) -> bool:
         """Return whether the service keeps refusing an object although it has accepted another."""

@@ -192,9 +192,11 @@ def test_a_delay_of_zero_is_no_hot_loop(webapps):
 
     op = webapps(reconcile)
     op.add("webapps", "a")
-    op.advance(1000)
+    op.advance(10)
+    assert len(op.calls()) == 11
+    op.advance(1100)
     waits = [round(later.at - earlier.at) for earlier, later in itertools.pairwise(op.calls())]
-    assert waits == [1, 1, 1, 3, 10, 41, 164, 300, 300]
+    assert waits[12:] == [2, 3, 6, 13, 26, 51, 102, 205, 300, 300]
 
 
 @pytest.mark.parametrize(
