@@ -494,8 +494,8 @@ class Throttled(TemporaryError):
 
     Handlers then resume gradually. This is no failure: it costs no attempt and sets no condition, but a wait of ten
     minutes posts an Event. It also works inside an exception group. From the `create` function of
-    `external.create_once`, it says that nothing was made. `throttle_key=` of `@opkit.reconcile` limits the pause to
-    some objects. Each process throttles its own handlers.
+    `external.create_once`, and outside a group, it says that nothing was made. `throttle_key=` of `@opkit.reconcile`
+    limits the pause to some objects. Each process throttles its own handlers.
 
     ```python
     def check_response(status, headers):

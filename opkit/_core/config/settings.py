@@ -366,7 +366,7 @@ class ParallelSettings(Group):
 
 
 class _Unset(str):
-    """Mark a default value, to tell it from the same value in an assignment or an argument."""
+    """Mark a default value, to distinguish it from the same value in an assignment or an argument."""
 
 
 _ON_LEAVE_UNSET: Any = _Unset(OnLeave.DETACH)
