@@ -6,9 +6,10 @@ import dataclasses
 import re
 from collections.abc import Callable, Iterable
 
-from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
 from opkit._core.api.children import CHILDREN_FINALIZER, KEEP_ANNOTATION, annotation_of, labeled_owner_of
 from opkit._core.api.resource import Resource
+from opkit._runtime.children.owner_references import references_of
 
 _IN_USE = re.compile(r"[a-z0-9-]+\.in-use\.[^/]+/.+")
 
@@ -42,7 +43,7 @@ def _deleting_owner(raw: Raw) -> str | None:
     """Return the UID of the one owner whose deletion would start that of an object."""
     if is_deleting(raw) or annotation_of(raw, KEEP_ANNOTATION) is not None:
         return None
-    owners = {owner.get("uid") for owner in metadata(raw).get("ownerReferences") or ()}
+    owners = {owner.get("uid") for owner in references_of(raw)}
     owners = (owners | {labeled_owner_of(raw)}) - {None}
     return owners.pop() if len(owners) == 1 else None
 

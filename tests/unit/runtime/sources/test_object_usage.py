@@ -233,3 +233,22 @@ def test_a_failed_list_starts_no_cleanup(event_injector, registry):
     assert cleaned == []
     op.settle()
     assert cleaned == ["b"]
+
+
+@pytest.mark.parametrize("namespace", ["default", "other"])
+def test_a_copy_of_a_child_protects_the_owner_like_any_referrer(event_injector, registry, namespace):
+    cleaned = declare(registry)
+    op = event_injector(registry)
+    op.add("namespaces", "other")
+    bucket = op.add("buckets", "b", spec={"childIn": "other"})
+    op.advance(5)
+    child = op.get("sites", "child", "other")
+    meta = {"name": "copy", "namespace": namespace, "labels": child.labels, "annotations": child.annotations}
+    duplicate = op.add(site(meta, bucket="b"))
+    op.advance(5)
+    op.delete(bucket)
+    op.advance(100)
+    assert cleaned == []
+    op.delete(duplicate)
+    op.advance(100)
+    assert cleaned == ["copy", "b", "child"]
