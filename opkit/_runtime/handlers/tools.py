@@ -119,8 +119,11 @@ class HandlerTools:
 
     async def hide_foreign_ids(self, run: Run, handler: Handler) -> None:
         """Remove the IDs of other objects' external resources from the body that a finalizer or delete handler gets."""
-        if (caller := self._caller(run, handler)).is_cleanup:
-            run.raw = await caller.without_foreign_ids()
+        if self._is_cleanup(handler):
+            run.raw = await self._caller(run, handler).without_foreign_ids()
+
+    def _is_cleanup(self, handler: Handler) -> bool:
+        return handler is not self._plan.reconcile and handler is not self._plan.on_invalid
 
     def _caller(self, run: Run, handler: Handler) -> Caller:
         return Caller(
@@ -135,7 +138,7 @@ class HandlerTools:
             used_fields=run.used_external_fields,
             namespaces=self._selection.namespaces,
             started=self.now(),
-            is_cleanup=handler is not self._plan.reconcile and handler is not self._plan.on_invalid,
+            is_cleanup=self._is_cleanup(handler),
         )
 
     def _parent(self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite]) -> Parent:
