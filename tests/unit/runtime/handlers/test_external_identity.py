@@ -227,6 +227,31 @@ def test_another_cluster_deletes_a_resource_only_after_a_handover(start, service
 
 
 @pytest.mark.rule("24.11")
+def test_no_finalizer_is_called_while_the_other_objects_cannot_be_listed(start, service):
+    op = start()
+    app = create(op, readsStatus=True)
+    op.fail("list", "apps").times(2, status=500)
+    op.delete(app)
+    op.drain()
+    assert list(service.tokens) == ["r1"]
+    op.advance(100)
+    assert service.tokens == {}
+
+
+@pytest.mark.rule("24.10")
+def test_a_restored_resource_is_shared_if_the_crd_cannot_be_read(start, service):
+    op = start()
+    op.fail("get", "customresourcedefinitions").times(100, status=403)
+    backup = export(op, app := create(op))
+    lose(op, app)
+    op.modify_status(app := op.add(backup), {"id": "r1"})
+    op.drain()
+    delete(op, app)
+    assert list(service.tokens) == ["r1"]
+    assert "ExternalResourceShared" in warnings(op)
+
+
+@pytest.mark.rule("24.11")
 def test_the_old_object_can_be_deleted_after_a_handover(start, service):
     op = start()
     old = create(op)
