@@ -8,7 +8,7 @@ from tests.unit.runtime.invariants.oracle import Oracle, is_going, owners
 from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS, WRITTEN_FOR
 
 OWNER = "home/shop"
-NAMESAKE = "away/shop"
+OTHER_WIDGET = "away/shop"
 FOREIGN_FIELD = "foreign"
 RELEASED = "example.com/released"
 """The annotation that tells the oracle of a release, also after a restore. It means nothing to opkit."""
@@ -140,8 +140,8 @@ class RestoreOracle(Oracle):
         self.require(before == after, f"the operator changes {name} from {before} to {after}")
         if is_kept(old):
             self.require(owners(new) <= owners(old), f"{name} gets an owner, although it is retained or released")
-        if namesake := self.objects.get(NAMESAKE):
-            self.require(uid_of(namesake) not in {*owners(new), owner_of(new)}, f"the namesake gets {name}")
+        if other_widget := self.objects.get(OTHER_WIDGET):
+            self.require(uid_of(other_widget) not in {*owners(new), owner_of(new)}, f"the other widget gets {name}")
 
     def check_settled(self):
         """Check the state that the operator must reach without faults."""

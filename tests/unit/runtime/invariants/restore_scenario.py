@@ -10,7 +10,7 @@ from tests.unit.runtime.invariants.feature_oracle import name_of, uid_of
 from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS, registry_of
 from tests.unit.runtime.invariants.restore_oracle import (
     FOREIGN_FIELD,
-    NAMESAKE,
+    OTHER_WIDGET,
     OWNER,
     RELEASED,
     RestoreOracle,
@@ -75,7 +75,13 @@ class RestoreScenario:
         self.revision = 0
 
     def play(self):
-        others = [self.release, self.refer_to_claim, self.copy_child, self.edit_children, self.visit_namesake]
+        others = [
+            self.release,
+            self.refer_to_claim,
+            self.copy_child,
+            self.edit_children,
+            self.add_widget_with_same_name,
+        ]
         episodes = [self.restore, self.restore, self.reinstall, self.drop_field, self.try_backup]
         episodes += self.random.sample(others, 3)
         self.random.shuffle(episodes)
@@ -138,18 +144,18 @@ class RestoreScenario:
             body["metadata"]["name"] = f"copy-{name}"
             self.restore_by_create(body)
 
-    def visit_namesake(self):
+    def add_widget_with_same_name(self):
         """Let a widget with the owner's name, in another namespace, list one of the owner's children."""
-        # The namesake may create a child that is absent, so choose one that nothing is about to delete.
+        # The other widget may create a child that is absent, so choose one that nothing is about to delete.
         names = [name for name in self.listed() or CHILDREN if name in self.objects]
         if names:
             spec = {"revision": 0, "children": [self.pick(names)], "fields": {"color": "away"}}
             self.create(manifest("Widget", "away", "shop", spec=spec))
             self.world.start_operator()
             self.world.advance(2)
-            self.delete(NAMESAKE)
+            self.delete(OTHER_WIDGET)
             self.world.advance(30)
-            self.oracle.require(NAMESAKE not in self.objects, "the namesake's deletion hangs")
+            self.oracle.require(OTHER_WIDGET not in self.objects, "the other widget's deletion hangs")
 
     def try_backup(self):
         """Restore the owner into another namespace, with an early, a late or no status, and delete that copy."""
@@ -160,13 +166,13 @@ class RestoreScenario:
         self.maybe(self.world.stop_operator, 0.3)
         self.create(body, "restore")
         self.world.advance(self.pick([0, 5]))
-        self.maybe(lambda: self.patch(NAMESAKE, {"status": status}, "restore", "status"), 0.7)
+        self.maybe(lambda: self.patch(OTHER_WIDGET, {"status": status}, "restore", "status"), 0.7)
         self.maybe(self.disturb)
         self.world.advance(self.pick([0, 0.1, 5]))
-        self.delete(NAMESAKE)
+        self.delete(OTHER_WIDGET)
         self.world.start_operator()
         self.world.advance(30)
-        self.oracle.require(NAMESAKE not in self.objects, "the copy's deletion hangs")
+        self.oracle.require(OTHER_WIDGET not in self.objects, "the copy's deletion hangs")
 
     def reinstall(self):
         self.world.stop_operator()
@@ -199,7 +205,7 @@ class RestoreScenario:
             elif overwrite:
                 overwrite(exported(backup[key], set(parts) & {"ownerReferences"}))
             self.maybe(self.disturb, 0.15)
-            self.maybe(self.visit_namesake, 0.05)
+            self.maybe(self.add_widget_with_same_name, 0.05)
             self.maybe(self.drop_field, 0.05)
             self.world.advance(self.pick([0, 0, 0.05, 2]))
         self.maybe(self.drop_field)
