@@ -56,6 +56,8 @@ class Candidate:
     announce: StatusCallback
     last_call: Callable[[], None]
     stats: LeaseCounters
+    is_ready: Callable[[], bool]
+    """A thread-safe function that returns whether this replica could do all the work of a leader."""
 
 
 class Election(Protocol):
@@ -145,7 +147,13 @@ class LeaseElection:
         identify = functools.partial(candidate.pod_identity.identity, candidate.random, name)
         if candidate.shards is None:
             return LeaseLock(
-                lease, namespace, identify(), times=self._times, random=candidate.random, container_id=container_id
+                lease,
+                namespace,
+                identify(),
+                times=self._times,
+                random=candidate.random,
+                container_id=container_id,
+                is_ready=candidate.is_ready,
             )
         return ShardElector(
             lease,

@@ -79,6 +79,8 @@ class ElectionStatus:
     """The current assignment of shards to replicas; `None` without sharding or without a valid shard map."""
     problem: str | None = None
     """The reason why this process can't take part in the election until an administrator acts, with the fix."""
+    successor: str = ""
+    """The ready standby to which this process leaves the Lease, because it is not ready itself."""
 
     @property
     def awaited(self) -> frozenset[int]:

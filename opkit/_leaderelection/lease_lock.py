@@ -13,6 +13,9 @@ last wrote unchanged. Our name in the Lease is not enough.
 A write counts only once it is confirmed, and then from the time it was sent. So despite any delay in the network or the
 server, the holder stops before another may start. A deleted Lease is not free, because its holder may be alive. The
 clock rates of replicas must differ by less than `duration / deadline`.
+
+A replica that is not ready acquires the Lease later than a ready one would. If it becomes the holder, it says so in an
+annotation, and stops renewing once a ready standby has asked for the Lease in another.
 """
 
 from __future__ import annotations
@@ -27,7 +30,16 @@ from opkit._core.api.body import Raw, metadata
 from opkit._leaderelection.elector import NEVER, ElectionStatus, ElectionTimings, LeaseRequest
 from opkit._leaderelection.lease_metadata import with_metadata
 from opkit._leaderelection.observed_lease import ObservedLease
-from opkit._leaderelection.record import HOLDER_ANNOTATION, LeaseRecord, empty_lease, stamp, version_of
+from opkit._leaderelection.record import (
+    HOLDER_ANNOTATION,
+    SUCCESSOR_ANNOTATION,
+    UNREADY_ANNOTATION,
+    LeaseRecord,
+    annotation_of,
+    empty_lease,
+    stamp,
+    version_of,
+)
 from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError
 
@@ -119,12 +131,13 @@ class LeaseLock:
         container_id: str | None = None,
         labels: Mapping[str, str] | None = None,
         annotations_source: AnnotationSource = dict,
+        is_ready: Callable[[], bool] = lambda: True,
     ) -> None:
         """
         Create the lock.
 
         `container_id` is this pod's UID and container name. A Lease holder with the same value is a dead predecessor of
-        this process, so its Lease can be taken at once.
+        this process, so its Lease can be taken at once. `is_ready` returns whether this process could do all its work.
         """
         self.name = name
         self.identity = identity
@@ -136,6 +149,8 @@ class LeaseLock:
         self._container_id = container_id
         self._labels = labels or {}
         self._annotations_source = annotations_source
+        self._check_ready = is_ready
+        self._is_ready = is_ready()
         self._seen = ObservedLease(times, random, container_id)
         self._claim = LeaseClaim(times)
         self._term: int | None = None
@@ -238,11 +253,41 @@ class LeaseLock:
         if self._sending is not None:
             # A release has no time to wait for a lost renewal.
             return self._sending[1] + _RELEASE_TIMEOUT if self._is_releasing else math.inf
-        if self._must_read or self._claim.record is not None or self._is_releasing:
+        if self._must_read or self._is_releasing or self._should_ask_for_lease():
             return self._next_request_at
-        return max(self._next_request_at, self._seen.free_at) if self.may_take else math.inf
+        if self._successor():
+            # Renew after all if the successor does not take over.
+            return max(self._next_request_at, self._claim.lease_end + self._times.longest_renewal)
+        if self._claim.record is not None:
+            return self._next_request_at
+        return max(self._next_request_at, self._acquire_at()) if self.may_take else math.inf
+
+    def _acquire_at(self) -> float:
+        """Return when this standby acquires the Lease: if it is not ready, only after a ready one has had time to."""
+        return self._seen.free_at + (0.0 if self._is_ready else self._times.longest_renewal)
+
+    def _should_ask_for_lease(self) -> bool:
+        """Return whether this is a ready standby, and no other one has asked the unready holder for the Lease."""
+        body = self._seen.body
+        is_candidate = self._is_ready and self.may_take and self._claim.record is None
+        has_unready_holder = annotation_of(body, UNREADY_ANNOTATION) == self._seen.record.holder
+        return is_candidate and has_unready_holder and annotation_of(body, SUCCESSOR_ANNOTATION) is None
+
+    def _successor(self) -> str:
+        """Return the identity of the standby to which this unready holder leaves the Lease, or an empty string."""
+        if self._is_ready or self._claim.record is None:
+            return ""
+        return annotation_of(self._seen.body, SUCCESSOR_ANNOTATION) or ""
+
+    def _update_readiness(self, now: float) -> None:
+        is_ready = self._check_ready()
+        if is_ready and not self._is_ready and self._claim.record is None:
+            # The acquisition is due earlier now, which must not look as if the process had been suspended.
+            self._next_request_at = max(self._next_request_at, min(now, self._acquire_at()))
+        self._is_ready = is_ready
 
     def tick(self, now: float, wall: datetime.datetime) -> Sequence[LeaseRequest]:
+        self._update_readiness(now)
         due = self.due()
         if now < due:
             return ()
@@ -257,6 +302,9 @@ class LeaseLock:
             return ()
         if self._must_read:
             return self._send(LeaseRequest("get", self.name, timeout=self._times.timeout), now)
+        if self._should_ask_for_lease() and now < self._seen.free_at:
+            body = with_metadata(self._seen.body or {}, {SUCCESSOR_ANNOTATION: self.identity}, {})
+            return self._send(LeaseRequest("update", self.name, body, self._times.timeout), now)
         if not is_ours and is_absent and now - due > _LATE:
             self._seen.restart_absence_wait(now)  # the process was suspended, and may have missed events
             return ()
@@ -298,9 +346,13 @@ class LeaseLock:
     def _write(self, record: LeaseRecord, now: float) -> Sequence[LeaseRequest]:
         self._must_renew = False
         known = self._seen.body or empty_lease(self.name, self._namespace)
-        body = record.put_into(
-            with_metadata(known, {HOLDER_ANNOTATION: self._container_id, **self._annotations_source()}, self._labels)
-        )
+        annotations = {
+            HOLDER_ANNOTATION: self._container_id,
+            UNREADY_ANNOTATION: None if self._is_ready else record.holder or None,
+            SUCCESSOR_ANNOTATION: None,
+            **self._annotations_source(),
+        }
+        body = record.put_into(with_metadata(known, annotations, self._labels))
         return self._send(
             LeaseRequest("update" if self._seen.body else "create", self.name, body, self._times.timeout), now
         )
@@ -313,7 +365,7 @@ class LeaseLock:
         return (request,)
 
     def serve(self, resources: Collection[str], now: float) -> None:
-        """Ignore the cache sync, because a single leader acquires its Lease without waiting for its caches."""
+        """Ignore which resources are synced, because a single leader reconciles all of them."""
 
     def acknowledge_map(self, map: str | None, draining: Collection[int], now: float) -> None:
         """Ignore the acknowledgement of a shard map, because a single leader has no shards."""
@@ -337,5 +389,12 @@ class LeaseLock:
         claim, seen = self._claim, self._seen
         holder = "a group of sharded replicas" if seen.is_shared else seen.record.holder
         return ElectionStatus(
-            self.state(now), claim.valid_until, claim.lease_end, claim.epoch, self._term, self.identity, holder
+            self.state(now),
+            claim.valid_until,
+            claim.lease_end,
+            claim.epoch,
+            self._term,
+            self.identity,
+            holder,
+            successor=self._successor(),
         )

@@ -175,6 +175,7 @@ class Connections:
             announce=leading.on_status,
             last_call=leading.handle_stuck_runs,
             stats=self._counters.lease,
+            is_ready=leading.is_ready,
         )
         # An injected cluster may run in virtual time, which another thread can't share.
         place = OwnThread("opkit-lease") if self._given.cluster is None else SameLoop()

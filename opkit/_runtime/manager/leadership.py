@@ -46,7 +46,7 @@ It is called from another thread, with the names of the active reconciles.
 class LeadershipManager:
     """Apply election results to the operator.
 
-    Only `on_status`, `active_runs` and `handle_stuck_runs` are thread-safe.
+    Only `is_ready`, `on_status`, `active_runs` and `handle_stuck_runs` are thread-safe.
     """
 
     def __init__(self, leader_state: LeaderState, give_up: GiveUp | None = None) -> None:
@@ -70,6 +70,13 @@ class LeadershipManager:
     def serve(self, runtime: Runtime, watches: Watches) -> None:
         """Set the runtime and the watches whose controllers are started and stopped as leadership changes."""
         self._runtime, self._watches = runtime, watches
+
+    def is_ready(self) -> bool:
+        """Return whether this replica could do a leader's work: its watches work, and so does its shared queue."""
+        if self._runtime is None or self._watches is None:
+            return False
+        queue_client = self._runtime.queue_client
+        return self._watches.is_ready and not (queue_client is not None and queue_client.error)
 
     def on_status(self, status: ElectionStatus) -> None:
         """
@@ -108,7 +115,12 @@ class LeadershipManager:
                 self._log(logging.INFO, "Renewed the Lease; resuming work.")
                 self._resume()
         elif status.state is ElectionState.SUSPECT and self.leader_state.is_open and not self._is_in_doubt:
-            self._log(logging.WARNING, "Failed to renew the Lease; pausing reconciles and writes until it is renewed.")
+            cause = (
+                f"This replica is not ready, so it leaves the Lease to {status.successor}"
+                if status.successor
+                else "Failed to renew the Lease"
+            )
+            self._log(logging.WARNING, "%s; pausing reconciles and writes until it is renewed.", cause)
             self._interrupt()
         elif status.state is ElectionState.STANDBY and status.holder:
             if self.sharing is None:

@@ -87,6 +87,8 @@ class Watches:
         self._known = False
         self._reported = False
         self._announced = False
+        self.is_ready = False
+        """Whether the caches are synced, and not every watch is denied. Any thread can read it."""
         self._on_listed = on_listed
         self._cached_shards = cached_shards
         if cached_shards is not None:
@@ -329,7 +331,9 @@ class Watches:
     def _announce(self) -> None:
         """If all caches are synced, call the `on_listed` callback, and log this the first time."""
         if not self.listed:
+            self.is_ready = False
             return
+        self.is_ready = not self._running or not all(stream.statistics().is_denied for stream in self.streams())
         self._on_listed(self.kinds())
         if self._announced or not self._plan.resources:  # there may be only kopf handlers
             return

@@ -1,5 +1,6 @@
 """Inject random faults into the Lease simulation, and check that it recovers."""
 
+import random
 import sys
 
 from opkit._core.sharding import ShardLayout
@@ -12,12 +13,13 @@ from tests.unit.leaderelection.world import World
 SHARDS = 16
 
 
-def lease_locks(times, container_id=None):
+def lease_locks(times, container_id=None, is_ready=lambda name: True):
     """Return a factory for electors that compete for one Lease."""
 
     def make(chance):
         name = f"pod_{chance.getrandbits(40):010x}"
-        return LeaseLock("op", "default", name, times=times, random=chance, container_id=container_id or name)
+        options = {"container_id": container_id or name, "is_ready": lambda: is_ready(name)}
+        return LeaseLock("op", "default", name, times=times, random=chance, **options)
 
     return make
 
@@ -51,12 +53,17 @@ class History:
     def __init__(self, seed, *, ring, drift=0.15, seconds=300.0, times=None):
         self.world = World(seed, drift=drift)
         self._ring = ring
-        self._make = (members if ring else lease_locks)(times or ElectionTimings())
+        times = times or ElectionTimings()
+        self._make = members(times) if ring else lease_locks(times, is_ready=self._is_ready)
         self._chance = self.world.random
         self._until = seconds
         for _ in range(4 if ring else 3):
             self.world.at(self._chance.uniform(0, 3), self._join)
         self.world.at(10, self._disturb)
+
+    def _is_ready(self, name):
+        """Return a readiness that can change every 30 seconds."""
+        return random.Random(f"{name} {self.world.now // 30}").random() < 0.6
 
     def _join(self):
         options = {"drains": (0, 0, 0, 0.2, 20.0), "shows": is_of_ring} if self._ring else {}
