@@ -50,7 +50,8 @@ class KubeServer:
     Run a real etcd and kube-apiserver on free loopback ports, as envtest does.
 
     The binaries come from `assets` or `KUBEBUILDER_ASSETS`, and `options` are extra kube-apiserver flags. There is no
-    scheduler, kubelet or controller manager, so Pods stay pending and nothing is garbage-collected.
+    scheduler, kubelet or controller manager, so Pods stay pending and nothing is garbage-collected. The server
+    calls a webhook's Service at its endpoints, and not at its cluster IP, unless `options` set an egress selector.
 
     `url`, `token` (an administrator's), `certificate` (the CA file) and `kubeconfig` (a file with mode 0600) are valid
     after `start()`. All methods block, and all but `stop()` can raise `KubeServerError`. The processes and their files
@@ -196,6 +197,7 @@ class KubeServer:
 
     def _apiserver_command(self) -> list[str]:
         key = self.directory / "service-accounts.key"
+        has_egress_selector = any(option.startswith("--egress-selector-config-file") for option in self._options)
         return [
             str(self._assets / "kube-apiserver"),
             f"--etcd-servers=http://127.0.0.1:{self._etcd_port}",
@@ -210,6 +212,8 @@ class KubeServer:
             "--service-cluster-ip-range=10.0.0.0/24",
             "--disable-admission-plugins=ServiceAccount",  # no controller creates default ServiceAccounts
             "--allow-privileged=true",
+            # A Service's cluster IP may be a real host on this network. An egress selector routes it elsewhere.
+            *(() if has_egress_selector else ("--enable-aggregator-routing=true",)),
             *self._options,
         ]
 

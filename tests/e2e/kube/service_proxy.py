@@ -8,6 +8,11 @@ import socketserver
 import tempfile
 import threading
 
+ROUTING = "--enable-aggregator-routing"
+
+# Reserved for documentation. The API server only names it to the proxy, which connects to loopback instead.
+_ADDRESS = "192.0.2.1"
+
 
 class _Tunnel(socketserver.BaseRequestHandler):
     def handle(self):
@@ -42,3 +47,14 @@ def service_proxy(port):
             yield f"--egress-selector-config-file={file.name}"
         finally:
             server.shutdown()
+
+
+def add_endpoint(api, namespace, service):
+    """Give a webhook's Service an endpoint, in the forms that old and new API servers read."""
+    ports = [{"name": "webhook", "port": 9443}]
+    metadata = {"name": service, "labels": {"kubernetes.io/service-name": service}}
+    subsets = [{"addresses": [{"ip": _ADDRESS}], "ports": ports}]
+    api.post(f"/api/v1/namespaces/{namespace}/endpoints", {"metadata": metadata, "subsets": subsets})
+    endpoints = [{"addresses": [_ADDRESS], "conditions": {"ready": True}}]
+    body = {"metadata": metadata, "addressType": "IPv4", "endpoints": endpoints, "ports": ports}
+    api.post(f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices", body)

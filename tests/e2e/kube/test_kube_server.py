@@ -1,5 +1,7 @@
 """Test starting, restarting and cleaning up `KubeServer`."""
 
+import contextlib
+import re
 import shutil
 import socket
 import stat
@@ -11,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from opkit.testing._kube import KubeServer, KubeServerError
+from tests.support.client import Api, eventually
 
 pytestmark = pytest.mark.full
 
@@ -74,3 +77,20 @@ def test_exit_during_startup_is_reported_and_cleaned_up(tmp_path):
         server.start()
     assert not server.kubeconfig.exists()
     assert server.directory == Path()
+
+
+def test_a_webhooks_service_is_not_called_at_its_cluster_ip(own_server):
+    webhook = {
+        "name": "check.example.com",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "clientConfig": {"service": {"namespace": "default", "name": "hook"}},
+        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"]}],
+    }
+    kubectl(own_server, "create", "service", "clusterip", "hook", "--tcp=443")
+    with contextlib.closing(Api(own_server.url, own_server.token, own_server.certificate)) as api:
+        configuration = {"metadata": {"name": "hook"}, "webhooks": [webhook]}
+        api.post("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", configuration).ok(201)
+        secret = {"metadata": {"generateName": "a"}}
+        message = eventually(lambda: api.post("/api/v1/namespaces/default/secrets", secret).body.get("message"))
+    assert re.search('no endpoints available for service "hook"|endpoints "hook" not found', message)
