@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._cli.run import ElectionOptions
+from opkit._cli.election_options import ElectionOptions
 from opkit.settings import Settings
 
 HANDLERS = """
