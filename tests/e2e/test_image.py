@@ -12,7 +12,7 @@ import zipfile
 
 import pytest
 
-from opkit._cli.manifests.wheel import wheel_name
+from opkit._cli.manifests.wheel import build_wheel, wheel_name
 from tests.e2e.requirements import missing
 from tests.support import ROOT
 from tests.support.dockerfile import build
@@ -69,8 +69,14 @@ def test_readme_of_a_new_project_installs_its_test_dependencies(tmp_path):
         {"requirements.txt": "-r base.txt\n", "base.txt": "opkit-k8s[metrics]\n"},
         # With automatic discovery, which a second top-level package would break.
         {"pyproject.toml": '[project]\nname = "a"\nversion = "1"\ndependencies = ["opkit-k8s"]\n', "a/__init__.py": ""},
+        {
+            "pyproject.toml": '[project]\nname = "a"\nversion = "1"\ndynamic = ["dependencies"]\n'
+            '[tool.setuptools.dynamic]\ndependencies = {file = "needs.txt"}\n',
+            "needs.txt": "six\n",
+        },
+        {"pyproject.toml": '[tool.opkit]\nleader-election = "single"\n', "other.py": ""},
     ],
-    ids=["requirements", "pyproject"],
+    ids=["requirements", "pyproject", "dynamic", "only options"],
 )
 def test_image_of_an_existing_project_uses_the_vendored_wheel(tmp_path, capfd, files):
     project = tmp_path / "project"
@@ -78,6 +84,29 @@ def test_image_of_an_existing_project_uses_the_vendored_wheel(tmp_path, capfd, f
         (project / name).parent.mkdir(parents=True, exist_ok=True)
         (project / name).write_text(text)
     opkit(project, "generate", "dockerfile")
+    assert check_image(project, tmp_path / "image", capfd, MINIMAL / "manifests").endswith(wheel_name())
+
+
+@pytest.mark.parametrize("wheel", [f"_vendor/{wheel_name()}", f"../{wheel_name()}"], ids=["inside", "outside"])
+def test_image_of_a_uv_project_has_its_local_packages(tmp_path, capfd, wheel):
+    """opkit is locked as a wheel inside the project, or as one that the image build can't reach."""
+    project = tmp_path / "project"
+    system = '[build-system]\nrequires = ["setuptools"]\nbuild-backend = "setuptools.build_meta"\n'
+    files = {
+        "handlers.py": (MINIMAL / "handlers.py").read_text().replace("import opkit", "import lib, opkit, uvloop"),
+        "library/pyproject.toml": f'{system}[project]\nname = "lib"\nversion = "1"\ndependencies = ["six"]\n',
+        "library/lib.py": "",
+        "pyproject.toml": '[project]\nname = "a"\nversion = "1"\nrequires-python = ">=3.11"\n'
+        'dependencies = ["lib", "opkit-k8s[metrics]"]\n'
+        f'[tool.uv.sources]\nlib = {{path = "library"}}\nopkit-k8s = {{path = "{wheel}"}}\n',
+    }
+    for name, text in files.items():
+        (project / name).parent.mkdir(parents=True, exist_ok=True)
+        (project / name).write_text(text)
+    (project / wheel).parent.mkdir(exist_ok=True)
+    (project / wheel).write_bytes(build_wheel())
+    run(project, sys.executable, "-m", "uv", "lock")
+    run(project, "env", "PYTHONPATH=library", sys.executable, "-m", "opkit", "generate", "dockerfile")
     assert check_image(project, tmp_path / "image", capfd, MINIMAL / "manifests").endswith(wheel_name())
 
 

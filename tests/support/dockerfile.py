@@ -89,16 +89,20 @@ def build(context, image):
 
 def copy(stage, context, stages, words):
     """Copy from the context, or from another stage."""
-    source, target = words[-2:]
+    *sources, target = words
     if words[0].startswith("--from="):
-        assert stages[words[0].removeprefix("--from=")].place(source) == stage.place(target)
-        return  # the shared virtual environment is already in place
-    place = stage.place(target)
-    if (context / source).is_dir():
-        shutil.copytree(context / source, place, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".*", "__pycache__"))
+        paths = [stages[words[0].removeprefix("--from=")].place(path) for path in sources[1:]]
     else:
-        place.mkdir(parents=True, exist_ok=True)
-        shutil.copy(context / source, place)
+        paths = [context / path for path in sources]
+    place = stage.place(target)
+    for path in paths:
+        if path == place:
+            continue  # the shared virtual environment is already in place
+        if path.is_dir():
+            shutil.copytree(path, place, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".*", "__pycache__"))
+        else:
+            (place if target.endswith("/") else place.parent).mkdir(parents=True, exist_ok=True)
+            shutil.copy(path, place)
 
 
 def main():
@@ -113,7 +117,7 @@ def main():
     assert stage.user == "65532:65532"
     # Check that the image finds its handlers and has the dependencies that the Deployment needs.
     assert stage.command[0] == "run"
-    stage.run([*stage.entrypoint, "check", *stage.command[1:]])
+    stage.run([stage.entrypoint[-1], "check", *stage.command[1:]])
     stage.run(["/venv/bin/python", "-c", "import prometheus_client"])
 
 

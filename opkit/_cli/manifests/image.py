@@ -27,7 +27,9 @@ from opkit._cli.manifests.requirements import (
     REQUIREMENTS,
     dependency_file,
     has_hashes,
+    has_static_dependencies,
     kopf_conflict,
+    needed_paths,
 )
 from opkit._cli.manifests.wheel import DISTRIBUTION
 from opkit._files import reader
@@ -42,7 +44,7 @@ _DOCKERFILE = """\
 # Created by opkit generate. You can edit this file; only --force overwrites it.
 # Build it in this directory: docker build -t IMAGE .
 ARG PYTHON=python:{python}-slim
-
+{listing}
 FROM ${{PYTHON}} AS build
 WORKDIR {home}
 RUN ["python", "-m", "venv", "/venv"]
@@ -52,12 +54,13 @@ FROM ${{PYTHON}}
 ENV PATH=/venv/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 COPY --from=build /venv /venv
 WORKDIR {home}
-COPY . {home}
+COPY . {home}{project}
 # Any user ID can read the files, because OpenShift assigns its own. Elsewhere, runAsNonRoot needs a numeric USER.
 RUN ["chmod", "-R", "a+rX", "{home}"]
 ENV HOME=/tmp
 USER 65532:65532
-ENTRYPOINT ["/venv/bin/opkit"]
+# As PID 1, dumb-init reaps orphaned processes. It forwards signals only to opkit, so that handlers can finish.
+ENTRYPOINT ["/venv/bin/dumb-init", "--single-child", "--", "/venv/bin/opkit"]
 CMD {command}
 """
 
@@ -70,7 +73,16 @@ _IGNORED = """\
 """
 
 _PIP = ("/venv/bin/pip", "install", "--no-cache-dir")
+_RUNTIME = ("dumb-init", "uvloop")
 _GIT = "command -v git || (apt-get update && apt-get install -y --no-install-recommends git openssh-client)"
+
+_LIST = "dependencies.txt"
+_PRINT_LIST = f"print(*names, sep='\\n', file=open('{_LIST}', 'w'))"
+_FROM_TOML = f"import tomllib; names = tomllib.load(open('{PROJECT}', 'rb'))['project'].get('dependencies', [])"
+_FROM_REPORT = "import json; names = json.load(open('report.json'))['install'][0]['metadata'].get('requires_dist', [])"
+
+# A dependency on a path, in the syntax of pip, Hatch or Poetry.
+_PATH_DEPENDENCY = re.compile(r"@\s*(file:|\{root:)|[{,]\s*path\s*=")
 
 # A source of opkit that an image build can reach: a URL, or a file inside the project.
 _NAME = r"(?<![\w.-])opkit[-_.]k8s"
@@ -117,6 +129,7 @@ class Image:
         self._file = file.name if (file := dependency_file(source.folder)) else None
         self._dependencies = _without_comments(source.folder / self._file) if self._file else ""
         self._locked = _LOCKED.search(self._dependencies) if self._file == LOCK else None
+        self._lists_dependencies = self._file == PROJECT and not _has_path_dependency(source.folder)
         if self._file == LOCK:
             is_listed = bool(self._locked and _LOCKED_SOURCE.match(self._locked[1]))
         else:
@@ -130,8 +143,14 @@ class Image:
 
     def files(self) -> dict[str, str]:
         """Return the contents of the Dockerfile and .dockerignore, by file name."""
-        command = json.dumps(["run", *self._source.handlers])
-        dockerfile = _DOCKERFILE.format(python=PYTHON, home=_HOME, install="\n".join(self._install()), command=command)
+        dockerfile = _DOCKERFILE.format(
+            python=PYTHON,
+            home=_HOME,
+            listing="".join(f"{line}\n" for line in self._list_dependencies()),
+            install="\n".join(self._install()),
+            project="".join(f"\n{line}" for line in self._install_project()),
+            command=json.dumps(["run", *self._source.handlers]),
+        )
         return {"Dockerfile": dockerfile, ".dockerignore": _IGNORED}
 
     def hides_wheel(self) -> bool:
@@ -148,30 +167,62 @@ class Image:
                     is_hidden = not line.startswith("!")
         return is_hidden
 
+    def _list_dependencies(self) -> Iterator[str]:
+        """Yield the stage that writes the dependencies of pyproject.toml into a requirements file."""
+        if not self._lists_dependencies:
+            return
+        yield ""
+        yield "# The next stage reads only this list, so it stays cached until the dependencies change."
+        yield "FROM ${PYTHON} AS dependencies"
+        yield f"WORKDIR {_HOME}"
+        if has_static_dependencies(self._source.folder / PROJECT):
+            yield f"COPY {PROJECT} {_HOME}/"
+            yield _run("python", "-c", f"{_FROM_TOML}; {_PRINT_LIST}")
+        else:
+            yield f"COPY . {_HOME}"
+            yield _run("pip", "install", "--dry-run", "--no-deps", "--report", "report.json", ".")
+            yield _run("python", "-c", f"{_FROM_REPORT}; {_PRINT_LIST}")
+
+    def _install_project(self) -> Iterator[str]:
+        """Yield the instructions that install the project itself, after its listed dependencies."""
+        if self._lists_dependencies:
+            yield _run(*_PIP, "--no-deps", ".")
+            yield _run(_PIP[0], "check")
+
     def _install(self) -> Iterator[str]:
-        """Yield the Dockerfile instructions that install opkit and the project's dependencies."""
+        """Yield the instructions that install opkit and the project's dependencies, from as few files as possible."""
         url = self.opkit.url if self.opkit is not None else None
         if re.search(r"git\+|\bgit = ", f"{url} {self._dependencies}"):
             yield _run("sh", "-c", _GIT)
-        if self._file == LOCK:
-            yield _run("pip", "install", "--no-cache-dir", "uv")
-            yield f"COPY . {_HOME}"
-            yield "ENV UV_PROJECT_ENVIRONMENT=/venv UV_NO_CACHE=1"
-            skipped = ("--no-install-package", DISTRIBUTION) if self._locked and self.opkit else ()
-            yield _run("uv", "sync", "--frozen", "--no-dev", "--no-editable", *skipped)
-            # Install opkit last, because `uv sync` removes packages that are not in the lock file.
-            yield from self._install_opkit("uv", "pip", "install", "--no-sources", "--python", "/venv")
-            if self.opkit is not None:
-                yield from _check("uv", "pip", "check", "--python", "/venv")
-            return
-        if self.opkit is not None and self.opkit.wheel is not None:
-            yield f"COPY {self.opkit.wheel} {_HOME}/{Path(self.opkit.wheel).parent}/"
+        yield from self._install_with_uv() if self._file == LOCK else self._install_with_pip()
+
+    def _install_with_uv(self) -> Iterator[str]:
+        skipped = ("--no-install-package", DISTRIBUTION) if self._locked and self.opkit else ()
+        sync = ("uv", "sync", "--frozen", "--no-dev", "--no-editable", *skipped)
+        install = ("uv", "pip", "install", "--no-sources", "--python", "/venv")
+        yield _run("pip", "install", "--no-cache-dir", "uv")
+        yield "ENV UV_PROJECT_ENVIRONMENT=/venv UV_NO_CACHE=1"
+        yield f"COPY {PROJECT} {LOCK} {_HOME}/"
+        yield _run(*sync, "--no-install-local")
+        # These come second, because that `uv sync` removes packages that are not in the lock file.
+        yield _run(*install, *_RUNTIME)
+        yield from self._copy_wheel()
+        yield from self._install_opkit(*install)
+        yield f"COPY . {_HOME}"
+        yield _run(*sync, "--inexact", "--only-install-local")
+        if self.opkit is not None:
+            yield from _check("uv", "pip", "check", "--python", "/venv")
+
+    def _install_with_pip(self) -> Iterator[str]:
+        yield _run(*_PIP, *_RUNTIME)
+        yield from self._copy_wheel()
         project: tuple[str, ...] = ()
         if self._file == REQUIREMENTS:
-            # Options and paths refer to other files of the project.
-            needs_files = re.search(r"^\s*(-[rcef]|--(req|con|edi|find)|\.|[\w.-]+/)|\.whl", self._dependencies, re.M)
-            yield f"COPY . {_HOME}" if needs_files else f"COPY {REQUIREMENTS} {_HOME}/"
+            yield from self._copy_requirements()
             project = ("-r", REQUIREMENTS)
+        elif self._lists_dependencies:
+            yield f"COPY --from=dependencies {_HOME}/{_LIST} {_HOME}/"
+            project = ("-r", _LIST)
         elif self._file == PROJECT:
             yield f"COPY . {_HOME}"
             project = (".",)
@@ -188,10 +239,26 @@ class Image:
             bare = (self.opkit.requirement(()),) if project else ()
             yield from self._install_opkit(*_PIP, *project, *bare)
 
+    def _copy_requirements(self) -> Iterator[str]:
+        paths = needed_paths(self._source.folder / REQUIREMENTS)
+        if paths is None:
+            yield f"COPY . {_HOME}"
+        for path in paths or ():
+            yield f"COPY {path} {_HOME}/{path}"
+
+    def _copy_wheel(self) -> Iterator[str]:
+        if self.opkit is not None and self.opkit.wheel is not None:
+            yield f"COPY {self.opkit.wheel} {_HOME}/{Path(self.opkit.wheel).parent}/"
+
     def _install_opkit(self, *installer: str) -> Iterator[str]:
         if self.opkit is not None:
             yield "# opkit is not on PyPI, so it is installed from a wheel or a URL."
             yield _run(*installer, self.opkit.requirement(self._extras))
+
+
+def _has_path_dependency(project: Path) -> bool:
+    files = (file for name in (PROJECT, "setup.py", "setup.cfg") if (file := project / name).is_file())
+    return any(_PATH_DEPENDENCY.search(_without_comments(file)) for file in files)
 
 
 def _check(*command: str) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Read a project's dependency file, to find out which kopf its image would get."""
+"""Read a project's dependency file, to find out which files its installation needs, and which kopf it would get."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import re
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 from opkit import _kopf_version as kopf_version
 from opkit._files import reader
@@ -27,10 +28,51 @@ _IMAGE = {
 
 _INCLUDE = re.compile(r"(?:-[rc]|--requirement|--constraint)[\s=]*(.+)")
 
+# The path or URL of a requirement or of --find-links, without extras, markers and hashes.
+_LOCAL = re.compile(
+    r"(?:(?:-[ef]|--editable|--find-links)[\s=]*|[\w.,\[\] -]+@\s*|(?=\.|[\w.+-]*/|file:|\S+\.(?:whl|gz|zip)\b))"
+    r"(?:file:)?([^\s\[;]+)"
+)
+_URL = re.compile(r"[\w+]+://")
+
 
 def dependency_file(folder: Path) -> Path | None:
     """Return the file from which a project's image installs its dependencies."""
-    return next((file for name in DEPENDENCY_FILES if (file := folder / name).is_file()), None)
+    file = next((file for name in DEPENDENCY_FILES if (file := folder / name).is_file()), None)
+    return None if file is None or _only_configures_tools(file) else file
+
+
+def _only_configures_tools(file: Path) -> bool:
+    """Return whether a file is a pyproject.toml that has tables such as `[tool.opkit]`, but no package to install."""
+    if file.name != PROJECT or any(file.with_name(name).is_file() for name in ("setup.py", "setup.cfg")):
+        return False
+    document = _read_toml(file)
+    return document.keys() == {"tool"} and "poetry" not in document["tool"]
+
+
+def has_static_dependencies(file: Path) -> bool:
+    """Return whether a pyproject.toml lists its dependencies itself, so that no build backend has to compute them."""
+    project = _read_toml(file).get("project")
+    return isinstance(project, dict) and "dependencies" not in project.get("dynamic", ())
+
+
+def _read_toml(file: Path) -> dict[str, Any]:
+    with contextlib.suppress(OSError, ValueError):  # the build reports an invalid file
+        return tomllib.loads(reader.read_text(file))
+    return {}
+
+
+def needed_paths(file: Path) -> list[str] | None:
+    """Return the paths in the project that pip reads for a requirements file, or `None` if it may read any."""
+    project = file.parent.resolve()
+    included: set[Path] = set()
+    lines = [line for _, line in _lines(file, included)]
+    local = [found[1] for line in lines if (found := _LOCAL.match(line)) and not _URL.match(found[1])]
+    paths = [*included, *((project / path).resolve() for path in local)]
+    if not all(path.exists() and project in path.parents for path in paths) or file.is_symlink():
+        return None
+    names = sorted({path.relative_to(project).as_posix() for path in paths})
+    return names if all(re.fullmatch(r"[\w.+/-]+", name) for name in names) else None
 
 
 def has_hashes(file: Path) -> bool:

@@ -16,6 +16,7 @@ import secrets
 import signal
 import time
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 from opkit._cli.supervisor.child import Child
 from opkit._cli.supervisor.link import Progress
@@ -141,10 +142,18 @@ class Supervisor:
 
 def _supervisor_id() -> str:
     """Return an ID that no other running supervisor has, as the prefix of its children's IDs in leader election."""
-    # If the supervisor is PID 1, its children die with it before the container restarts, so the container's ID is safe
-    # to reuse. Otherwise they may outlive it, and the next supervisor must wait for their Leases to expire.
-    container = PodIdentity.here().container_id if os.getpid() == 1 else None
+    # If the container ends with the supervisor, so do its children, and the container's ID is safe to reuse.
+    # Otherwise they may outlive it, and the next supervisor must wait for their Leases to expire.
+    container = PodIdentity.here().container_id if _ends_container() else None
     return container or secrets.token_hex(8)
+
+
+def _ends_container() -> bool:
+    """Return whether this process is PID 1, or the child of an init process that exits with it."""
+    with contextlib.suppress(OSError):
+        if os.getppid() == 1:
+            return Path("/proc/1/comm").read_text().strip() in ("dumb-init", "tini")
+    return os.getpid() == 1
 
 
 def _describe_exit(status: int) -> str:

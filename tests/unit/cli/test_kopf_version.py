@@ -70,16 +70,17 @@ def test_the_operator_and_the_injector_refuse_it(wrong_kopf, event_injector, fol
 
 
 def steps(dockerfile):
-    """Return the pip and uv commands of a Dockerfile."""
+    """Return the commands of a Dockerfile that install or check opkit and the project's dependencies."""
     commands = [json.loads(line[4:]) for line in dockerfile.splitlines() if line.startswith("RUN ")]
-    return [" ".join(one) for one in commands if one[0] in ("/venv/bin/pip", "uv")]
+    others = {"dumb-init", "--no-deps", "--only-install-local"}
+    return [" ".join(one) for one in commands if one[0] in ("/venv/bin/pip", "uv") and others.isdisjoint(one)]
 
 
 @pytest.mark.parametrize("file", ["requirements.txt", "pyproject.toml"])
 def test_the_image_resolves_opkit_and_the_project_together(write, opkit_command, file):
     write({file: ""})
-    (step,) = steps(opkit_command("generate", "dockerfile", "--out=-").stdout)
-    assert "opkit_k8s" in step and (" -r requirements.txt " in step or " . " in step)
+    (step,) = (step for step in steps(opkit_command("generate", "dockerfile", "--out=-").stdout) if "install" in step)
+    assert "opkit_k8s" in step and " -r " in step
 
 
 @pytest.mark.parametrize(
