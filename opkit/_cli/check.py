@@ -16,6 +16,8 @@ from opkit._cli.loading import load_offline
 from opkit._cli.manifests import never_called
 from opkit._cli.manifests.image import BuildContext
 from opkit._cli.output import echo
+from opkit._cli.project_options import project_value, with_project_defaults
+from opkit._core.api import namespace_patterns
 from opkit._registry.loader import LoadError
 from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan
@@ -25,7 +27,7 @@ from opkit.errors import Problem, RegistrationError
 
 
 @click.command()
-@click.argument("paths", nargs=-1)
+@click.argument("paths", nargs=-1, is_eager=True, callback=with_project_defaults)
 @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
 @crds_option
 @click.option(
@@ -44,7 +46,7 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], crds: tuple[Path, ..
 
     Print each resource with its controllers, handlers and options, or every problem with its file and line. The exit
     status is 1 if there are problems, and 2 if a file does not exist. A handler that can never be called gets a note,
-    which does not change the status.
+    which does not change the status. The options' defaults come from [tool.opkit] in pyproject.toml.
 
     Example: opkit check handlers.py
     """
@@ -70,10 +72,13 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], crds: tuple[Path, ..
 
 
 def _namespace_notes(plan: Plan) -> Iterator[str]:
-    """Yield a note for each webhook that asks for namespaces that an installation does not have by default."""
+    """Yield a note for each webhook that asks for namespaces that the project's installation does not have."""
+    watched = namespace_patterns.split(filter(lambda value: value.strip(", "), project_value("watch-namespace") or ()))
+    listed = watched if namespace_patterns.exact(watched) == set(watched) else ()
+    condition = "" if watched else "without --watch-namespace, "
     for webhook in plan.webhooks:
-        if note := excluded_note(webhook, installed_in()):
-            yield f"{short_path(webhook.handler.file)}:{webhook.handler.line}: without --watch-namespace, {note}"
+        if note := excluded_note(webhook, installed_in(listed)):
+            yield f"{short_path(webhook.handler.file)}:{webhook.handler.line}: {condition}{note}"
 
 
 def _kopf_notes(plan: Plan) -> Iterator[str]:

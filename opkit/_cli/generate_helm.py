@@ -8,11 +8,12 @@ from pathlib import Path
 import click
 
 from opkit._cli.failure import Failure
-from opkit._cli.manifests import folder, webhook_changes
+from opkit._cli.generation import Generation, WriteOptions
+from opkit._cli.manifests import folder, option_changes, replica_notes, webhook_changes, webhooks
 from opkit._cli.manifests.helm.chart import CRDS, Chart, read_crd
-from opkit._cli.manifests.manifests import KUSTOMIZATION, Manifests
+from opkit._cli.manifests.image import missing_extra_notes
+from opkit._cli.manifests.manifests import KUSTOMIZATION
 from opkit._cli.output import write_lines
-from opkit._registry.plan.plan import Plan
 
 
 def chart_directory(out: str | None) -> Path:
@@ -25,14 +26,21 @@ def chart_directory(out: str | None) -> Path:
     return target
 
 
-def write_chart(
-    chart: Chart, plan: Plan, manifests: Manifests, *, check: bool, force: bool, allow_breaking: bool
-) -> bool:
+def write_chart(generation: Generation, target: Path, options: WriteOptions) -> bool:
     """Write a chart, or with `check`, print how it differs. Return whether that check has failed."""
-    target = chart.target
-    if not check:
+    manifests = generation.manifests()
+    write_lines(missing_extra_notes(generation.source, generation.installation))
+    chart = Chart(
+        target,
+        generation.plan,
+        generation.installation,
+        generation.kinds,
+        generation.rules_of,
+        monitored=generation.monitored,
+    )
+    if not options.check:
         _refuse(chart.users_files(edited=False), "opkit did not generate {}; move your files, or choose another --out")
-    if not (check or force):
+    if not (options.check or options.force):
         _refuse(
             chart.users_files(edited=True),
             "you have edited {}; move your changes to values.yaml or to a template of your own, and then pass --force "
@@ -44,15 +52,29 @@ def write_chart(
         # Without its class, a generated CRD is the only definition of a kind that the handlers still use.
         chart.release_crd(str(kind))
     write_lines(chart.notes(map(str, manifests.undefined)))
-    write_lines(webhook_changes.removed_conversions(previous, plan, read_crd))
+    write_lines(webhook_changes.removed_conversions(previous, generation.plan, read_crd))
+    configurations = webhooks.configurations(generation.plan, chart.defaults, generation.kinds)
+    write_lines(webhook_changes.narrowed_webhooks(chart.previous_configurations(), configurations))
     changes = folder.breaking_crd_changes(target / CRDS, removed, manifests.definitions, read_crd)
-    is_broken = not allow_breaking and write_lines(changes)
-    if check:
+    is_broken = not options.allow_breaking and write_lines(changes)
+    if options.check:
         return write_lines(folder.differences(target, chart.files, chart.stale_files()), err=False) or is_broken
     if is_broken:
         raise Failure(folder.BREAKING)
-    write_lines(folder.write(target, chart.files, chart.stale_files()), err=False)
+    _write(chart)
     return False
+
+
+def _write(chart: Chart) -> None:
+    """Write a chart's files, and if any has changed, print the notes on its defaults and its version."""
+    reminder = chart.version_reminder()
+    if not write_lines(folder.write(chart.target, chart.files, chart.stale_files()), err=False):
+        return
+    if chart.previous_defaults is not None:
+        write_lines(option_changes.dropped(chart.previous_defaults, chart.defaults))
+    fix = "set leaderElection.mode to single in values.yaml" if chart.has_users_values else replica_notes.SET_OPTION
+    write_lines(replica_notes.without_lease(chart.defaults, fix))
+    write_lines(filter(None, [reminder]))
 
 
 def _refuse(paths: Sequence[Path], reason: str) -> None:

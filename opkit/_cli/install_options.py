@@ -21,6 +21,8 @@ from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.kinds import Kinds, kinds_in_files
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.namespaces import namespace_list
+from opkit._cli.project_options import is_from_project
+from opkit._core.api import namespace_patterns
 from opkit._core.api.names import DNS_LABEL, bounded
 from opkit._core.config.operator_name import lease_name
 from opkit._core.config.settings import LeaderElectionMode, Settings
@@ -90,7 +92,9 @@ def _with_installation(load: Load, function: Callable[..., Any]) -> Callable[...
         show_default=True,
         help="What issues the webhooks' certificate: the operator itself, or cert-manager.",
     )
-    @click.option(_IGNORE_KOPF, is_flag=True, help="Deploy only opkit's handlers, and skip those of kopf.")
+    @click.option(
+        f"{_IGNORE_KOPF}/--no-ignore-kopf-handlers", help="Deploy only opkit's handlers, and skip those of kopf."
+    )
     @click.option("-d", "--debug", is_flag=True, help="Show tracebacks.")
     @functools.wraps(function)
     def wrapper(
@@ -109,12 +113,12 @@ def _with_installation(load: Load, function: Callable[..., Any]) -> Callable[...
         image: str | None = None,
         metrics_tls: str | None = None,
         no_create_namespace: bool = False,
+        replicas: int | None = None,
+        disruption_budget: bool | None = None,
         **options: Any,
     ) -> Any:
-        if served and clusterwide:
-            raise click.UsageError("either --watch-namespace or --all-namespaces can be used, not both")
-        if lease is not None and mode is None:
-            mode = LeaderElectionMode.SINGLE.value
+        served = _watched_namespaces(served, clusterwide=clusterwide)
+        mode = _election_mode(mode, lease)
         with report_errors(debug=debug):
             handler_paths = paths or (() if modules else (str(default_handlers_file()),))
             registry = load(handler_paths, modules)
@@ -148,10 +152,38 @@ def _with_installation(load: Load, function: Callable[..., Any]) -> Callable[...
                 create_namespace=not no_create_namespace,
                 webhook_certs=Certificates(webhook_certs) if plan.has_webhooks else None,
                 has_only_webhooks=has_only_webhooks,
+                is_election_named=mode is not None,
+                disruption_budget=disruption_budget,
             )
-            return function(plan=plan, source=source, installation=installation, **options)
+            return function(plan=plan, source=source, installation=_with_replicas(installation, replicas), **options)
 
     return wrapper
+
+
+def _watched_namespaces(served: tuple[str, ...], *, clusterwide: bool) -> tuple[str, ...]:
+    """Return the namespaces to watch, where the command line overrides either option of the project."""
+    if served and clusterwide:
+        if is_from_project("served") == is_from_project("clusterwide"):
+            raise click.UsageError("either --watch-namespace or --all-namespaces can be used, not both")
+        if is_from_project("served"):
+            return ()
+    if problem := namespace_patterns.separate_exclusion(served):
+        raise click.UsageError(f"--watch-namespace: {problem}")
+    return served
+
+
+def _election_mode(mode: str | None, lease: str | None) -> str | None:
+    """Return the leader election mode. Naming a Lease selects `single`, unless a mode with equal priority is named."""
+    is_overridden = mode == LeaderElectionMode.NONE and is_from_project("mode") and not is_from_project("lease")
+    return LeaderElectionMode.SINGLE.value if lease is not None and (mode is None or is_overridden) else mode
+
+
+def _with_replicas(installation: Installation, replicas: int | None) -> Installation:
+    if installation.allows_several_pods or replicas in (None, 1):
+        return dataclasses.replace(installation, replica_count=replicas)
+    if is_from_project("replicas") and installation.is_election_named and not is_from_project("mode"):
+        return installation  # the command line has switched off leader election
+    raise click.UsageError(f"{replicas} replicas would each reconcile every object; add --leader-election single")
 
 
 def opkit_source_option(function: Callable[..., Any]) -> Callable[..., Any]:

@@ -16,6 +16,7 @@ from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.rules import RoleScope, Rule, plural_warnings, rules_for, scope_warnings
 from opkit._cli.output import echo
+from opkit._cli.project_options import with_project_defaults
 from opkit._client.access_review import is_allowed
 from opkit._client.remote import RemoteCluster
 from opkit._registry.plan.plan import Plan
@@ -25,7 +26,7 @@ _AT_ONCE = 8
 
 
 @click.command("rbac-check")
-@click.argument("paths", nargs=-1)
+@click.argument("paths", nargs=-1, is_eager=True, callback=with_project_defaults)
 @installation_options(load_online)
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
@@ -40,7 +41,8 @@ def rbac_check(
     """
     List the RBAC permissions that the handlers in PATHS need and the current credentials lack.
 
-    In a pod, the service account's credentials are checked. The exit status is 1 if a permission is missing.
+    In a pod, the service account's credentials are checked. The exit status is 1 if a permission is missing. The
+    options' defaults come from [tool.opkit] in pyproject.toml.
 
     Example: opkit rbac-check handlers.py --watch-namespace shop
     """

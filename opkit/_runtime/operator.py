@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import logging
 import random
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from pathlib import Path
@@ -299,7 +300,10 @@ class Operator:
         kopf_version.require_supported()
         self.settings = settings or Settings()
         self.plan: Plan = (registry or default_registry()).compile(self.settings)
-        self._namespaces = frozenset(namespace_patterns.split(namespaces))
+        patterns = namespace_patterns.split(namespaces)
+        if problem := namespace_patterns.separate_exclusion(patterns):
+            logging.getLogger("opkit.operator").warning("The namespace pattern %s.", problem)
+        self._namespaces = frozenset(patterns)
         # No namespaces means all, as in kopf, but without its warning.
         self._clusterwide = clusterwide or not namespaces
         self._clock = clock

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from opkit._cli.manifests.breaking import breaking_changes
-from opkit._cli.manifests.manifests import DEFINITIONS, MARK, NAMESPACE, WEBHOOKS, Part
+from opkit._cli.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, MARK, NAMESPACE, WEBHOOKS, Part
 from opkit._core.api.body import Raw
 from opkit._files import reader
 from opkit.errors import OpkitError
@@ -101,7 +101,7 @@ def breaking_crd_changes(
 
 def removed_configurations(folder: Path, files: Mapping[str, str], part: Part) -> Iterator[str]:
     """Yield a line for each webhook configuration that was generated in `folder`, but is no longer in `files`."""
-    there = read(folder / WEBHOOKS) if part in (Part.OPERATOR, Part.ALL) else None
+    there = read(folder / WEBHOOKS) if part.includes(Part.OPERATOR) else None
     if there is not None and there.startswith(MARK):
         kept = _OBJECT.findall(files.get(WEBHOOKS, ""))
         for kind, name in _OBJECT.findall(there):
@@ -126,9 +126,9 @@ def read(path: Path) -> str | None:
 
 def stale_files(folder: Path, files: Container[str], part: Part) -> list[Path]:
     """Return the previously generated files of `part` in `folder` that are no longer among `files`."""
-    there = sorted((folder / DEFINITIONS).glob("*.yaml")) if part in (Part.CRD, Part.ALL) else []
-    if part in (Part.OPERATOR, Part.ALL):
-        there += [folder / NAMESPACE, folder / WEBHOOKS]
+    there = sorted((folder / DEFINITIONS).glob("*.yaml")) if part.includes(Part.CRD) else []
+    if part.includes(Part.OPERATOR):
+        there += [folder / NAMESPACE, folder / WEBHOOKS, folder / DISRUPTION_BUDGET]
     gone = (path for path in there if path.relative_to(folder).as_posix() not in files)
     return [path for path in gone if _is_generated(path)]
 
@@ -139,4 +139,4 @@ def _is_generated(path: Path) -> bool:
     if path.is_symlink() or not text.startswith(MARK):
         return False
     names = [name.strip('"') for _, name in _OBJECT.findall(text)]
-    return path.name in (NAMESPACE, WEBHOOKS) or names == [path.stem]
+    return path.name in (NAMESPACE, WEBHOOKS, DISRUPTION_BUDGET) or names == [path.stem]

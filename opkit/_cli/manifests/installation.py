@@ -38,6 +38,12 @@ class Installation:
     served: tuple[str, ...] = ()
     """The names or patterns of the watched namespaces; empty for all."""
     election: LeaderElectionMode = LeaderElectionMode.NONE
+    is_election_named: bool = False
+    """Whether the user chose the leader election mode."""
+    replica_count: int | None = None
+    """The number of pods that the user chose."""
+    disruption_budget: bool | None = None
+    """Whether the user wants the PodDisruptionBudget among the other manifests, or `None` if they have not said."""
     lease: str | None = None
     lease_namespace: str | None = None
     metrics_tls: str | None = None
@@ -115,8 +121,23 @@ class Installation:
 
     @property
     def replicas(self) -> int:
-        """Return the number of pods: two, unless both would reconcile every object."""
-        return 2 if self.is_elected or self.has_only_webhooks else 1
+        """Return the number of pods: by default two, unless both would reconcile every object."""
+        return self.replica_count or (2 if self.allows_several_pods else 1)
+
+    @property
+    def allows_several_pods(self) -> bool:
+        """Return whether several pods can run at once without reconciling the same object."""
+        return self.is_elected or self.has_only_webhooks
+
+    @property
+    def is_in_kube_system(self) -> bool:
+        """Return whether the operator runs in kube-system."""
+        return self.namespace == "kube-system"
+
+    @property
+    def metrics_service(self) -> str:
+        """Return the name of the Service for Prometheus."""
+        return self.name
 
     @property
     def is_elected(self) -> bool:

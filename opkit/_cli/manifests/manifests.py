@@ -14,7 +14,7 @@ from opkit._cli.manifests.monitoring import monitoring
 from opkit._cli.manifests.roles import account, roles
 from opkit._cli.manifests.rules import RoleScope, Rule
 from opkit._cli.manifests.serialization import as_yaml
-from opkit._cli.manifests.workload import deployment, lease, namespace
+from opkit._cli.manifests.workload import deployment, disruption_budget, lease, namespace
 from opkit._core.api.body import Raw
 from opkit._registry.plan.plan import Plan
 
@@ -23,6 +23,7 @@ MARK = "# Made by opkit generate: change the handlers or its options, and run it
 
 DEFINITIONS, RBAC, OPERATOR, MONITORING = "crds", "rbac.yaml", "operator.yaml", "monitoring.yaml"
 NAMESPACE, WEBHOOKS, KUSTOMIZATION = "namespace.yaml", "webhooks.yaml", "kustomization.yaml"
+DISRUPTION_BUDGET = "disruption-budget.yaml"
 
 # Flux and Argo CD delete no object with these annotations, even when its manifest or its application is removed.
 _NOT_PRUNED = {
@@ -53,6 +54,10 @@ class Part(enum.StrEnum):
     HELM = "helm"
     ALL = "all"
 
+    def includes(self, *parts: Part) -> bool:
+        """Return whether this output is `all`, or one of `parts`."""
+        return self is Part.ALL or self in parts
+
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Included:
@@ -79,30 +84,35 @@ class Manifests:
         self._installation = installation
         self._namespace = _not_pruned(home) if (home := namespace(installation)) else None
         self._rules = rules
+        # No form of a PodDisruptionBudget is valid on all supported versions of Kubernetes.
+        self._optional = () if installation.disruption_budget else (DISRUPTION_BUDGET,)
 
     def objects(self, part: Part, *, monitored: bool) -> dict[str, list[Raw]]:
         """Return the manifests of `part` (CRDs, RBAC, etc.) by file name. `all` includes monitoring if `monitored`."""
         installation = self._installation
         found: dict[str, list[Raw]] = {}
-        if part in (Part.CRD, Part.ALL):
+        if part.includes(Part.CRD):
             found |= {file_of(one): [one] for one in self.definitions}
-        if part in (Part.OPERATOR, Part.ALL):
+        if part.includes(Part.OPERATOR):
             if self._namespace is not None:
                 found[NAMESPACE] = [self._namespace]
             objects = (lease(installation), *webhooks.service_and_certificates(installation), deployment(installation))
             found[OPERATOR] = [one for one in objects if one is not None]
-        if part in (Part.RBAC, Part.ALL):
+            if budget := disruption_budget(installation):
+                found[DISRUPTION_BUDGET] = [budget]
+        if part.includes(Part.RBAC):
             found[RBAC] = [account(installation), *roles(installation, self._rules)]
         if part is Part.MONITORING or (part is Part.ALL and monitored):
             found[MONITORING] = list(monitoring(installation))
-        if part in (Part.OPERATOR, Part.ALL) and self.configurations:
+        if part.includes(Part.OPERATOR) and self.configurations:
             # Last, so that the webhooks can't reject the objects that they need to start.
             found[WEBHOOKS] = self.configurations
         return found
 
     def in_order(self, part: Part, *, monitored: bool) -> list[Raw]:
         """Return the manifests of `part` (CRDs, RBAC, etc.) and their Namespace, in the order to apply them."""
-        objects = [one for found in self.objects(part, monitored=monitored).values() for one in found]
+        files = self.objects(part, monitored=monitored)
+        objects = [one for name, found in files.items() if name not in self._optional for one in found]
         if self._namespace is not None and part in (Part.RBAC, Part.MONITORING):
             objects.append(self._namespace)
         return sorted(objects, key=lambda one: _ORDER.index(one["kind"]) if one["kind"] in _ORDER else len(_ORDER))
@@ -118,7 +128,7 @@ class Manifests:
             objects[OPERATOR][:0] = objects.pop(NAMESPACE)
         written = {name: MARK + as_yaml(found) for name, found in objects.items()}
         if part is Part.ALL:
-            separate = {NAMESPACE, *(() if included.crds else map(file_of, self.definitions))}
+            separate = {NAMESPACE, *self._optional, *(() if included.crds else map(file_of, self.definitions))}
             used = sorted({*written, *included.other_crds} - separate - (set() if monitored else {MONITORING}))
             written[KUSTOMIZATION] = MARK + self.comment() + as_yaml([self._kustomization(used)])
         return written

@@ -27,9 +27,10 @@ _METRIC = re.compile(r"\b((?:opkit|controller_runtime|workqueue|leader_election)
 def monitoring(installation: Installation) -> Iterator[Raw]:
     """Yield the Service, the ServiceMonitor and the PrometheusRule."""
     metadata = installation.metadata(installation.namespace)
+    service = {**metadata, "name": installation.metrics_service}
     port = {"name": "metrics", "port": METRICS_PORT, "targetPort": "metrics"}
     spec = {"selector": installation.selector, "ports": [port]}
-    yield {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
+    yield {"apiVersion": "v1", "kind": "Service", "metadata": service, "spec": spec}
     yield {
         "apiVersion": _API,
         "kind": "ServiceMonitor",
@@ -48,7 +49,7 @@ def _scheme(installation: Installation) -> Raw:
     if installation.metrics_tls is None:
         return {"scheme": "http"}
     authority = {"secret": {"name": installation.metrics_secret, "key": "ca.crt"}}
-    server = f"{installation.name}.{installation.namespace}.svc"
+    server = f"{installation.metrics_service}.{installation.namespace}.svc"
     return {"scheme": "https", "tlsConfig": {"ca": authority, "serverName": server}}
 
 

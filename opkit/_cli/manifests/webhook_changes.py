@@ -19,10 +19,18 @@ from opkit._registry.plan.webhook_namespaces import NAMESPACE_LABEL, OTHER, lost
 MALFORMED = (OSError, reader.FileError, LookupError, TypeError, AttributeError, ValueError)
 
 
-def narrowed_webhooks(folder: Path, configurations: Sequence[Raw]) -> Iterator[str]:
-    """Yield a line for each webhook that no longer applies in some of the namespaces that it has in `folder`."""
+def read_configurations(folder: Path) -> list[Raw]:
+    """Return the webhook configurations in a directory of manifests, or none if they can't be read."""
     with contextlib.suppress(*MALFORMED):
-        before, after = _entries(reader.read_documents(folder / WEBHOOKS)), _entries(configurations)
+        return reader.read_documents(folder / WEBHOOKS)
+    return []
+
+
+def narrowed_webhooks(previous: Sequence[Raw], configurations: Sequence[Raw]) -> Iterator[str]:
+    """Yield a line for each webhook that no longer applies in some of the namespaces that it has in `previous`."""
+    with contextlib.suppress(*MALFORMED):
+        before = _entries(previous)
+        after = _entries(configurations)
         added = [(kind, entry) for (kind, name), entry in after.items() if (kind, name) not in before]
         for (kind, name), old in before.items():
             # Renaming a function renames its webhook.

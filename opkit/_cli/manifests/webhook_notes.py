@@ -12,9 +12,9 @@ from opkit._cli.manifests import builtin_api
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._cli.manifests.serialization import as_yaml
-from opkit._cli.manifests.webhooks import crd_patch
+from opkit._cli.manifests.webhooks import crd_patch, namespaces_for
 from opkit._core.api.body import Raw
-from opkit._core.api.selector import LabelSelector, Requirement
+from opkit._core.api.selector import LabelSelector
 from opkit._registry.plan.parts import AdmissionWebhook
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.webhook_namespaces import (
@@ -75,9 +75,11 @@ def notes(plan: Plan, kinds: Kinds, installation: Installation) -> Iterator[str]
             yield _outage_note(one, kind, installation)
     if installation.replicas == 1 and (plan.conversions or any(one.on_failure == "fail" for one in webhooks)):
         blocked = "reads and writes that need conversion" if plan.conversions else "the writes that its webhooks check"
+        cause = "is evicted" if installation.allows_several_pods else "is updated"
+        option = "--replicas 2" if installation.allows_several_pods else "--leader-election single"
         yield (
-            f"the Deployment has one replica, so {blocked} fail whenever it restarts or is updated; "
-            "pass --leader-election single for two replicas"
+            f"the Deployment has one replica, so {blocked} fail whenever it restarts or {cause}; "
+            f"pass {option} for two replicas"
         )
     yield from _namespace_notes(
         {one: kind for one, kind in webhooks.items() if kind.has_namespace_labels}, installation
@@ -93,7 +95,7 @@ def _namespace_notes(webhooks: Mapping[AdmissionWebhook, RbacKind], installation
     for one, kind in webhooks.items():
         if one.all_namespaces:
             yield from _widening_note(one, installation)
-        elif note := excluded_note(one, _installed(installation)):
+        elif note := excluded_note(one, namespaces_for(kind, installation)):
             yield note
         elif not kind.namespaced and installation.listed_namespaces:
             yield (
@@ -104,7 +106,8 @@ def _namespace_notes(webhooks: Mapping[AdmissionWebhook, RbacKind], installation
     if by_name and installation.has_patterns:
         yield (
             "a webhook configuration can't select namespaces by a pattern, so the webhooks apply in all but "
-            f"kube-system and {installation.namespace}, unless their namespace_selector= excludes them"
+            f"kube-system and, for built-in kinds, {installation.namespace}, unless their namespace_selector= "
+            "excludes them"
         )
     if by_name and installation.listed_namespaces:
         yield _label_note("the webhooks are not called", *installation.listed_namespaces)
@@ -138,7 +141,7 @@ def _outage_note(webhook: AdmissionWebhook, kind: RbacKind, installation: Instal
         f'{webhook.name} has on_failure="fail", so while the operator is down, requests to '
         f"{' or '.join(webhook.operations)} {resource} fail, which can stop the cluster"
     )
-    selector = effective_selector(webhook, _installed(installation))
+    selector = effective_selector(webhook, namespaces_for(kind, installation))
     if kind.has_namespace_labels and selector.matches({NAMESPACE_LABEL: installation.namespace}):
         return (
             f"{start}; this includes its own namespace {installation.namespace}, so it may be unable to start again: "
@@ -150,10 +153,6 @@ def _outage_note(webhook: AdmissionWebhook, kind: RbacKind, installation: Instal
     }
     usable = " or ".join(option for option, works in options.items() if works) or "match="
     return f'{start}; narrow it with {usable}, or use on_failure="ignore"'
-
-
-def _installed(installation: Installation) -> Requirement:
-    return installed_in(installation.listed_namespaces, installation.namespace)
 
 
 def _label_note(effect: str, *namespaces: str) -> str:

@@ -9,17 +9,22 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from opkit._cli.manifests.installation import Certificates, Installation
-from opkit._cli.manifests.kinds import Kinds
+from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
+from opkit._core.api.selector import Requirement
 from opkit._registry.plan import webhook_manifests
 from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.webhook_namespaces import installed_in
 from opkit.errors import Problem, RegistrationError
 
 _SERVICE_PORT = 443
 
 _CERT_MANAGER = "cert-manager.io/v1"
+
+# The groups of the custom resources among the operator's own manifests.
+_INSTALLED_GROUPS = ("cert-manager.io", "monitoring.coreos.com")
 
 
 def service_and_certificates(installation: Installation) -> Iterator[Raw]:
@@ -80,8 +85,7 @@ def configurations(plan: Plan, installation: Installation, kinds: Kinds) -> list
         installation.webhook_name,
         resources.__getitem__,
         _client_config(installation),
-        namespaces=installation.listed_namespaces,
-        own_namespace=installation.namespace,
+        lambda webhook: namespaces_for(kinds.find(webhook.resource), installation),
     )
     for configuration in found:
         configuration["metadata"] = {
@@ -94,6 +98,17 @@ def configurations(plan: Plan, installation: Installation, kinds: Kinds) -> list
             if not kinds.named(rule["apiGroups"][0], rule["resources"][0].partition("/")[0]).is_known:
                 rule["scope"] = "*"
     return found
+
+
+def namespaces_for(kind: RbacKind, installation: Installation) -> Requirement | None:
+    """
+    Return the requirement that selects the namespaces in which webhooks check a kind, or `None` for all.
+
+    The operator's own namespace is skipped only for kinds that it may need in order to start.
+    """
+    if installation.listed_namespaces or kind.is_builtin or kind.group in _INSTALLED_GROUPS:
+        return installed_in(installation.listed_namespaces, installation.namespace)
+    return None if installation.is_in_kube_system else installed_in()
 
 
 def crd_patch(webhook: ConversionWebhook, installation: Installation) -> Raw:

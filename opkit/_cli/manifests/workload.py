@@ -1,4 +1,8 @@
-"""Generate the operator's Namespace, Lease and Deployment. The pods meet the `restricted` Pod Security level."""
+"""
+Generate the operator's Namespace, Lease, Deployment and PodDisruptionBudget.
+
+The pods meet the `restricted` Pod Security level.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from opkit._aliases.commands import in_legacy_form
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._core.api.body import Raw
 from opkit._core.api.namespace_patterns import matches
-from opkit._core.config.settings import LeaderElectionMode, ShutdownSettings
+from opkit._core.config.settings import ShutdownSettings
 from opkit._registry.plan.webhook_namespaces import NAMESPACE_LABEL
 
 HEALTH_PORT, METRICS_PORT, WEBHOOK_PORT = 8081, 8080, 9443
@@ -48,11 +52,11 @@ def namespace(installation: Installation) -> Raw | None:
 
 def lease(installation: Installation) -> Raw | None:
     """
-    Return an empty Lease in `single` election mode, so that the first replica can become the leader immediately.
+    Return an empty Lease for leader election, so that the first replica can start to work immediately.
 
     A replica that finds no Lease waits before creating it, in case it was deleted while its holder is still working.
     """
-    if installation.election is not LeaderElectionMode.SINGLE:
+    if not installation.is_elected:
         return None
     metadata = {
         **installation.metadata(installation.effective_lease_namespace),
@@ -61,11 +65,28 @@ def lease(installation: Installation) -> Raw | None:
     return {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata}
 
 
+def disruption_budget(installation: Installation) -> Raw | None:
+    """Return a PodDisruptionBudget that allows one eviction at a time, or `None` if there is only one replica."""
+    if installation.replicas == 1 or installation.disruption_budget is False:
+        return None
+    return {
+        "apiVersion": "policy/v1",
+        "kind": "PodDisruptionBudget",
+        "metadata": installation.metadata(installation.namespace),
+        "spec": {
+            "maxUnavailable": 1,
+            # Otherwise, pods that all fail would block a drain forever. This field needs Kubernetes 1.27.
+            "unhealthyPodEvictionPolicy": "AlwaysAllow",
+            "selector": {"matchLabels": installation.selector},
+        },
+    }
+
+
 def deployment(installation: Installation) -> Raw:
-    """Return the Deployment: one replica, or two with leader election or with only webhooks."""
+    """Return the operator's Deployment."""
     # Without leader election, the old pod must stop first, or both would reconcile every object.
     strategy: Raw = {"type": "Recreate"}
-    if installation.replicas > 1:
+    if installation.allows_several_pods:
         strategy = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
     return {
         "apiVersion": "apps/v1",
@@ -94,7 +115,15 @@ def _pod(installation: Installation) -> Raw:
         "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
         "containers": [_container(installation)],
         "volumes": volumes,
+        **({"affinity": _on_different_nodes(installation)} if installation.allows_several_pods else {}),
     }
+
+
+def _on_different_nodes(installation: Installation) -> Raw:
+    # Only preferred, so that a drain or a rollout can finish when no other node is left.
+    term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": installation.selector}}
+    preference = {"weight": 100, "podAffinityTerm": term}
+    return {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [preference]}}
 
 
 def _container(installation: Installation) -> Raw:
@@ -125,6 +154,7 @@ def _container(installation: Installation) -> Raw:
             "readOnlyRootFilesystem": True,
             "capabilities": {"drop": ["ALL"]},
         },
+        "terminationMessagePolicy": "FallbackToLogsOnError",
         "volumeMounts": mounts,
     }
 

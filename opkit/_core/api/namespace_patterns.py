@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import fnmatch
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 
 def split(values: Iterable[str]) -> tuple[str, ...]:
@@ -27,6 +27,19 @@ def split(values: Iterable[str]) -> tuple[str, ...]:
     if values and not found:
         raise ValueError(f"{values[0]!r} names no namespace; use a list such as 'shop,blog'")
     return found
+
+
+def separate_exclusion(patterns: Sequence[str]) -> str | None:
+    """
+    Describe an exclusion that looks as if it narrowed the other patterns, but adds all remaining namespaces to them.
+
+    A leading exclusion that is followed only by names, as in `!kube-*` and `kube-system`, means what it says.
+    """
+    exclusions = [pattern for pattern in patterns if pattern.startswith("!")]
+    if not exclusions or exact(patterns[1:]) == set(patterns[1:]):
+        return None
+    joined = ",".join(sorted(patterns, key=exclusions.__contains__))
+    return f"{exclusions[0]!r} selects all other namespaces; to exclude it from the rest, use one value, {joined!r}"
 
 
 def _split(value: str) -> Iterator[str]:

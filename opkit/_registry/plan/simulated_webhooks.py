@@ -27,7 +27,7 @@ def registration(plan: Parts, namespaces: Collection[str] = ()) -> Raw:
         if note := excluded_note(one, installed_in(listed)):
             logger.warning("The webhook %s.", note)
     configurations = webhook_manifests.configurations(
-        plan, "opkit", _unresolved, lambda path: {"url": path}, namespaces=listed
+        plan, "opkit", _unresolved, lambda path: {"url": path}, lambda webhook: installed_in(listed)
     )
     for configuration in configurations:
         for webhook in configuration["webhooks"]:

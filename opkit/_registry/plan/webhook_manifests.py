@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
@@ -24,19 +24,17 @@ def configurations(
     name: str,
     resolve: Callable[[AdmissionWebhook], Resource],
     client_config: ClientConfig,
-    *,
-    namespaces: Collection[str] = (),
-    own_namespace: str | None = None,
+    installed: Callable[[AdmissionWebhook], Requirement | None] = lambda webhook: installed_in(),
 ) -> list[Raw]:
     """
     Return the mutating and the validating webhook configuration, or only those that have webhooks.
 
-    `namespaces` and `own_namespace` describe the installation, as for `installed_in`.
+    `installed` returns the requirement that selects the installation's namespaces for a webhook, or `None` for all.
     """
-    installed = installed_in(namespaces, own_namespace)
     found = []
     for kind in KINDS:
-        webhooks = [_webhook(one, resolve(one), client_config, installed) for one in plan.webhooks if one.kind == kind]
+        declared = (webhook for webhook in plan.webhooks if webhook.kind == kind)
+        webhooks = [_webhook(webhook, resolve(webhook), client_config, installed(webhook)) for webhook in declared]
         if webhooks:
             found.append(
                 {"apiVersion": API_VERSION, "kind": KINDS[kind], "metadata": {"name": name}, "webhooks": webhooks}
@@ -50,7 +48,9 @@ def conversion(webhook: ConversionWebhook, client_config: ClientConfig) -> Raw:
     return {"strategy": "Webhook", "webhook": settings}
 
 
-def _webhook(one: AdmissionWebhook, resource: Resource, client_config: ClientConfig, installed: Requirement) -> Raw:
+def _webhook(
+    one: AdmissionWebhook, resource: Resource, client_config: ClientConfig, installed: Requirement | None
+) -> Raw:
     rule = {
         "apiGroups": [resource.group],
         "apiVersions": [resource.version],

@@ -24,10 +24,12 @@ def installed_in(namespaces: Collection[str] = (), own_namespace: str | None = N
     return Requirement.of(NAMESPACE_LABEL, "in" if namespaces else "notin", namespaces or excluded)
 
 
-def effective_selector(webhook: AdmissionWebhook, installed: Requirement) -> LabelSelector:
+def effective_selector(webhook: AdmissionWebhook, installed: Requirement | None) -> LabelSelector:
     """Return the `namespaceSelector` of a webhook: its own one, within the installation's namespaces."""
     own = (webhook.namespace_selector or LabelSelector()).requirements
-    return LabelSelector(own if webhook.all_namespaces else tuple(dict.fromkeys((installed, *own))))
+    return LabelSelector(
+        own if webhook.all_namespaces or installed is None else tuple(dict.fromkeys((installed, *own)))
+    )
 
 
 def accepted_values(selector: LabelSelector, key: str, *others: LabelSelector) -> set[str | None]:
@@ -56,10 +58,10 @@ def lost_values(before: LabelSelector, after: LabelSelector) -> dict[str, set[st
     return {key: values for key, values in lost.items() if values}
 
 
-def excluded_note(webhook: AdmissionWebhook, installed: Requirement) -> str | None:
+def excluded_note(webhook: AdmissionWebhook, installed: Requirement | None) -> str | None:
     """Return a warning if a webhook's selector asks for namespaces that are not the installation's."""
     asked = webhook.namespace_selector
-    if asked is None or not is_satisfiable(asked):
+    if asked is None or installed is None or not is_satisfiable(asked):
         return None
     selector = effective_selector(webhook, installed)
     names = sorted(map(str, lost_values(asked, selector).get(NAMESPACE_LABEL, ())))

@@ -15,7 +15,7 @@ from tests.support.client import Api, eventually
 
 from .audit import Audit, refused
 from .installation import SAMPLES, Site, at_work, generate
-from .service_proxy import service_proxy
+from .service_proxy import ROUTING, add_endpoint, service_proxy
 from .test_generated_webhooks import bundles, memcached
 
 NAME, NAMESPACE = "blue-memcached-operator", "team-ops"
@@ -30,7 +30,7 @@ def port():
 @pytest.fixture
 def site(kube_assets, tmp_path, port):
     audit = Audit(tmp_path)
-    with service_proxy(port) as flag, KubeServer(options=[flag, *audit.options]) as server:
+    with service_proxy(port) as flag, KubeServer(options=[flag, ROUTING, *audit.options]) as server:
         yield Site(server, audit)
 
 
@@ -65,13 +65,13 @@ def test_a_release_from_install_to_uninstall(site, api, port, tmp_path, program,
     generate("helm", project, "--out", chart)
     helm("lint", "--strict", chart)
     helm("install", "blue", chart, "--create-namespace", *values)
+    add_endpoint(api, NAMESPACE, f"{NAME}-{NAMESPACE}-webhook")
     with operator():
         eventually(lambda: api.post(OLD, memcached("v1alpha1", "pages", size=3)).status == 201, 60)
         eventually(lambda: children("pages").get("replicas") == 3, 30)
         created = api.get(f"{NEW}/pages").ok(200)
         assert created["spec"]["replicas"] == 3
-        # With a pattern, the admission webhooks leave out the operator's own namespace.
-        assert ("example.com/created-by" in created["metadata"].get("annotations", {})) == (watched == NAMESPACE)
+        assert "example.com/created-by" in created["metadata"]["annotations"]
     injected = bundles(site, helm("get", "manifest", "blue"))
     assert len(injected) == 3 and all(injected)
 
@@ -98,6 +98,7 @@ def test_a_release_from_install_to_uninstall(site, api, port, tmp_path, program,
     assert (kept["uid"], kept.get("deletionTimestamp")) == (created["metadata"]["uid"], None)
 
     helm("install", "blue", chart, *values)
+    add_endpoint(api, NAMESPACE, f"{NAME}-{NAMESPACE}-webhook")
     with operator():
         eventually(lambda: api.patch(f"{OLD}/pages", {"spec": {"size": 4}}).status == 200, 60)
         eventually(lambda: children("pages")["replicas"] == 4, 30)

@@ -3,6 +3,7 @@
 import itertools
 import json
 import random
+import re
 import subprocess
 
 import pytest
@@ -95,8 +96,9 @@ CHOICES = [
 
 @pytest.fixture(scope="module", params=["helm", pytest.param("helm3", marks=pytest.mark.full)])
 def helm(request):
-    def helm(*words, values=None, status=0):
-        command = [requirements.helm(request.param), *map(str, words), "--values", "-"]
+    def helm(verb, *words, values=None, status=0):
+        # The default version depends on how Helm was built. A later option overrides this one.
+        command = [requirements.helm(request.param), verb, "--kube-version=1.34", *map(str, words), "--values", "-"]
         done = subprocess.run(command, input=json.dumps(values or {}), capture_output=True, text=True, timeout=60)
         assert done.returncode == status, done.stdout + done.stderr
         return done.stderr if status else done.stdout
@@ -130,7 +132,7 @@ def without_helms_marks(text):
 
 
 def generated(*words):
-    return without_helms_marks(generate(*words, "--no-create-namespace"))
+    return without_helms_marks(generate(*words, "--no-create-namespace", "--disruption-budget"))
 
 
 def only(text, kind):
@@ -293,3 +295,107 @@ def test_any_variants_of_a_document_are_merged_into_one_template(helm, tmp_path)
     (tmp_path / "Chart.yaml").write_text("{apiVersion: v2, name: things, version: 1.0.0}")
     for ((_, a), (_, b)), expected in variants.items():
         assert by_name(helm("template", tmp_path, values={"a": a, "b": b})) == by_name(yaml.safe_dump_all(expected))
+
+
+ELECTED = {"replicaCount": 2, "leaderElection": {"mode": "single"}}
+
+
+def container_of(text):
+    return only(text, "Deployment")["spec"]["template"]["spec"]["containers"][0]
+
+
+@pytest.mark.parametrize("items", [["team-*", "!*-test"], ["!*-test", "team-*"], ["shop", "!*-test"], ["!a", "!b"]])
+def test_an_exclusion_in_its_own_item_is_rejected(helm, project, items):
+    assert "team-*,!*-test" in helm("template", project / "chart", values={"watchNamespaces": items}, status=1)
+
+
+def test_names_can_follow_an_exclusion(helm, project):
+    text = helm("template", project / "chart", values={"watchNamespaces": ["!kube-*", "kube-system"]})
+    assert "--watch-namespace=!kube-*" in container_of(text)["args"]
+
+
+@pytest.mark.parametrize("pinned", ["shop:v2@sha256:0a", "shop@sha256:0a"])
+def test_a_tag_replaces_a_pinned_image(helm, tmp_path, pinned):
+    generate("helm", SAMPLES / "minimal", "--out", tmp_path, "--image", pinned)
+    for image, expected in (
+        ({}, pinned),
+        ({"tag": "v1"}, "shop:v1"),
+        ({"digest": "sha256:0b"}, pinned.replace("0a", "0b")),
+        ({"tag": "v3", "digest": "sha256:0b"}, "shop:v3@sha256:0b"),
+    ):
+        assert container_of(helm("template", tmp_path, values={"image": image}))["image"] == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "omitted"),
+    [
+        ("OPKIT_RUN_LOG_FORMAT", ["--log-format=json"]),
+        ("OPKIT_RUN_PAGE", ["--ui=127.0.0.1:8091"]),
+        ("OPKIT_RUN_WATCH_NAMESPACE", ["--all-namespaces"]),
+        ("OPKIT_RUN_LEASE", []),
+        ("OPKIT_INSTALLATION", []),
+    ],
+)
+def test_extra_env_overrides_the_charts_defaults(helm, project, name, omitted):
+    variable = {"name": name, "value": "mine"}
+    default = container_of(helm("template", project / "chart"))
+    changed = container_of(helm("template", project / "chart", values={"extraEnv": [variable]}))
+    assert [argument for argument in default["args"] if argument not in changed["args"]] == omitted
+    assert changed["env"] == [*(item for item in default["env"] if item["name"] != name), variable]
+
+
+def test_extra_env_cannot_switch_off_the_election_of_several_replicas(helm, project):
+    values = {**ELECTED, "extraEnv": [{"name": "OPKIT_RUN_LEADER_ELECTION", "value": "none"}]}
+    assert "set leaderElection.mode instead" in helm("template", project / "chart", values=values, status=1)
+
+
+@pytest.mark.parametrize("certificates", ["auto", "cert-manager"])
+def test_common_annotations_reach_every_object_and_replace_none(helm, project, certificates):
+    values = {**ELECTED, "monitoring": {"enabled": True}, "webhooks": {"certificates": certificates}}
+    values["serviceAccount"] = {"annotations": {"team": "b"}}
+    common = {"team": "a", "helm.sh/resource-policy": "delete"}
+    before = by_name(helm("template", project / "chart", values=values))
+    after = by_name(helm("template", project / "chart", values={**values, "commonAnnotations": common}))
+    for key, found in before.items():
+        assert after[key]["metadata"]["annotations"] == common | found["metadata"].get("annotations", {}), key
+
+
+@pytest.mark.parametrize(
+    ("release", "alias", "name"),
+    [("a", "shopOperator", "a-shop-operator"), ("a", "shop_2", "a-shop-2"), ("2" * 53, "shop", "2" * 53 + "-shop")],
+)
+def test_aliases_and_release_names_give_valid_names(helm, project, tmp_path, release, alias, name):
+    generate("helm", project, "--out", tmp_path / "charts/shop-operator")
+    dependency = {"name": "shop-operator", "version": "*", "alias": alias}
+    parent = {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [dependency]}
+    (tmp_path / "Chart.yaml").write_text(json.dumps(parent))
+    text = helm("template", release, tmp_path, values={alias: {"monitoring": {"enabled": True, "tls": True}}})
+    services = {name for kind, _, name in by_name(text) if kind == "Service"}
+    assert only(text, "Deployment")["metadata"]["name"] == name
+    assert [bool(re.fullmatch("[a-z][-a-z0-9]{0,61}[a-z0-9]", service)) for service in services] == [True, True]
+    assert only(text, "ValidatingWebhookConfiguration")["webhooks"][0]["clientConfig"]["service"]["name"] in services
+    assert only(text, "ServiceMonitor")["spec"]["endpoints"][0]["tlsConfig"]["serverName"].split(".")[0] in services
+
+
+@pytest.mark.parametrize(
+    ("values", "version", "has_budget"),
+    [
+        ({}, "1.27.0-eks-1", True),
+        ({"podDisruptionBudget": None}, "1.34", True),
+        ({"podDisruptionBudget": {"enabled": False}}, "1.34", False),
+        ({"replicaCount": 1}, "1.34", False),
+        ({}, "1.26", False),
+    ],
+)
+def test_several_replicas_get_a_budget_where_it_cannot_block_a_drain(helm, project, values, version, has_budget):
+    text = helm("template", project / "chart", "--kube-version", version, values={**ELECTED, **values})
+    assert ("kind: PodDisruptionBudget" in text) is has_budget
+
+
+def test_the_users_affinity_is_merged_with_the_default(helm, project):
+    def affinity(own):
+        text = helm("template", project / "chart", values={**ELECTED, "affinity": own})
+        return only(text, "Deployment")["spec"]["template"]["spec"]["affinity"]
+
+    assert affinity({"nodeAffinity": {}}) == {"nodeAffinity": {}, "podAntiAffinity": affinity({})["podAntiAffinity"]}
+    assert affinity({"podAntiAffinity": {}}) == {"podAntiAffinity": {}}

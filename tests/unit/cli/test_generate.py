@@ -284,9 +284,9 @@ def test_a_dockerfile_is_replaced_only_by_force(generate, folder):
     ("file", "line"),
     [
         (None, '.whl[metrics]"]'),
-        ("pyproject.toml", '"install", "--no-cache-dir", ".", "./_vendor/'),
+        ("pyproject.toml", '"install", "--no-cache-dir", "-r", "dependencies.txt", "./_vendor/'),
         ("requirements.txt", '"install", "--no-cache-dir", "-r", "requirements.txt", "./_vendor/'),
-        ("uv.lock", 'RUN ["uv", "sync", "--frozen", "--no-dev", "--no-editable"]'),
+        ("uv.lock", 'RUN ["uv", "sync", "--frozen", "--no-dev", "--no-editable", "--no-install-local"]'),
     ],
 )
 def test_dockerfile_installs_from_the_projects_dependency_file(generate, folder, file, line):
@@ -483,3 +483,16 @@ def test_an_option_that_a_regeneration_omits_is_named(generate, write, omitted, 
     result = generate(*words.replace(omitted, "").split())
     assert result.exit_code == 0 and result.stderr.count("as before") == 1
     assert f"generate again with {omitted}, as before" in result.stderr
+
+
+@pytest.mark.parametrize("values", [("team-*", "!*-test"), ("!*-test", "team-*"), ("shop", "!*-test"), ("!a", "!b")])
+def test_an_exclusion_that_would_widen_the_namespaces_is_rejected(generate, values):
+    result = generate(*(f"--watch-namespace={value}" for value in values))
+    joined = result.stderr.split("'")[-2]
+    assert result.exit_code == 2
+    assert joined.split(",") == sorted(values, key=lambda value: value.startswith("!"))
+    assert generate("-n", joined).exit_code == 0
+
+
+def test_names_can_follow_an_exclusion(generate):
+    assert "--watch-namespace=kube-system" in generate("-n", "!kube-*", "-n", "kube-system").stdout

@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from tests.unit.cli.test_generate import HANDLERS, TYPED, files
-from tests.unit.cli.test_generate_webhooks import CLASSES, CONVERT
+from tests.unit.cli.test_generate_webhooks import CLASSES, CONVERT, validate
 
 VERSIONS = f"import opkit\n{CLASSES}\n@opkit.reconcile(Shop)\ndef shop(): ...\n"
 CRD = "chart/templates/crds/shops.example.com.yaml"
@@ -17,6 +17,12 @@ BRACES = TYPED.replace("size: int = 1", '"""Such as {{- .Values.x }}."""\n    si
 def generate(write, opkit_command):
     write(handlers=TYPED)
     return lambda *words: opkit_command("generate", "helm", "--out", "chart", *words)
+
+
+def other_notes(result):
+    """Return the notes, except those that every change of a chart without leader election gets."""
+    lines = result.stderr.splitlines(keepends=True)
+    return "".join(line for line in lines if not line.startswith(("without leader election", "the chart has changed")))
 
 
 def contents(folder):
@@ -30,8 +36,9 @@ def append(path, text):
 def test_a_chart_is_written_once_and_checked(generate, folder):
     assert generate("--check").exit_code == 1 and files(folder) == ["handlers.py"]
     assert generate().exit_code == 0
-    templates = ("_helpers.tpl", "crds/shops.example.com.yaml", "monitoring.yaml", "operator.yaml", "rbac.yaml")
-    expected = ["Chart.yaml", *(f"templates/{name}" for name in templates), "values.schema.json", "values.yaml"]
+    templates = ("crds/shops.example.com", "disruption-budget", "monitoring", "operator", "rbac")
+    expected = ["Chart.yaml", "templates/_helpers.tpl", *(f"templates/{name}.yaml" for name in templates)]
+    expected += ["values.schema.json", "values.yaml"]
     assert files(folder / "chart") == expected
     for result in (generate(), generate("--check")):
         assert (result.exit_code, result.output) == (0, "")
@@ -75,7 +82,7 @@ def test_a_crd_that_the_handlers_still_use_outlives_its_class(generate, write, f
     before = (folder / CRD).read_text()
     write(plain=HANDLERS.replace("webapps", "shops"))
     assert generate("plain.py").exit_code == 1
-    assert generate("plain.py", "--allow-breaking").stderr == generate("plain.py", "--check").output == ""
+    assert other_notes(generate("plain.py", "--allow-breaking")) == generate("plain.py", "--check").output == ""
     assert (folder / CRD).read_text() == before.partition("\n")[2]
 
 
@@ -95,7 +102,7 @@ def test_the_users_values_and_templates_are_kept(generate, write, folder, option
     before = contents(chart)
     result = generate("--image", "shop:2", *options)
     assert (result.exit_code, result.stdout) == (0, "wrote chart/values.schema.json\n")
-    assert result.stderr.endswith('you have edited it; set there: image.repository: "shop", image.tag: "2"\n')
+    assert other_notes(result).endswith('you have edited it; set there: image.repository: "shop", image.tag: "2"\n')
     after = contents(chart)
     assert {"greeting", "queue"} <= json.loads(after.pop("values.schema.json"))["properties"].keys()
     assert after.items() < before.items() and len(after) == len(before) - 1
@@ -106,7 +113,7 @@ def test_a_value_that_no_template_uses_is_reported(generate, write):
     values = "{replicas: 3, image: {tag: a, tags: b}, podLabels: {a: b}, greeting: c, queue: {size: 1}}"
     write({"chart/values.yaml": values, "chart/templates/mine.yaml": "{{ .Values.greeting }}"})
     write({"chart/Chart.yaml": "dependencies: [{name: queue}]"})
-    assert generate().stderr == "no template uses replicas, image.tags in chart/values.yaml; check the spelling\n"
+    assert other_notes(generate()) == "no template uses replicas, image.tags in chart/values.yaml; check the spelling\n"
 
 
 def test_values_follow_the_options_until_they_are_edited(generate, folder):
@@ -150,7 +157,7 @@ def test_a_crd_file_needs_the_annotation_that_keeps_it(generate, write, folder):
     write({"chart/templates/crds/mine.yaml": crd})
     assert generate("plain.py").stderr.startswith("`helm uninstall` would delete the CustomResourceDefinition in")
     write({"chart/templates/crds/mine.yaml": crd + "  annotations: {helm.sh/resource-policy: keep}\n"})
-    assert generate("plain.py").stderr == ""
+    assert other_notes(generate("plain.py")) == ""
     append(folder / "chart/templates/crds/mine.yaml", "---\nkind: Namespace\n")
     assert generate("plain.py").stderr.startswith("`helm uninstall` would delete the Namespace in")
 
@@ -196,3 +203,53 @@ def test_handlers_in_a_directory_called_helm_are_still_found(opkit_command, writ
     write(helm__handlers=HANDLERS)
     assert "kind: Deployment" in opkit_command("generate", "helm").stdout
     assert "wrote chart/Chart.yaml" in opkit_command("generate", "helm", "helm", "--out", "chart").stdout
+
+
+@pytest.mark.parametrize("omitted", ["--watch-namespace a,b", "--leader-election sharded"])
+def test_an_option_that_a_regeneration_omits_is_named(generate, omitted):
+    words = "--watch-namespace a,b --leader-election sharded"
+    assert "as before" not in generate(*words.split()).stderr
+    stderr = generate(*words.replace(omitted, "").split()).stderr
+    assert stderr.count("as before") == 1
+    assert f"generate again with {omitted}, as before" in stderr
+
+
+def test_edited_values_decide_what_is_reported(generate, folder):
+    generate("-n", "a", "--lease", "a", "--image", "shop:1")
+    values = folder / "chart/values.yaml"
+    values.write_text(values.read_text().replace('digest: ""', "digest: sha256:0a"))
+    stderr = generate("--name", "other").stderr
+    assert "as before" not in stderr
+    assert "without leader election" not in stderr
+    assert "move the digest there, as in tag: 1@sha256:0a" in stderr
+
+
+@pytest.mark.parametrize("resource", ['"pods"', '"shops.v1.example.com"'])
+@pytest.mark.parametrize(
+    ("before", "after", "lost"),
+    [
+        (("", "a,b"), ("", "a"), "b"),
+        (("", ""), ("", "a"), "the others"),
+        (("", ""), (', namespace_selector="team"', ""), "the others"),
+        ((", all_namespaces=True", ""), ("", ""), "kube-system"),
+        ((', namespace_selector="team"', "a"), (', namespace_selector="team"', "a,b"), None),
+        ((', namespace_selector="team"', ""), ("", ""), None),
+    ],
+)
+def test_a_webhook_that_loses_namespaces_is_reported(generate, write, resource, before, after, lost):
+    for number, (arguments, namespaces) in enumerate((before, after)):
+        write({f"v{number}/handlers.py": TYPED + validate(resource + arguments)})
+        stderr = generate(f"v{number}", *(["-n", namespaces] if namespaces else [])).stderr
+    assert (f"no longer enforced in {lost or ''}" in stderr) is (lost is not None)
+
+
+def test_a_changed_chart_gets_a_reminder_about_its_version(generate):
+    reminder = "give it a new version in chart/Chart.yaml"
+    assert reminder not in generate("--image", "shop:1").stderr + generate("--image", "shop:1").stderr
+    assert reminder in generate("--image", "shop:2").stderr
+
+
+def test_the_users_disruption_budget_replaces_the_generated_one(generate, write, folder):
+    generate()
+    write({"chart/templates/pdb.yaml": "apiVersion: policy/v1\nkind: PodDisruptionBudget\n"})
+    assert "deleted chart/templates/disruption-budget.yaml" in generate().stdout

@@ -252,6 +252,7 @@ def test_version_that_a_crd_file_does_not_serve_is_noted(generate, folder):
 def test_conversion_settings_for_a_crd_file_are_printed_until_it_has_them(generate, folder, options):
     (generated,) = objects(generate(CLASSES + CONVERT, "crd", *options), "CustomResourceDefinition")
     crd_file(folder)
+    options = (*options, "--no-disruption-budget")
     _, *fields, command = generate(CONVERT, *options).stderr.splitlines()
     patch = yaml.safe_load("\n".join(fields))
     assert patch == json.loads(shlex.split(command)[-1])
@@ -400,3 +401,17 @@ def test_image_gets_the_extra_that_auto_needs(generate):
 def test_rule_for_the_certificate_does_not_hide_an_undeclared_read(generate, folder):
     (folder / "used.json").write_text(as_file([("", "secrets", "get")]))
     assert 'add opkit.rbac("secrets", verbs=["get"])' in generate(MUTATE, "--observed", "used.json").stderr
+
+
+@pytest.mark.parametrize(
+    ("resource", "home", "excluded"),
+    [
+        ('"webapps.v1.example.com"', "default", ["kube-system"]),
+        ('"webapps.v1.example.com"', "kube-system", []),
+        ('"configmaps"', "default", ["default", "kube-system"]),
+        ('"certificates.v1.cert-manager.io"', "default", ["default", "kube-system"]),
+    ],
+)
+def test_the_operators_namespace_is_skipped_only_for_kinds_that_it_needs(generate, resource, home, excluded):
+    selector = webhook(generate(validate(resource), "--operator-namespace", home)).get("namespaceSelector", {})
+    assert [name for requirement in selector.get("matchExpressions", ()) for name in requirement["values"]] == excluded

@@ -1,6 +1,7 @@
-{{- /* The name of the release's objects. It has no dots, because it also names Services. */}}
+{{- /* The name of the release's objects. It has no dots, because it also names Services. An alias may be camelCase. */}}
 {{- define "CHART.fullname" -}}
-{{- $name := .Values.nameOverride | default .Chart.Name }}
+{{- $name := regexReplaceAll "([a-z0-9])([A-Z])" .Chart.Name "${1}-${2}" | lower | replace "_" "-" }}
+{{- $name = .Values.nameOverride | default $name }}
 {{- $name = ternary .Release.Name (printf "%s-%s" .Release.Name $name) (contains $name .Release.Name) }}
 {{- .Values.fullnameOverride | default $name | replace "." "-" | trunc 63 | trimAll "-" }}
 {{- end }}
@@ -14,11 +15,20 @@
 {{- /* The name of the webhooks' Service, configurations and Secret, which is unique in the cluster. */}}
 {{- define "CHART.webhookName" -}}
 {{- $role := include "CHART.roleName" . }}
-{{- $start := replace "." "-" $role }}
+{{- $start := regexReplaceAll "^[0-9]" (replace "." "-" $role) "svc-${0}" }}
 {{- if gt (len $start) 55 }}
 {{- $start = printf "%s-%s" (trunc 46 $start) (sha256sum $role | trunc 8) }}
 {{- end }}
 {{- $start }}-webhook
+{{- end }}
+
+{{- /* A Service's name must start with a letter, unlike a release's. */}}
+{{- define "CHART.metricsServiceName" -}}
+{{- regexReplaceAll "^[0-9]" (include "CHART.fullname" .) "svc-${0}" | trunc 63 | trimAll "-" }}
+{{- end }}
+
+{{- define "CHART.leaseName" -}}
+{{- .Values.leaderElection.leaseName | default (include "CHART.fullname" .) }}
 {{- end }}
 
 {{- define "CHART.serviceAccountName" -}}
@@ -26,13 +36,76 @@
 {{- end }}
 
 {{- define "CHART.image" -}}
+{{- $tag := .Values.image.tag | default "" }}
 {{- .Values.image.repository }}
-{{- with .Values.image.tag | default .Chart.AppVersion }}:{{ . }}{{ end }}
-{{- with .Values.image.digest }}@{{ . }}{{ end }}
+{{- with regexFind "^[^@]*" $tag | default .Chart.AppVersion }}:{{ . }}{{ end }}
+{{- with .Values.image.digest | default (regexReplaceAll "^[^@]*@?" $tag "") }}@{{ . }}{{ end }}
+{{- end }}
+
+{{- /* The names in extraEnv, as the keys of a JSON object. */}}
+{{- define "CHART.extraEnvNames" -}}
+{{- $names := dict }}
+{{- range .Values.extraEnv }}{{ $_ := set $names .name true }}{{ end }}
+{{- toJson $names }}
+{{- end }}
+
+{{- /* "true" unless the operator has created its Lease itself, in which case Helm would refuse to take it over. */}}
+{{- define "CHART.hasLease" -}}
+{{- $namespace := .Values.leaderElection.leaseNamespace | default .Release.Namespace }}
+{{- $lease := lookup "coordination.k8s.io/v1" "Lease" $namespace (include "CHART.leaseName" .) }}
+{{- if or (not $lease) (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $lease) }}true{{ end }}
+{{- end }}
+
+{{- /* "true" if the installed pods would not see the new ones' Lease, and so must stop before those start. */}}
+{{- define "CHART.changesElection" -}}
+{{- $election := .Values.leaderElection }}
+{{- $wanted := list }}
+{{- if ne $election.mode "none" }}
+  {{- $wanted = list (print "--leader-election=" $election.mode) (print "--lease=" (include "CHART.leaseName" .)) }}
+  {{- with $election.leaseNamespace }}{{ $wanted = append $wanted (print "--lease-namespace=" .) }}{{ end }}
+{{- end }}
+{{- with lookup "apps/v1" "Deployment" .Release.Namespace (include "CHART.fullname" .) }}
+  {{- $installed := list }}
+  {{- range .spec.template.spec.containers }}
+    {{- range .args }}{{ if regexMatch "^--(leader-election|lease)" . }}{{ $installed = append $installed . }}{{ end }}{{ end }}
+  {{- end }}
+  {{- if ne (toJson $installed) (toJson $wanted) }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{- /*
+"true" if several replicas get a PodDisruptionBudget that can't block a drain forever. Before Kubernetes 1.27, pods that
+all fail would do so. So would a second budget for the same pods.
+*/}}
+{{- define "CHART.hasDisruptionBudget" -}}
+{{- $isEnabled := dig "enabled" true (.Values.podDisruptionBudget | default dict) }}
+{{- if and $isEnabled (gt (int .Values.replicaCount) 1) (semverCompare ">=1.27-0" .Capabilities.KubeVersion.Version) }}
+  {{- $name := include "CHART.fullname" . }}
+  {{- $labels := dict "app.kubernetes.io/name" $name "app.kubernetes.io/instance" .Release.Name }}
+  {{- $labels = merge $labels (.Values.podLabels | default dict) }}
+  {{- $hasOther := false }}
+  {{- range get (lookup "policy/v1" "PodDisruptionBudget" .Release.Namespace "") "items" | default list }}
+    {{- $selects := hasKey .spec "selector" }}
+    {{- range $key, $value := dig "selector" "matchLabels" dict .spec }}
+      {{- $selects = and $selects (eq (get $labels $key) $value) }}
+    {{- end }}
+    {{- range dig "selector" "matchExpressions" list .spec }}
+      {{- $isFound := and (hasKey $labels .key) (or (not .values) (has (get $labels .key) (.values | default list))) }}
+      {{- $selects = and $selects (eq $isFound (has .operator (list "In" "Exists"))) }}
+    {{- end }}
+    {{- $isOurs := eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name }}
+    {{- $hasOther = or $hasOther (ternary (not $isOurs) $selects (eq .metadata.name $name)) }}
+  {{- end }}
+  {{- if not $hasOther }}true{{ end }}
+{{- end }}
 {{- end }}
 
 {{- /* How the watched namespaces are given: all, names or patterns. */}}
 {{- define "CHART.watchScope" -}}
+{{- $items := .Values.watchNamespaces | default list }}
+{{- if and (regexMatch "(^| )!" (join " " $items)) (regexMatch "[*?![]" (join "" (rest $items))) }}
+{{- fail "an item of watchNamespaces that starts with ! selects all other namespaces; put an exclusion into the item that it narrows, as in \"team-*,!*-test\"" }}
+{{- end }}
 {{- if not .Values.watchNamespaces }}all
 {{- else if regexMatch "[*?![]" (join "" .Values.watchNamespaces) }}patterns
 {{- else }}names

@@ -16,14 +16,17 @@ from typing import Any
 
 from opkit._cli.manifests import folder
 from opkit._cli.manifests.helm import merging, values
-from opkit._cli.manifests.helm.templates import KEEP, RulesOf, election_modes, templates
+from opkit._cli.manifests.helm.connections import KEEP
+from opkit._cli.manifests.helm.templates import RulesOf, election_modes, templates
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds
-from opkit._cli.manifests.manifests import DEFINITIONS
+from opkit._cli.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, WEBHOOKS
 from opkit._cli.manifests.serialization import as_yaml
+from opkit._cli.manifests.webhook_changes import MALFORMED
 from opkit._core.api.body import Raw
 from opkit._files import reader
 from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.webhook_namespaces import NAMESPACE_LABEL, installed_in
 from opkit.errors import OpkitError
 
 _METADATA, _VALUES, _SCHEMA, _TEMPLATES = "Chart.yaml", "values.yaml", "values.schema.json", "templates"
@@ -37,6 +40,7 @@ _FIXED = f"{_MARK}: change the handlers or its options, and run it again."
 _EDITABLE = f"# {_MARK}, which keeps this file once you edit it.\n"
 
 _HOLDS_OBJECTS = re.compile(r"""^kind:\s*["']?(CustomResourceDefinition|Namespace)\b""", re.MULTILINE)
+_HAS_BUDGET = re.compile(r"""^kind:\s*["']?PodDisruptionBudget\b""", re.MULTILINE)
 
 
 class Chart:
@@ -57,6 +61,13 @@ class Chart:
         self._installation, self._monitored = installation, monitored
         own = {name: _read_map(target / name) for name in (_METADATA, _VALUES) if self._is_users(name)}
         self._values = own.get(_VALUES)
+        self.has_users_values = self._values is not None
+        self.defaults = values.applied_to(installation, self._values or {})
+        """The installation that the chart's default values describe."""
+        self.previous_defaults: Installation | None = None
+        """The same for the chart that is in the directory now, if there is one."""
+        if (target / _VALUES).exists():
+            self.previous_defaults = values.applied_to(installation, _read_map(target / _VALUES))
         modes = [mode.word for mode in election_modes(plan, installation)]
         schema = values.schema(modes, needs_election=not installation.has_only_webhooks)
         values.allow(schema, dict.fromkeys(_dependencies(own.get(_METADATA, {}))))
@@ -70,6 +81,11 @@ class Chart:
         prefix = re.sub(r"[^\w.-]", "-", str(own.get(_METADATA, {}).get("name") or installation.name))
         for name, text in templates(prefix, plan, installation, kinds, rules_of).items():
             texts[f"{_TEMPLATES}/{name}"] = f"{{{{- /* {_FIXED} */}}}}\n{text}"
+        if any(self._is_users(name) and _HAS_BUDGET.search(self._text(name)) for name in self._templates()):
+            # The API server evicts no pod that has two budgets. An edited template of ours must still be reported.
+            budget = f"{_TEMPLATES}/{DISRUPTION_BUDGET}"
+            if not (self._is_users(budget) and _CHECKSUM.search(self._text(budget))):
+                texts.pop(budget, None)
         self.files = {name: _with_checksum(name, text) for name, text in texts.items() if name not in own}
         """The text of each file to write, by its path in the chart."""
 
@@ -92,6 +108,36 @@ class Chart:
         names = (name for name in self._templates() if name.startswith(f"{CRDS}/"))
         return [self.target / name for name in names if not self._is_users(name)]
 
+    def previous_configurations(self) -> list[Raw]:
+        """Return the webhook configurations of the chart in the directory, under its default values."""
+        before = self.previous_defaults or self.defaults
+        installed = installed_in(before.listed_namespaces, before.namespace)
+        default = {"key": NAMESPACE_LABEL, "operator": "In" if installed.op == "in" else "NotIn"}
+        # Without its code, a template has the installation's requirement in each of its variants.
+        variants = [
+            {"key": NAMESPACE_LABEL, "operator": operator, "values": names}
+            for operator, names in (("In", None), ("NotIn", None), ("NotIn", ["kube-system"]))
+        ]
+        with contextlib.suppress(*MALFORMED):
+            text = merging.as_text(self._text(f"{_TEMPLATES}/{WEBHOOKS}"))
+            configurations = list(filter(None, reader.parse_documents(text, WEBHOOKS, allow_duplicate_keys=True)))
+            for webhook in (webhook for configuration in configurations for webhook in configuration["webhooks"]):
+                requirements = webhook.get("namespaceSelector", {}).get("matchExpressions", [])
+                if variants[0] in requirements:
+                    requirements[:] = [requirement for requirement in requirements if requirement not in variants]
+                    requirements.append({**default, "values": list(installed.values)})
+            return configurations
+        return []
+
+    def version_reminder(self) -> str | None:
+        """Return the line to print if the chart in the directory changes, or `None` if there is none yet."""
+        if not is_generated(self.target):
+            return None
+        return (
+            f"the chart has changed, so give it a new version in {self.target / _METADATA} before you publish it; "
+            "by default, Flux and chart repositories ignore a change under the same version"
+        )
+
     def notes(self, undefined: Iterable[str]) -> Iterator[str]:
         """Yield a line about overridden options, unused values, unsafe templates, and missing `undefined` CRDs."""
         installation = self._installation
@@ -101,6 +147,12 @@ class Chart:
             ignored := list(values.ignored_options(installation, self._values, monitored=self._monitored))
         ):
             yield f"{self.target / _VALUES} is kept, because you have edited it; set there: {', '.join(ignored)}"
+        image = (self._values or {}).get("image")
+        if isinstance(image, dict) and image.get("digest") and image.get("tag"):
+            yield (
+                f"image.digest in {self.target / _VALUES} keeps the image when image.tag is set; to pin only this tag, "
+                f"move the digest there, as in tag: {image['tag']}@{image['digest']}"
+            )
         ((key, value),) = KEEP.items()
         texts = {name: self._text(name) for name in self._templates() if self._is_users(name) or name in self.files}
         users = "\n".join(text for name, text in texts.items() if name not in self.files)

@@ -32,11 +32,15 @@ class Code:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Repeated:
-    """Store list items that are rendered once for each step of `range <steps>`."""
+class Block:
+    """Store list items, documents or a dict's entries that are rendered inside an action, such as `if` or `range`."""
 
-    steps: str
-    items: list[Any]
+    action: str
+    content: list[Any] | dict[str, Any]
+
+    def around(self, render: Callable[[Variants], list[str]]) -> list[str]:
+        """Return the action's lines, with those that `render` returns for the content."""
+        return [f"{{{{- {self.action} }}}}", *render({(): self.content}), "{{- end }}"]
 
 
 def variable(name: str) -> str:
@@ -46,7 +50,7 @@ def variable(name: str) -> str:
 
 def documents(variants: Variants) -> str:
     """Return the template for variants of a list of manifests."""
-    return _finished(_children(_by_identity(variants), lambda _, found: ["---", *_mapping(found)]))
+    return _finished(_documents(variants))
 
 
 def sequence(variants: Variants) -> str:
@@ -65,6 +69,14 @@ def _finished(lines: Iterable[str]) -> str:
         return line.replace("nindent @", f"nindent {len(line) - len(code)}") if code.startswith("{{-") else line
 
     return "".join(f"{indented(line)}\n" for line in lines)
+
+
+def _documents(variants: Variants) -> list[str]:
+    def document(_: object, found: Variants) -> list[str]:
+        first = next(iter(found.values()))
+        return first.around(_documents) if isinstance(first, Block) else ["---", *_mapping(found)]
+
+    return _children(_by_identity(variants), document)
 
 
 def _mapping(variants: Variants) -> list[str]:
@@ -131,6 +143,8 @@ def _entry(key: str, variants: Variants) -> list[str]:
     first = next(iter(variants.values()))
     if isinstance(first, Code):
         return first.text.split("\n")
+    if isinstance(first, Block):
+        return first.around(_mapping)
     if _is_plain(variants) or not _has_children(first):
         return _dumped({key: first})
     head = _dumped({key: None})
@@ -142,8 +156,8 @@ def _item(variants: Variants) -> list[str]:
     first = next(iter(variants.values()))
     if isinstance(first, Code):
         return first.text.split("\n")
-    if isinstance(first, Repeated):
-        return [f"{{{{- range {first.steps} }}}}", *_sequence({(): first.items}), "{{- end }}"]
+    if isinstance(first, Block):
+        return first.around(_sequence)
     if not _has_children(first):
         return _dumped([first])
     head, *rest = lines = _mapping(variants) if isinstance(first, dict) else _sequence(variants)
@@ -163,7 +177,7 @@ def _is_plain(variants: Variants) -> bool:
 def _has_code(value: Any) -> bool:
     if isinstance(value, dict | list):
         return any(map(_has_code, value.values() if isinstance(value, dict) else value))
-    return isinstance(value, Code | Repeated)
+    return isinstance(value, Code | Block)
 
 
 def _dumped(value: Any) -> list[str]:

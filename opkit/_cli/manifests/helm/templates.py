@@ -1,4 +1,4 @@
-"""Build a chart's templates from the operator's manifests, and connect them to the chart's values."""
+"""Build a chart's templates from the operator's manifests under each combination of its values."""
 
 from __future__ import annotations
 
@@ -10,10 +10,11 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from opkit._cli.manifests.helm import merging
-from opkit._cli.manifests.helm.merging import Case, Code, Repeated, variable
+from opkit._cli.manifests.helm.connections import CHART, EACH_WATCHED, WATCHED, field, with_values
+from opkit._cli.manifests.helm.merging import Block, Case, variable
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.kinds import Kinds
-from opkit._cli.manifests.manifests import DEFINITIONS, MONITORING, RBAC, Manifests, Part
+from opkit._cli.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, MONITORING, RBAC, Manifests, Part
 from opkit._cli.manifests.roles import account, policy_rules, roles
 from opkit._cli.manifests.rules import RoleScope, Rule
 from opkit._core.api.body import Raw
@@ -22,24 +23,18 @@ from opkit._registry.plan.plan import Plan
 
 RulesOf = Callable[[Installation], dict[RoleScope, list[Rule]]]
 
-KEEP = {"helm.sh/resource-policy": "keep"}
-
-# Stands for the chart's name in template code. Named templates are global, so they need a prefix.
-_CHART = variable("chart")
-
 _VARIABLES = {
-    "name": f'include "{_CHART}.fullname" $',
+    "name": f'include "{CHART}.fullname" $',
     "namespace": "$.Release.Namespace",
-    "roleName": f'include "{_CHART}.roleName" $',
-    "webhookName": f'include "{_CHART}.webhookName" $',
-    "account": f'include "{_CHART}.serviceAccountName" $',
-    "lease": f'$.Values.leaderElection.leaseName | default (include "{_CHART}.fullname" $)',
+    "roleName": f'include "{CHART}.roleName" $',
+    "webhookName": f'include "{CHART}.webhookName" $',
+    "account": f'include "{CHART}.serviceAccountName" $',
+    "lease": f'include "{CHART}.leaseName" $',
     "leaseNamespace": "$.Values.leaderElection.leaseNamespace",
-    "watchScope": f'include "{_CHART}.watchScope" $',
+    "watchScope": f'include "{CHART}.watchScope" $',
+    "metricsService": f'include "{CHART}.metricsServiceName" $',
+    "extraEnv": f'include "{CHART}.extraEnvNames" $ | fromJson',
 }
-
-_WATCHED = variable("watched")
-_EACH_WATCHED = "$watched := $.Values.watchNamespaces"
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,6 +42,15 @@ class _Release(Installation):
     """Describe an installation whose names are template variables. `_helpers.tpl` computes them."""
 
     watch_scope: str = "all"
+    has_system_namespace: bool = False
+
+    @property
+    def is_in_kube_system(self) -> bool:
+        return self.has_system_namespace
+
+    @property
+    def metrics_service(self) -> str:
+        return variable("metricsService")
 
     @property
     def role_name(self) -> str:
@@ -74,17 +78,17 @@ def election_modes(plan: Plan, installation: Installation) -> list[LeaderElectio
 def templates(chart: str, plan: Plan, installation: Installation, kinds: Kinds, rules_of: RulesOf) -> dict[str, str]:
     """Return the text of each template of the chart with this name, by its path below `templates`."""
     releases = dict(_releases(plan, installation))
-    files: dict[str, dict[Case, list[Raw]]] = {}
+    files: dict[str, dict[Case, list[Raw | Block]]] = {}
     for case, release in releases.items():
         for name, objects in Manifests(plan, release, {}, kinds).objects(Part.ALL, monitored=True).items():
-            files.setdefault(name, {})[case] = [_with_values(one) for one in objects]
+            files.setdefault(name, {})[case] = [_document(manifest) for manifest in objects]
     found = {name: _switchable(name, merging.documents(variants)) for name, variants in files.items()}
     found[RBAC] = _rbac(next(iter(releases.values())))
     found = {name: _with_variables(text) for name, text in found.items()}
     found[RBAC] = _permissions(releases, rules_of) + found[RBAC]
     helpers = importlib.resources.files(__package__).joinpath("_helpers.tpl").read_text(encoding="utf-8")
-    found["_helpers.tpl"] = helpers.replace("CHART", _CHART)
-    return {name: text.replace(_CHART, chart) for name, text in found.items()}
+    found["_helpers.tpl"] = helpers.replace("CHART", CHART)
+    return {name: text.replace(CHART, chart) for name, text in found.items()}
 
 
 def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _Release]]:
@@ -95,16 +99,18 @@ def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _R
         "$leaseNamespace": [False, True],
         "$.Values.webhooks.certificates": list(Certificates) if plan.has_webhooks else [None],
         "$.Values.monitoring.tls": [False, True],
+        '(eq $namespace "kube-system")': [False, True] if plan.webhooks else [False],
     }
     for values in itertools.product(*choices.values()):
-        scope, election, has_lease_namespace, certificates, has_tls = values
+        scope, election, has_lease_namespace, certificates, has_tls, has_system_namespace = values
         release = _Release(
             name=variable("name"),
             namespace=variable("namespace"),
             image=installation.image,
             handlers=installation.handlers,
-            served=() if scope == "all" else (_WATCHED,),
+            served=() if scope == "all" else (WATCHED,),
             watch_scope=scope,
+            has_system_namespace=has_system_namespace,
             election=LeaderElectionMode(election),
             lease=variable("lease"),
             lease_namespace=variable("leaseNamespace") if has_lease_namespace else None,
@@ -118,9 +124,19 @@ def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _R
         yield tuple(zip(choices, values, strict=True)), release
 
 
+def _document(manifest: Raw) -> Raw | Block:
+    connected = with_values(manifest)
+    return Block(f'if include "{CHART}.hasLease" $', [connected]) if manifest["kind"] == "Lease" else connected
+
+
 def _switchable(name: str, text: str) -> str:
-    switch = "crds" if name.startswith(f"{DEFINITIONS}/") else "monitoring" if name == MONITORING else None
-    return f"{{{{- if $.Values.{switch}.enabled }}}}\n{text}{{{{- end }}}}\n" if switch else text
+    conditions = {
+        DEFINITIONS: "$.Values.crds.enabled",
+        MONITORING: "$.Values.monitoring.enabled",
+        DISRUPTION_BUDGET: f'include "{CHART}.hasDisruptionBudget" $',
+    }
+    condition = conditions.get(name.partition("/")[0])
+    return f"{{{{- if {condition} }}}}\n{text}{{{{- end }}}}\n" if condition else text
 
 
 def _with_variables(text: str) -> str:
@@ -132,15 +148,15 @@ def _with_variables(text: str) -> str:
 def _permissions(releases: Mapping[Case, _Release], rules_of: RulesOf) -> str:
     """Return the named template that lists the RBAC rules with their namespaces."""
 
-    def listed(release: _Release) -> Iterator[Raw | Repeated]:
+    def listed(release: _Release) -> Iterator[Raw | Block]:
         for scope, rules in rules_of(release).items():
             found = [{"namespace": scope, **one} if scope else one for one in policy_rules(rules)]
-            yield from [Repeated(_EACH_WATCHED, found)] if scope == _WATCHED else found
+            yield from [Block(EACH_WATCHED, found)] if scope == WATCHED else found
 
     text = merging.sequence({case: list(listed(release)) for case, release in releases.items()})
     return (
         "{{- /* The operator's RBAC rules. Those without a namespace are for its ClusterRole. */}}\n"
-        f'{{{{- define "{_CHART}.permissions" }}}}\n{_with_variables(text)}{{{{- end }}}}\n\n'
+        f'{{{{- define "{CHART}.permissions" }}}}\n{_with_variables(text)}{{{{- end }}}}\n\n'
     )
 
 
@@ -148,81 +164,13 @@ def _rbac(release: _Release) -> str:
     """Return the template of the ServiceAccount, and of a role and its binding for each namespace with permissions."""
     variants: dict[Case, list[Raw]] = {}
     for scope in (None, variable("scope")):
-        role, binding = map(_with_values, roles(release, {scope: []}))
-        variants[(("$scope", scope is not None),)] = [role | {"rules": _block("rules", "$rules")}, binding]
+        role, binding = map(with_values, roles(release, {scope: []}))
+        variants[(("$scope", scope is not None),)] = [role | {"rules": field("rules", "$rules")}, binding]
     return (
         "{{- if $.Values.serviceAccount.create }}\n"
-        f"{merging.documents({(): [_with_values(account(release))]})}"
+        f"{merging.documents({(): [with_values(account(release))]})}"
         "{{- end }}\n"
-        f'{{{{- range $scope, $rules := include "{_CHART}.rulesByNamespace" $ | fromJson }}}}\n'
+        f'{{{{- range $scope, $rules := include "{CHART}.rulesByNamespace" $ | fromJson }}}}\n'
         f"{merging.documents(variants)}"
         "{{- end }}\n"
     )
-
-
-def _with_values(manifest: Raw) -> Raw:
-    """Return a manifest with Helm's labels, and with template code for the fields that the chart's values set."""
-    kind, metadata = manifest["kind"], dict(manifest["metadata"])
-    if "labels" in metadata:
-        metadata["labels"] = {"": Code(f'{{{{- include "{_CHART}.labels" $ | nindent @ }}}}')}
-    if kind == "CustomResourceDefinition":
-        metadata["annotations"] = {**KEEP, **metadata["annotations"]}
-    elif kind == "ServiceAccount":
-        metadata |= _optional("annotations", "serviceAccount.annotations")
-    elif kind in ("ServiceMonitor", "PrometheusRule"):
-        metadata["labels"]["more"] = _more("monitoring.labels")
-    elif kind == "Deployment":
-        _connect_deployment(manifest["spec"])
-    for webhook in manifest.get("webhooks", ()):
-        for requirement in webhook.get("namespaceSelector", {}).get("matchExpressions", ()):
-            _connect_namespaces(requirement)
-    return {**manifest, "metadata": metadata}
-
-
-def _connect_deployment(spec: Raw) -> None:
-    spec["replicas"] = Code("replicas: {{ int $.Values.replicaCount }}")
-    metadata, pod = spec["template"]["metadata"], spec["template"]["spec"]
-    metadata["labels"] = {
-        **metadata["labels"],
-        "instance": Code("app.kubernetes.io/instance: {{ quote $.Release.Name }}"),
-        "more": _more("podLabels"),
-    }
-    metadata |= _optional("annotations", "podAnnotations")
-    grace = "terminationGracePeriodSeconds"
-    pod[grace] = Code(f"{grace}: {{{{ int $.Values.{grace} }}}}")
-    pod |= _optional("securityContext", "podSecurityContext")
-    pod["volumes"].append(_more("volumes"))
-    for key in ("imagePullSecrets", "nodeSelector", "affinity", "tolerations", "topologySpreadConstraints"):
-        pod |= _optional(key, key)
-    pod |= _optional("priorityClassName", "priorityClassName")
-    (container,) = pod["containers"]
-    container["image"] = Code(f'image: {{{{ include "{_CHART}.image" $ | quote }}}}')
-    container["args"] = [Repeated(_EACH_WATCHED, [one]) if _WATCHED in one else one for one in container["args"]]
-    container["env"].append(_more("extraEnv"))
-    container["volumeMounts"].append(_more("volumeMounts"))
-    container |= _optional("resources", "resources") | _optional("securityContext", "securityContext")
-    container |= _optional("imagePullPolicy", "image.pullPolicy")
-
-
-def _connect_namespaces(requirement: Raw) -> None:
-    """Make a requirement of a namespace selector list the release's namespaces, sorted and without duplicates."""
-    names, own = requirement.get("values", ()), variable("namespace")
-    if _WATCHED in names:
-        requirement["values"] = _block("values", "(sortAlpha $.Values.watchNamespaces)")
-    elif own in names:
-        listed = " ".join("$namespace" if one == own else f'"{one}"' for one in names)
-        requirement["values"] = _block("values", f"(list {listed} | uniq | sortAlpha)")
-
-
-def _block(key: str, expression: str) -> Code:
-    return Code(f"{key}:\n  {{{{- toYaml {expression} | nindent @ }}}}")
-
-
-def _optional(key: str, value: str) -> Raw:
-    """Return a field that is rendered from a value, unless that is empty."""
-    return {key: Code(f"{{{{- with $.Values.{value} }}}}\n{_block(key, '.').text}\n{{{{- end }}}}")}
-
-
-def _more(value: str) -> Code:
-    """Return the code that adds a value's items to a list or a map."""
-    return Code(f"{{{{- with $.Values.{value} }}}}\n{{{{- toYaml . | nindent @ }}}}\n{{{{- end }}}}")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import dataclasses
 import importlib.resources
 import json
 import string
@@ -13,9 +15,11 @@ from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.serialization import as_yaml
 from opkit._cli.manifests.workload import deployment
 from opkit._core.api.body import Raw
+from opkit._core.config.settings import LeaderElectionMode
 
 _LABEL = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
 _SUBDOMAIN = r"[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?"
+_DIGEST = r"[a-z0-9]+:[a-fA-F0-9]+"
 _GLOB = r"[-a-z0-9*?!\[\]]"
 
 # The chart sets these itself, and a selector may depend on them.
@@ -28,12 +32,13 @@ def from_options(installation: Installation, *, monitored: bool) -> Raw:
     return {
         "replicaCount": installation.replicas,
         "image.repository": repository,
-        "image.tag": tag,
-        "image.digest": digest,
+        # Not in image.digest, which would keep the old image when a user sets another tag.
+        "image.tag": f"{tag}@{digest}" if digest else tag,
         "watchNamespaces": list(installation.served),
         "leaderElection.mode": installation.election.word,
         "leaderElection.leaseName": installation.lease or "",
         "leaderElection.leaseNamespace": installation.lease_namespace or "",
+        "podDisruptionBudget.enabled": installation.disruption_budget is not False,
         "webhooks.certificates": (installation.webhook_certs or Certificates.AUTO).value,
         "monitoring.enabled": monitored,
         "monitoring.tls": installation.metrics_tls is not None,
@@ -58,11 +63,21 @@ def values_file(installation: Installation, *, monitored: bool) -> str:
     return string.Template(template).substitute(texts).replace(" \n", "\n")
 
 
+def applied_to(installation: Installation, values: Raw) -> Installation:
+    """Return an installation with the namespaces and the leader election mode of a chart's values."""
+    with contextlib.suppress(KeyError, TypeError, ValueError):  # Helm reports invalid values
+        served = tuple(map(str, values.get("watchNamespaces") or ()))
+        election = LeaderElectionMode(values["leaderElection"]["mode"])
+        return dataclasses.replace(installation, served=served, election=election)
+    return installation
+
+
 def ignored_options(installation: Installation, values: Raw, *, monitored: bool) -> Iterator[str]:
     """Yield `path: value` for each value that an option asks for, but that the user's `values` don't have."""
     name = installation.name
     plain = Installation(name=name, namespace="", image=f"{name}:latest", handlers=())
-    defaults = from_options(plain, monitored=False) | {"replicaCount": installation.replicas}
+    default_replicas = dataclasses.replace(installation, replica_count=None).replicas
+    defaults = from_options(plain, monitored=False) | {"replicaCount": default_replicas}
     for path, wanted in from_options(installation, monitored=monitored).items():
         found: Any = values
         for key in path.split("."):
@@ -79,13 +94,14 @@ def schema(modes: Iterable[str], *, needs_election: bool) -> Raw:
         image=_object(
             ["repository"],
             repository=_text(r"([^\s@]*/)?[^\s@/:]+"),  # without a tag or a digest
-            tag=_text(r"(\w[-.\w]{0,127})?"),
-            digest=_text(r"([a-z0-9]+:[a-fA-F0-9]+)?"),
+            tag=_text(rf"(\w[-.\w]{{0,127}})?(@{_DIGEST})?"),
+            digest=_text(f"({_DIGEST})?"),
             pullPolicy={"enum": ["", "Always", "IfNotPresent", "Never"]},
         ),
         imagePullSecrets=_named(),
         nameOverride=_text(f"({_LABEL})?"),
         fullnameOverride=_text(f"({_LABEL})?"),
+        commonAnnotations=_strings(),
         watchNamespaces={
             "type": "array",
             "uniqueItems": True,
@@ -98,6 +114,7 @@ def schema(modes: Iterable[str], *, needs_election: bool) -> Raw:
             leaseName=_text(f"({_SUBDOMAIN})?"),
             leaseNamespace=_text(f"({_LABEL})?"),
         ),
+        podDisruptionBudget=_object(enabled={"type": "boolean"}),
         crds=_object(["enabled"], enabled={"type": "boolean"}),
         webhooks=_object(["certificates"], certificates={"enum": list(Certificates)}),
         monitoring=_object(enabled={"type": "boolean"}, labels=_labels(), tls={"type": "boolean"}),

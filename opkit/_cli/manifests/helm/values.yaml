@@ -4,28 +4,36 @@ replicaCount: $replicaCount
 image:
   # Without the tag.
   repository: $image_repository
-  # Empty for the chart's appVersion.
+  # Empty for the chart's appVersion. To pin a tag, add its digest, as in v1@sha256:...
   tag: $image_tag
-  # Such as sha256:...; it takes precedence over the tag.
-  digest: $image_digest
+  # Such as sha256:...; it takes precedence over any tag.
+  digest: ""
   # Always, IfNotPresent or Never. Empty for the default of Kubernetes, which depends on the tag.
   pullPolicy: ""
 
 imagePullSecrets: []
 nameOverride: ""
 fullnameOverride: ""
+# Annotations for every object of the chart. Those of the pods are podAnnotations.
+commonAnnotations: {}
 
 # One name in each item, or a pattern such as "team-*" or "team-*,!*-test". Empty for all namespaces.
+# An exclusion belongs into the item that it narrows.
 # The operator gets a Role in each named namespace, which must exist, and otherwise a ClusterRole.
 watchNamespaces: $watchNamespaces
 
 leaderElection:
   # none, single (one leader), or sharded (the replicas shard the objects).
-  # Before you change it for a running release, upgrade to replicaCount: 0, so that no two pods reconcile one object.
+  # With none, two pods can reconcile one object after an eviction.
+  # `helm upgrade` stops the old pods when this changes. With `helm template`, first upgrade to replicaCount: 0.
   mode: $leaderElection_mode
   # Empty for the Deployment's name and namespace.
   leaseName: $leaderElection_leaseName
   leaseNamespace: $leaderElection_leaseNamespace
+
+podDisruptionBudget:
+  # Evict one of several replicas at a time. It needs Kubernetes 1.27, and is omitted if the pods already have a budget.
+  enabled: $podDisruptionBudget_enabled
 
 crds:
   # Install and upgrade the CRDs. Only one release in a cluster can do so. Helm never deletes them.
@@ -62,12 +70,14 @@ resources: $resources
 terminationGracePeriodSeconds: $terminationGracePeriodSeconds
 
 # Such as [{name: OPKIT_RUN_PARALLEL, value: "20"}]. Each option of `opkit run` has a variable.
+# These override the chart's own variables and options, except for the options that other values set.
 extraEnv: []
 # In addition to those of the chart, which are called tmp, metrics-tls and webhook-tls.
 volumes: []
 volumeMounts: []
 
 nodeSelector: {}
+# With leader election or only webhooks, the pods prefer different nodes, unless this has a podAntiAffinity.
 affinity: {}
 tolerations: []
 topologySpreadConstraints: []

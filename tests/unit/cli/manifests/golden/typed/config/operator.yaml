@@ -83,6 +83,7 @@ spec:
           capabilities:
             drop:
             - ALL
+        terminationMessagePolicy: FallbackToLogsOnError
         volumeMounts:
         - name: tmp
           mountPath: /tmp

@@ -1,0 +1,115 @@
+"""Print the manifests of `opkit generate`, write them with a kustomization, or check the written ones."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+import click
+
+from opkit._cli.failure import Failure
+from opkit._cli.generate_image import check_wheel, refuse_to_replace, write_image
+from opkit._cli.generation import Generation, WriteOptions
+from opkit._cli.manifests import folder, option_changes, replica_notes, retention, webhook_changes
+from opkit._cli.manifests.helm.chart import is_generated
+from opkit._cli.manifests.image import Image, missing_extra_notes
+from opkit._cli.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, KUSTOMIZATION, Manifests, Part, file_of
+from opkit._cli.manifests.opkit_source import OpkitSource
+from opkit._cli.manifests.serialization import as_json, as_yaml
+from opkit._cli.output import write, write_lines
+from opkit._cli.project_options import is_from_project
+
+
+def print_manifests(generation: Generation, form: str) -> None:
+    """Print the manifests as YAML or JSON."""
+    manifests = generation.manifests()
+    part = generation.part
+    if part is Part.ALL:
+        write_lines(missing_extra_notes(generation.source, generation.installation))
+    if part.includes(Part.OPERATOR):
+        notes = [*replica_notes.without_lease(generation.installation)]
+        notes += replica_notes.without_budget(generation.installation)
+        # As comments, because a script may mix this stream with the manifests.
+        write_lines(f"# {note}" for note in notes)
+    objects = manifests.in_order(part, monitored=generation.monitored)
+    if form == "json":
+        write(as_json(objects), nl=False)
+    else:
+        write((manifests.comment() if part.includes(Part.CRD) else "") + as_yaml(objects), nl=False)
+
+
+def write_manifests(generation: Generation, target: Path, options: WriteOptions, opkit: OpkitSource | None) -> bool:
+    """Write the manifests and the Dockerfile, or with `check`, print how they differ. Return whether that failed."""
+    if is_generated(target):
+        raise click.UsageError(f"{target} has a Helm chart; run `opkit generate helm`, or choose another --out")
+    manifests = generation.manifests()
+    part = generation.part
+    write_lines(_webhook_changes(generation, manifests, target))
+    undefined = [str(kind) for kind in manifests.undefined]
+    included = retention.included_in(target, undefined)
+    files = manifests.files(part, included, monitored=generation.monitored)
+    if not (options.check or options.force):
+        refuse_to_replace(folder.foreign_files(target, files))
+    is_broken = False
+    if part.includes(Part.CRD):
+        # Without its class, a generated CRD is the only definition of a kind that the handlers still use.
+        files |= folder.released_crds(target, undefined)
+        is_broken = not options.allow_breaking and write_lines(_breaking_changes(manifests, target))
+    stale = folder.stale_files(target, files, part)
+    if options.check:
+        return write_lines(folder.differences(target, files, stale), err=False) or is_broken
+    if is_broken:
+        raise Failure(folder.BREAKING)
+    image = Image(generation.source, generation.plan, generation.installation, opkit) if part is Part.ALL else None
+    if image is not None:
+        check_wheel(generation.source, image, generation.source.folder, force=options.force)
+    changed = [name for name, text in files.items() if folder.read(target / name) != text]
+    write_lines(_deployment_notes(generation, target, files, changed))
+    write_lines(folder.write(target, files, stale), err=False)
+    if image is not None:
+        write_lines(retention.notes(target, included, changed))
+        _write_image(generation, image, opkit, force=options.force)
+    return False
+
+
+def _webhook_changes(generation: Generation, manifests: Manifests, target: Path) -> Iterator[str]:
+    """Yield the notes on how the webhooks have changed since the manifests in `target`."""
+    if generation.part.includes(Part.CRD, Part.OPERATOR):
+        reported = generation.leftover_conversions()
+        removed = webhook_changes.removed_conversions(folder.generated_crds(target), generation.plan)
+        yield from (note for note in removed if note not in reported)
+    if generation.part.includes(Part.OPERATOR):
+        previous = webhook_changes.read_configurations(target)
+        yield from webhook_changes.narrowed_webhooks(previous, manifests.configurations)
+
+
+def _breaking_changes(manifests: Manifests, target: Path) -> Iterator[str]:
+    removed = folder.stale_files(target, set(map(file_of, manifests.definitions)), Part.CRD)
+    return folder.breaking_crd_changes(target / DEFINITIONS, removed, manifests.definitions)
+
+
+def _deployment_notes(
+    generation: Generation, target: Path, files: Mapping[str, str], changed: list[str]
+) -> Iterator[str]:
+    """Yield the notes on applying `files` in place of the manifests in `target`."""
+    installation = generation.installation
+    if changed and generation.part.includes(Part.OPERATOR):
+        yield from replica_notes.without_lease(installation)
+    had_budget = DISRUPTION_BUDGET in (folder.read(target / KUSTOMIZATION) or "")
+    if DISRUPTION_BUDGET in changed or (had_budget and KUSTOMIZATION in changed):
+        yield from replica_notes.without_budget(installation, target / DISRUPTION_BUDGET)
+    yield from folder.removed_configurations(target, files, generation.part)
+    previous = option_changes.read_installation(target, installation)
+    if previous is not None and generation.part.includes(Part.OPERATOR, Part.RBAC):
+        yield from option_changes.dropped(previous, installation)
+    if previous is not None and generation.part.includes(Part.OPERATOR):
+        yield from option_changes.changed_election(previous, installation)
+
+
+def _write_image(generation: Generation, image: Image, opkit: OpkitSource | None, *, force: bool) -> None:
+    source = generation.source
+    is_requested = opkit is not None and not is_from_project("opkit_source")
+    if is_requested and not force and (source.folder / "Dockerfile").exists():
+        write("--opkit-source has no effect on the existing Dockerfile; --force replaces it", err=True)
+    write_image(source, image, source.folder, force=force)
+    write_lines(missing_extra_notes(source, generation.installation))

@@ -1,0 +1,99 @@
+"""Prepare the manifests that `opkit generate` prints, writes or turns into a chart, and print the notes on them."""
+
+from __future__ import annotations
+
+import dataclasses
+
+from opkit._cli.failure import Failure
+from opkit._cli.manifests import escalation, kopf_needs, never_called, webhook_notes
+from opkit._cli.manifests import observed as from_record
+from opkit._cli.manifests.image import BuildContext
+from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.kinds import Kinds
+from opkit._cli.manifests.manifests import Manifests, Part
+from opkit._cli.manifests.rules import (
+    RoleScope,
+    Rule,
+    missing_rule_messages,
+    plural_warnings,
+    rules_for,
+    scope_warnings,
+)
+from opkit._cli.manifests.usage import Usage
+from opkit._cli.output import write_lines
+from opkit._core.config.settings import LeaderElectionMode
+from opkit._registry.plan.plan import Plan
+
+_Rules = dict[RoleScope, list[Rule]]
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class WriteOptions:
+    """Store the options that decide what happens to existing files."""
+
+    check: bool
+    force: bool
+    allow_breaking: bool
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class Generation:
+    """Describe the operator and the part of its manifests that one run of `opkit generate` is about."""
+
+    plan: Plan
+    source: BuildContext
+    installation: Installation
+    kinds: Kinds
+    usage: Usage | None
+    part: Part
+    monitored: bool
+
+    def manifests(self) -> Manifests:
+        """Return the manifests, and print the notes on the handlers and their RBAC rules. Raises `Failure`."""
+        is_sharded = self.installation.election is LeaderElectionMode.SHARDED
+        if self.plan.kopf_handlers and is_sharded and self.part.includes(Part.OPERATOR):
+            raise Failure(
+                "kopf handlers can't be sharded, so this Deployment would not start; use --leader-election single, or "
+                "pass --ignore-kopf-handlers to deploy only opkit's handlers"
+            )
+        write_lines(never_called.notes(self.plan, self.kinds))
+        rules, recorded = self._rules(self.installation)
+        if self.part.includes(Part.RBAC):
+            write_lines(from_record.notes(recorded))
+            write_lines(scope_warnings(self.kinds, self.installation))
+            write_lines(kopf_needs.notes(self.plan, self.kinds, self.installation, is_observed=self.usage is not None))
+            write_lines(escalation.notes(self.plan, self.kinds, rules, recorded))
+        write_lines(self.undeclared_requests())
+        manifests = Manifests(self.plan, self.installation, rules, self.kinds)
+        write_lines(plural_warnings(self.kinds))
+        if self.part.includes(Part.CRD, Part.OPERATOR):
+            write_lines(webhook_notes.crd_notes(self.plan, self.kinds, self.installation))
+            write_lines(self.leftover_conversions())
+        if self.part.includes(Part.OPERATOR):
+            write_lines(webhook_notes.notes(self.plan, self.kinds, self.installation))
+        return manifests
+
+    def leftover_conversions(self) -> list[str]:
+        """Return a line for each known CRD that calls conversion functions which the handlers no longer have."""
+        return list(webhook_notes.leftover_conversion_notes(self.plan, self.kinds, self.installation))
+
+    def undeclared_requests(self) -> list[str]:
+        """Return a line for each request in `--observed` that no RBAC rule allows."""
+        if self.usage is None or self.plan.kopf_handlers:
+            return []
+        # The rule for the certificate's Secret must not hide that a handler reads other Secrets.
+        without_certificate = dataclasses.replace(self.installation, webhook_certs=None)
+        rules = rules_for(self.plan, without_certificate, self.usage, self.kinds)
+        return list(missing_rule_messages(self.usage, rules))
+
+    def rules_of(self, installation: Installation) -> _Rules:
+        """Return the operator's RBAC rules in an installation."""
+        return self._rules(installation)[0]
+
+    def _rules(self, installation: Installation) -> tuple[_Rules, _Rules]:
+        """Return the operator's RBAC rules, and those of them that only `--observed` asks for."""
+        rules = rules_for(self.plan, installation, self.usage, self.kinds)
+        if self.usage is None or not self.plan.kopf_handlers:
+            return rules, {}
+        recorded = from_record.recorded_rules(self.plan, installation, self.kinds, self.usage, rules)
+        return from_record.merged(installation, rules, recorded), recorded

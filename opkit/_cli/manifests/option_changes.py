@@ -1,0 +1,68 @@
+"""Compare an installation with the previously generated one, and describe the changes that need the user's care."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Iterator
+from pathlib import Path
+
+from opkit._aliases.commands import in_legacy_form
+from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.manifests import OPERATOR
+from opkit._cli.manifests.webhook_changes import MALFORMED
+from opkit._core.config.settings import LeaderElectionMode
+from opkit._files import reader
+
+
+def read_installation(folder: Path, current: Installation) -> Installation | None:
+    """Return `current` with the names, scope and election of the Deployment in `folder`, if that can be read."""
+    with contextlib.suppress(*MALFORMED):
+        documents = filter(None, reader.read_documents(folder / OPERATOR))
+        (deployment,) = (document for document in documents if document["kind"] == "Deployment")
+        arguments = deployment["spec"]["template"]["spec"]["containers"][0]["args"]
+
+        def values(option: str) -> tuple[str, ...]:
+            prefixes = (f"{option}=", in_legacy_form(f"{option}=x").removesuffix("x"))
+            return tuple(argument.partition("=")[2] for argument in arguments if argument.startswith(prefixes))
+
+        return dataclasses.replace(
+            current,
+            name=deployment["metadata"]["name"],
+            namespace=deployment["metadata"]["namespace"],
+            served=values("--watch-namespace"),
+            election=LeaderElectionMode("".join(values("--leader-election")) or LeaderElectionMode.NONE),
+            lease="".join(values("--lease")) or None,
+            lease_namespace="".join(values("--lease-namespace")) or None,
+        )
+    return None
+
+
+def dropped(before: Installation, after: Installation) -> Iterator[str]:
+    """Yield a line for each option that decided the scope of the previous installation, and is missing now."""
+    changes = {}
+    if before.served and not after.served:
+        changes[f"--watch-namespace {','.join(before.served)}"] = "watches all namespaces, with a ClusterRole"
+    if before.is_elected and not after.is_elected:
+        changes[f"--leader-election {before.election.word}"] = "has no leader election"
+    if not after.is_namespace_named and before.namespace != after.namespace:
+        changes[f"--operator-namespace {before.namespace}"] = f"runs in {after.namespace}"
+    for option, effect in changes.items():
+        yield (
+            f"the operator now {effect}; if that is not intended, generate again with {option}, as before, or keep "
+            "that option in [tool.opkit] of pyproject.toml"
+        )
+
+
+def changed_election(before: Installation, after: Installation) -> Iterator[str]:
+    """Yield the steps that keep a rolling update from running the old and the new leader together."""
+    if after.is_elected and _election(before) != _election(after):
+        yield (
+            "leader election has changed, so an old Pod would keep working beside the new leader; if the operator is "
+            f"installed, run this first: kubectl scale deployment/{before.name} --replicas 0 -n {before.namespace} && "
+            f"kubectl wait --for delete pod -l app.kubernetes.io/name={before.name} -n {before.namespace} --timeout 2m"
+        )
+
+
+def _election(installation: Installation) -> tuple[LeaderElectionMode, str, str]:
+    return installation.election, installation.lease or installation.name, installation.effective_lease_namespace
