@@ -90,3 +90,24 @@ jobs:
           path: build/screenshots
           if-no-files-found: ignore
           retention-days: 7
+
+  pods:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0  # the tier upgrades from a release's commit
+          persist-credentials: false
+
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+
+      # The runner has docker, kind, kubectl and helm.
+      - name: Test
+        run: |
+          export OPKIT_PODS_KUBECONFIG="$RUNNER_TEMP/kubeconfig" OPKIT_PODS_BUILD="$PWD/tests/pods/build-for-kind"
+          kind create cluster --name opkit-pods --kubeconfig "$OPKIT_PODS_KUBECONFIG" --wait 5m
+          .ci/run pods

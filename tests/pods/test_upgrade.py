@@ -1,0 +1,73 @@
+"""Upgrade an operator that opkit 0.2.0 has generated and built."""
+
+import shutil
+
+import pytest
+
+from .cluster import OPKIT
+
+OLD_IMAGE = "example.com/shop-operator:released"
+NEW_IMAGE = "example.com/shop-operator:upgraded"
+
+
+@pytest.fixture(scope="module")
+def released_project(empty_cluster, released_opkit, tmp_path_factory):
+    """Return a project of 0.2.0, after building its image before and after the documented upgrade."""
+    project = empty_cluster.init(tmp_path_factory.mktemp("released"), released_opkit)
+    upgraded = shutil.copytree(project, project.with_name("upgraded"))
+    for folder, opkit, image in ((project, released_opkit, OLD_IMAGE), (upgraded, OPKIT, NEW_IMAGE)):
+        empty_cluster.run(*opkit, "generate", "dockerfile", "handlers.py", "checks.py", "--force", cwd=folder)
+        empty_cluster.build(image, folder)
+    return project
+
+
+@pytest.fixture
+def project(released_project, tmp_path):
+    return shutil.copytree(released_project, tmp_path / "shop")
+
+
+def generate(cluster, project, opkit, image, *words):
+    command = ("generate", "handlers.py", "recording.py", *words, "--image", image, "--out", "config")
+    return cluster.run(*opkit, *command, cwd=project).stderr
+
+
+def apply(cluster, project):
+    cluster.kubectl("apply", "-f", "config/namespace.yaml", "-f", "config/crds", cwd=project)
+    cluster.kubectl("apply", "-k", "config", cwd=project)
+    cluster.wait_for_rollout()
+
+
+def test_a_default_project_keeps_its_mode_and_gets_a_lease_by_the_printed_steps(cluster, project, released_opkit):
+    generate(cluster, project, released_opkit, OLD_IMAGE)
+    apply(cluster, project)
+    cluster.add_shop()
+    cluster.wait_for_run()
+
+    assert 'leader-election = "single"' in generate(cluster, project, OPKIT, NEW_IMAGE)
+    apply(cluster, project)
+    assert len(cluster.ready_pods()) == 1
+    cluster.wait_for_run()
+
+    with (project / "pyproject.toml").open("a") as file:
+        file.write('\n[tool.opkit]\nleader-election = "single"\n')
+    steps = generate(cluster, project, OPKIT, NEW_IMAGE).partition("run this first: ")[2].splitlines()[0]
+    cluster.run("bash", "-ec", steps)
+    apply(cluster, project)
+    assert cluster.wait_for_run() == cluster.leader()
+    assert len({run.pod for run in cluster.runs()}) == 3
+    assert cluster.overlaps() == []
+
+
+def test_replicas_with_webhooks_are_upgraded_under_writes(cluster, project, released_opkit):
+    options = ("checks.py", "--leader-election", "single")
+    generate(cluster, project, released_opkit, OLD_IMAGE, *options)
+    apply(cluster, project)
+    cluster.add_shop()
+    released_leader = cluster.wait_for_run()
+    with cluster.writing():
+        generate(cluster, project, OPKIT, NEW_IMAGE, *options)
+        apply(cluster, project)
+        assert cluster.wait_for_run() != released_leader
+    assert {pod["spec"]["containers"][0]["image"] for pod in cluster.pods()} == {NEW_IMAGE}
+    assert cluster.is_validated()
+    assert cluster.overlaps() == []
