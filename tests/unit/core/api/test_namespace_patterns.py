@@ -60,3 +60,12 @@ def test_every_namespace_of_a_list_is_served(event_injector, value, served):
 
 def test_names_in_a_list_need_no_namespace_watch():
     assert exact(split(["a,b", "c,d-*,!d-test"])) == {"a", "b", "c"}
+
+
+def test_an_operator_warns_about_an_exclusion_that_widens_its_namespaces(caplog):
+    registry = opkit.Registry()
+    opkit.reconcile("v1", "configmaps", registry=registry)(lambda: None)
+    opkit.Operator(registry=registry, namespaces=["team-*,!*-test", "shop"])
+    assert not caplog.records
+    opkit.Operator(registry=registry, namespaces=["team-*", "!*-test"])
+    assert "use one value, 'team-*,!*-test'" in caplog.text
