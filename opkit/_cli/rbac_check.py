@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
@@ -25,8 +26,17 @@ from opkit._registry.plan.plan import Plan
 _AT_ONCE = 8
 
 
+def _with_defaults(context: click.Context, argument: click.Parameter, paths: tuple[str, ...]) -> tuple[str, ...]:
+    """Set the project's defaults, and in the operator's pod its name and namespace, which Helm may have chosen."""
+    with_project_defaults(context, argument, paths)
+    name, _, namespace = os.environ.get("OPKIT_INSTALLATION", "").partition(".")
+    if namespace and namespace == os.environ.get("POD_NAMESPACE"):
+        context.default_map = {**(context.default_map or {}), "name": name, "namespace": namespace}
+    return paths
+
+
 @click.command("rbac-check")
-@click.argument("paths", nargs=-1, is_eager=True, callback=with_project_defaults)
+@click.argument("paths", nargs=-1, is_eager=True, callback=_with_defaults)
 @installation_options(load_online)
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")

@@ -114,5 +114,6 @@ def test_a_chart_with_webhooks_changes_its_election_and_is_updated_under_writes(
         assert cluster.evict(cluster.leader())
         cluster.wait_for_rollout()
     assert cluster.ready_pods().isdisjoint(before)
+    cluster.kubectl("exec", cluster.leader(), "-n", NAMESPACE, "--", "opkit", "rbac-check", *handlers)
     assert cluster.is_validated(NAMESPACE)
     assert cluster.overlaps() == []

@@ -94,6 +94,7 @@ _LISTED_SOURCE = re.compile(
     re.IGNORECASE | re.MULTILINE,
 )
 _LOCKED = re.compile(rf'^name = "{DISTRIBUTION}"\n(?:version = .*\n)?source = (.*)', re.MULTILINE)
+_LOCAL_PACKAGE = re.compile(r'^name = "(.+)"\n(?:version = .*\n)?source = \{ (?:editable|directory|path|virtual)', re.M)
 _LOCKED_SOURCE = re.compile(rf'\{{ (?:git = |url = |registry = "{_REMOTE}|path = "{_WHEEL_INSIDE})')
 
 _WEBHOOKS_EXTRA = re.compile(r"\[(?:[\w\s-]+,)*\s*webhooks\s*[,\]]|\bcryptography\b")
@@ -198,18 +199,21 @@ class Image:
 
     def _install_with_uv(self) -> Iterator[str]:
         skipped = ("--no-install-package", DISTRIBUTION) if self._locked and self.opkit else ()
-        sync = ("uv", "sync", "--frozen", "--no-dev", "--no-editable", *skipped)
+        sync = ("uv", "sync", "--frozen", "--no-dev", "--no-editable")
         install = ("uv", "pip", "install", "--no-sources", "--python", "/venv")
         yield _run("pip", "install", "--no-cache-dir", "uv")
         yield "ENV UV_PROJECT_ENVIRONMENT=/venv UV_NO_CACHE=1"
         yield f"COPY {PROJECT} {LOCK} {_HOME}/"
-        yield _run(*sync, "--no-install-local")
+        yield _run(*sync, *skipped, "--no-install-local")
         # These come second, because that `uv sync` removes packages that are not in the lock file.
         yield _run(*install, *_RUNTIME)
         yield from self._copy_wheel()
         yield from self._install_opkit(*install)
         yield f"COPY . {_HOME}"
-        yield _run(*sync, "--inexact", "--only-install-local")
+        # uv ignores the skipped package beside --only-install-local.
+        local = [name for name in _LOCAL_PACKAGE.findall(self._dependencies) if name != DISTRIBUTION]
+        selected = [f"--only-install-package={name}" for name in local] if skipped else ["--only-install-local"]
+        yield _run(*sync, "--inexact", *(selected or skipped))
         if self.opkit is not None:
             yield from _check("uv", "pip", "check", "--python", "/venv")
 

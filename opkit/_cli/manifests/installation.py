@@ -71,6 +71,11 @@ class Installation:
         return found["name"], found["tag"] or "", found["digest"] or ""
 
     @property
+    def has_default_image(self) -> bool:
+        """Return whether the image is the one that the operator gets without `--image`."""
+        return self.image == f"{self.name}:latest"
+
+    @property
     def has_default_namespace(self) -> bool:
         """Return whether the operator runs in its default namespace, `NAME-system`."""
         return self.namespace == f"{self.name}-system"

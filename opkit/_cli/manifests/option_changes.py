@@ -16,11 +16,12 @@ from opkit._files import reader
 
 
 def read_installation(folder: Path, current: Installation) -> Installation | None:
-    """Return `current` with the names, scope and election of the Deployment in `folder`, if that can be read."""
+    """Return `current` with the names, image, scope and election of the Deployment in `folder`, if that can be read."""
     with contextlib.suppress(*MALFORMED):
         documents = filter(None, reader.read_documents(folder / OPERATOR))
         (deployment,) = (document for document in documents if document["kind"] == "Deployment")
-        arguments = deployment["spec"]["template"]["spec"]["containers"][0]["args"]
+        container = deployment["spec"]["template"]["spec"]["containers"][0]
+        arguments = container["args"]
 
         def values(option: str) -> tuple[str, ...]:
             prefixes = (f"{option}=", in_legacy_form(f"{option}=x").removesuffix("x"))
@@ -30,6 +31,7 @@ def read_installation(folder: Path, current: Installation) -> Installation | Non
             current,
             name=deployment["metadata"]["name"],
             namespace=deployment["metadata"]["namespace"],
+            image=container["image"],
             served=values("--watch-namespace"),
             election=LeaderElectionMode("".join(values("--leader-election")) or LeaderElectionMode.NONE),
             lease="".join(values("--lease")) or None,
@@ -39,14 +41,16 @@ def read_installation(folder: Path, current: Installation) -> Installation | Non
 
 
 def dropped(before: Installation, after: Installation) -> Iterator[str]:
-    """Yield a line for each option that decided the scope of the previous installation, and is missing now."""
+    """Yield a line for each option that the previous installation had, and that is missing now."""
     changes = {}
     if before.served and not after.served:
         changes[f"--watch-namespace {','.join(before.served)}"] = "watches all namespaces, with a ClusterRole"
-    if before.is_elected and not after.is_elected:
+    if before.is_elected and not after.is_elected and not after.is_election_named:
         changes[f"--leader-election {before.election.word}"] = "has no leader election"
     if not after.is_namespace_named and before.namespace != after.namespace:
         changes[f"--operator-namespace {before.namespace}"] = f"runs in {after.namespace}"
+    if after.has_default_image and not before.has_default_image:
+        changes[f"--image {before.image}"] = f"has the image {after.image}"
     for option, effect in changes.items():
         yield (
             f"the operator now {effect}; if that is not intended, generate again with {option}, as before, or keep "

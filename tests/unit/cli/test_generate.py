@@ -474,10 +474,12 @@ def test_an_invalid_lease_is_rejected(generate, options):
 
 
 @pytest.mark.parametrize("is_legacy_image", [False, True])
-@pytest.mark.parametrize("omitted", ["--watch-namespace a,b", "--operator-namespace ops", "--leader-election sharded"])
+@pytest.mark.parametrize(
+    "omitted", ["--watch-namespace a,b", "--operator-namespace ops", "--leader-election sharded", "--image a:1"]
+)
 def test_an_option_that_a_regeneration_omits_is_named(generate, write, omitted, is_legacy_image):
     write({"Dockerfile": "COPY _vendor/opkit_k8s-0.1.0-py3-none-any.whl /"} if is_legacy_image else {})
-    words = "--out config --watch-namespace a,b --operator-namespace ops --leader-election sharded"
+    words = "--out config --watch-namespace a,b --operator-namespace ops --leader-election sharded --image a:1"
     for _ in range(2):
         assert "as before" not in generate(*words.split()).stderr
     result = generate(*words.replace(omitted, "").split())

@@ -205,9 +205,9 @@ def test_handlers_in_a_directory_called_helm_are_still_found(opkit_command, writ
     assert "wrote chart/Chart.yaml" in opkit_command("generate", "helm", "helm", "--out", "chart").stdout
 
 
-@pytest.mark.parametrize("omitted", ["--watch-namespace a,b", "--leader-election sharded"])
+@pytest.mark.parametrize("omitted", ["--watch-namespace a,b", "--leader-election sharded", "--image a@sha256:0a"])
 def test_an_option_that_a_regeneration_omits_is_named(generate, omitted):
-    words = "--watch-namespace a,b --leader-election sharded"
+    words = "--watch-namespace a,b --leader-election sharded --image a@sha256:0a"
     assert "as before" not in generate(*words.split()).stderr
     stderr = generate(*words.replace(omitted, "").split()).stderr
     assert stderr.count("as before") == 1
@@ -221,7 +221,7 @@ def test_edited_values_decide_what_is_reported(generate, folder):
     stderr = generate("--name", "other").stderr
     assert "as before" not in stderr
     assert "without leader election" not in stderr
-    assert "move the digest there, as in tag: 1@sha256:0a" in stderr
+    assert "keeps the same image whatever image.tag says" in stderr
 
 
 @pytest.mark.parametrize("resource", ['"pods"', '"shops.v1.example.com"'])

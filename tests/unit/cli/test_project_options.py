@@ -145,3 +145,12 @@ def test_run_does_not_read_the_table(configure, opkit_command, write):
     write(handlers=f"{HANDLERS}\n@opkit.startup()\ndef stop(): raise opkit.PermanentError('started')\n")
     configure("unknown = 1")
     assert "started" in opkit_command("run", "--embedded").stderr
+
+
+def test_rbac_check_in_a_pod_uses_the_names_of_its_release(configure, opkit_command, monkeypatch, mocker):
+    check = mocker.patch("opkit._cli.rbac_check._missing_permissions", return_value=[])
+    configure('leader-election = "single"\noperator-namespace = "other"')
+    monkeypatch.setenv("OPKIT_INSTALLATION", "blue-shop.ops")
+    monkeypatch.setenv("POD_NAMESPACE", "ops")
+    assert opkit_command("rbac-check").exit_code == 0
+    assert list(check.call_args.args[0]) == [None, "ops"]

@@ -150,8 +150,8 @@ class Chart:
         image = (self._values or {}).get("image")
         if isinstance(image, dict) and image.get("digest") and image.get("tag"):
             yield (
-                f"image.digest in {self.target / _VALUES} keeps the image when image.tag is set; to pin only this tag, "
-                f"move the digest there, as in tag: {image['tag']}@{image['digest']}"
+                f"image.digest in {self.target / _VALUES} keeps the same image whatever image.tag says; empty it, and "
+                "to pin a tag, write its digest there, as in tag: v1@sha256:..."
             )
         ((key, value),) = KEEP.items()
         texts = {name: self._text(name) for name in self._templates() if self._is_users(name) or name in self.files}

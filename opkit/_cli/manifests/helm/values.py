@@ -64,11 +64,12 @@ def values_file(installation: Installation, *, monitored: bool) -> str:
 
 
 def applied_to(installation: Installation, values: Raw) -> Installation:
-    """Return an installation with the namespaces and the leader election mode of a chart's values."""
+    """Return an installation with the image, the namespaces and the leader election mode of a chart's values."""
     with contextlib.suppress(KeyError, TypeError, ValueError):  # Helm reports invalid values
         served = tuple(map(str, values.get("watchNamespaces") or ()))
         election = LeaderElectionMode(values["leaderElection"]["mode"])
-        return dataclasses.replace(installation, served=served, election=election)
+        image = f"{values['image']['repository']}:{values['image']['tag']}".replace(":@", "@").removesuffix(":")
+        return dataclasses.replace(installation, image=image, served=served, election=election)
     return installation
 
 
