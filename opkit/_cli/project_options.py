@@ -98,15 +98,12 @@ def _read_table(file: Path) -> dict[str, Any] | None:
     """Return the validated `[tool.opkit]` of a file, or `None` if it has none. Raises `UsageFailure`."""
     name = short_path(str(file))
     try:
-        text = reader.read_text(file)
-        tools = tomllib.loads(text).get("tool")
+        tools = _parse(file).get("tool")
     except OSError as error:
         raise UsageFailure(f"cannot read {name}: {error.strerror}") from error
     except reader.FileError as error:
         raise UsageFailure(str(error)) from error
     except tomllib.TOMLDecodeError as error:
-        if not re.search(r"tool\W+opkit\b", text):
-            return None  # another tool's mistake
         raise UsageFailure(f"{name}: not TOML: {error}; correct the syntax there") from error
     table = tools.get("opkit") if isinstance(tools, dict) else None
     if table is None:
@@ -117,6 +114,16 @@ def _read_table(file: Path) -> dict[str, Any] | None:
         if problem := _problem(key, value):
             raise UsageFailure(f"{name}: [tool.opkit] {problem}")
     return table
+
+
+def _parse(file: Path) -> dict[str, Any]:
+    """Return the tables of a TOML file, or none if it is invalid and does not concern opkit."""
+    try:
+        return tomllib.loads(reader.read_text(file))
+    except (reader.FileError, tomllib.TOMLDecodeError):
+        if re.search(rb"tool\W+opkit\b", reader.read_bytes(file).replace(b"\0", b"")):  # UTF-16 has NUL bytes
+            raise
+        return {}
 
 
 def _problem(key: str, value: object) -> str | None:

@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from opkit._cli import main
-from tests.unit.cli.test_generate import HANDLERS, crd, granted, kinds
+from tests.unit.cli.test_generate import HANDLERS, crd, granted
 
 
 @pytest.fixture
@@ -129,9 +129,11 @@ def test_a_file_from_windows_is_read(configure, opkit_command, folder, encoding)
     assert "--watch-namespace=a" in arguments(opkit_command("generate"))
 
 
-def test_another_tools_mistake_is_ignored(configure, opkit_command, write):
-    write({"pyproject.toml": "[tool.ruff\n"})
-    assert "Deployment" in kinds(opkit_command("generate").stdout)
+@pytest.mark.parametrize("content", [b"[tool.ruff\n", b"# caf\xe9\n"])
+def test_an_invalid_file_matters_only_if_it_has_the_table(configure, opkit_command, folder, content):
+    for table, status in ((b"", 0), (b"[tool.opkit]\n", 2)):
+        (folder / "pyproject.toml").write_bytes(content + table)
+        assert opkit_command("check").exit_code == status
 
 
 def test_check_uses_the_modules_and_the_namespaces(configure, opkit_command, write):
