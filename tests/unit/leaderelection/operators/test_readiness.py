@@ -37,16 +37,21 @@ def start(replicas):
     return start
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("end", ["stop", "kill"])
 def test_a_ready_standby_takes_over_before_a_broken_one(start, broken, seed, end):
     broken.update({"pod-0", "pod-1", "pod-2"})
     group = start(5, seed=seed)
     group.advance(5)
-    getattr(group.leader, end)()
-    group.advance(DURATION + 2)
-    assert group.leader.name not in broken
-    assert group.get("leases", "op").spec["leaseTransitions"] == 2
+    # Repeat, because a ready standby can also win by chance.
+    for transitions in range(2, 7):
+        leader = group.leader
+        getattr(leader, end)()
+        group.advance(DURATION + 2)
+        assert group.leader.name not in broken
+        assert group.get("leases", "op").spec["leaseTransitions"] == transitions
+        leader.restart()
+        group.advance(2)
 
 
 @pytest.mark.parametrize("has_lease", [True, False])
