@@ -31,6 +31,8 @@ collect_ignore = ["compat"]
 # The defaults waste time on young objects, and those of `opkit run` keep the clusters of too many finished tests.
 GC_THRESHOLDS = (20_000, 5, 5)
 
+LEFT_TO_FULL_RUN = "left to the full run; set OPKIT_TEST_FULL=1, or name one as FILE::TEST"
+
 
 def pytest_addoption(parser):
     parser.addoption("--serialize-bodies", action="store_true", help="serialize each cached body immediately")
@@ -71,6 +73,28 @@ def pytest_report_header(config):
     own = config.option.hypothesis_seed
     option = "" if own is None else f" --hypothesis-seed={own}"
     return f"randomized tests: OPKIT_TEST_SEED={SEED} OPKIT_TEST_FULL={IS_FULL:d}{option}"
+
+
+def pytest_collection_modifyitems(config, items):
+    """Skip the tests marked `full` in a short run, except those that an argument names as FILE::TEST."""
+    from tests.support.sizes import IS_FULL
+
+    if IS_FULL:
+        return
+    # pytest collects only the named tests of such a file.
+    folder = config.invocation_params.dir
+    named = {
+        Path(os.path.abspath(folder / argument.partition("::")[0])) for argument in config.args if "::" in argument
+    }
+    for item in items:
+        if item.get_closest_marker("full") and item.path not in named:
+            item.add_marker(pytest.mark.skip(reason=LEFT_TO_FULL_RUN))
+
+
+def pytest_terminal_summary(terminalreporter):
+    count = sum(LEFT_TO_FULL_RUN in str(report.longrepr) for report in terminalreporter.stats.get("skipped", []))
+    if count:
+        terminalreporter.write_line(f"{count} of the skipped tests: {LEFT_TO_FULL_RUN}")
 
 
 def pytest_collection_finish():
