@@ -82,13 +82,18 @@ def pytest_collection_modifyitems(config, items):
     if IS_FULL:
         return
     # pytest collects only the named tests of such a file.
-    folder = config.invocation_params.dir
-    named = {
-        Path(os.path.abspath(folder / argument.partition("::")[0])) for argument in config.args if "::" in argument
-    }
+    files = [argument.partition("::")[0] for argument in config.args if "::" in argument]
+    named = {Path(os.path.abspath(config.invocation_params.dir / file)) for file in files}
+    marked = collections.defaultdict(list)
     for item in items:
-        if item.get_closest_marker("full") and item.path not in named:
-            item.add_marker(pytest.mark.skip(reason=LEFT_TO_FULL_RUN))
+        if (marker := item.get_closest_marker("full")) and item.path not in named:
+            marked[item.parent, item.originalname, marker.kwargs.get("keep", 0)].append(item)
+    for (_, _, keep), cases in marked.items():
+        # Even spacing from the first case to the last varies every parameter of a product.
+        kept = {round(number * (len(cases) - 1) / max(keep - 1, 1)) for number in range(keep)}
+        for index, item in enumerate(cases):
+            if index not in kept:
+                item.add_marker(pytest.mark.skip(reason=LEFT_TO_FULL_RUN))
 
 
 def pytest_terminal_summary(terminalreporter):
