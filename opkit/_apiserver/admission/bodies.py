@@ -144,6 +144,8 @@ def causes(endpoint: Endpoint, new: Raw, old: Raw | None, subresource: str = "")
     """
     # This lets an object that predates a stricter CRD still be deleted and lose its finalizers.
     found: list[Cause] = []
+    if old is None:
+        found += metadata.name_causes(endpoint.kind, new["metadata"])
     if old is None or old["metadata"] != new["metadata"]:
         found += metadata.causes(endpoint.kind, new["metadata"])
     # Unchanged content is valid, unless the schema has changed since it was stored.
@@ -151,7 +153,7 @@ def causes(endpoint: Endpoint, new: Raw, old: Raw | None, subresource: str = "")
         if endpoint.version.schema is not None:
             found += _custom_causes(endpoint, endpoint.version.schema, new, old, subresource)
         else:
-            found += builtin_rules.causes(endpoint, new, old)
+            found += builtin_rules.causes(endpoint, new, old, subresource)
     return found
 
 

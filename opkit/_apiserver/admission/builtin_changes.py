@@ -7,7 +7,7 @@ from typing import Any
 
 from opkit._apiserver.errors import bad_value, forbidden_value
 from opkit._apiserver.validation.field_errors import Found
-from opkit._apiserver.validation.objects import VOLUME_FIELDS
+from opkit._apiserver.validation.volumes import VOLUME_FIELDS
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw, clone
 
@@ -30,7 +30,6 @@ _IMMUTABLE_FIELDS: Mapping[str, tuple[str, ...]] = {
     ),
     "PriorityClass": ("preemptionPolicy",),
     "ReplicaSet": ("spec.selector",),
-    "ResourceQuota": ("spec.scopes",),
     "RoleBinding": ("roleRef",),
     "Secret": ("type",),
     "StatefulSet": ("spec.selector", "spec.volumeClaimTemplates", "spec.serviceName", "spec.podManagementPolicy"),
@@ -91,17 +90,33 @@ def _job(new: Raw, old: Raw, found: Found) -> None:
         elif spec.get("completions") != spec.get("parallelism"):
             message = "can only be modified in tandem with spec.parallelism"
             found.append(bad_value("spec.completions", spec.get("completions"), message))
-    # A suspended Job that never started may still change its scheduling constraints.
-    is_open = bool(before.get("suspend")) and not old.get("status", {}).get("startTime")
-    if _immutable_template_part(spec["template"], is_open) != _immutable_template_part(before["template"], is_open):
-        found.append(bad_value("spec.template", spec["template"], _IMMUTABLE))
+    if not _has_mutable_template(old):
+        if spec["template"] != before["template"]:
+            found.append(bad_value("spec.template", spec["template"], _IMMUTABLE))
+    elif _immutable_pod_part(spec["template"]["spec"]) != _immutable_pod_part(before["template"]["spec"]):
+        found.append(bad_value("spec.template.spec", spec["template"]["spec"], _IMMUTABLE))
 
 
-def _immutable_template_part(template: Raw, is_open: bool) -> Raw:
-    if not is_open:
-        return template
-    dropped = ("nodeSelector", "tolerations", "schedulingGates", "affinity", "containers", "initContainers")
-    return {"spec": {key: value for key, value in template["spec"].items() if key not in dropped}}
+def _has_mutable_template(job: Raw) -> bool:
+    """Return whether a Job is suspended and has no Pods, so that their placement and resources may change."""
+    status = job.get("status", {})
+    has_stopped = any((item["type"], item["status"]) == ("Suspended", "True") for item in status.get("conditions", ()))
+    return (
+        bool(job["spec"].get("suspend")) and (has_stopped or not status.get("startTime")) and not status.get("active")
+    )
+
+
+def _immutable_pod_part(spec: Raw) -> Raw:
+    """Return the part of a suspended Job's Pod spec that may not change."""
+    part = _without(_without_placement(spec), ("tolerations", "schedulingGates"))
+    for field in ("containers", "initContainers"):
+        part[field] = [_without(container, ("resources",)) for container in spec.get(field) or ()]
+    return part
+
+
+def _without_placement(spec: Raw) -> Raw:
+    """Return a Pod spec without its node selector and node affinity."""
+    return {**_without(spec, ("nodeSelector",)), "affinity": _without(spec.get("affinity", {}), ("nodeAffinity",))}
 
 
 def _pod(new: Raw, old: Raw, found: Found) -> None:
@@ -118,6 +133,17 @@ def _pod(new: Raw, old: Raw, found: Found) -> None:
         message = "must be less than or equal to previous value"
         found.append(bad_value("spec.activeDeadlineSeconds", deadline, message))
     _check_tolerations(spec.get("tolerations", []), before.get("tolerations", []), found)
+    for index, gate in enumerate(spec.get("schedulingGates", ())):
+        if gate not in before.get("schedulingGates", ()):
+            message = f"only deletion is allowed, but found new scheduling gate '{gate['name']}'"
+            found.append(forbidden_value(f"spec.schedulingGates[{index}].name", message))
+    if "schedulingGates" in before:
+        # The placement of a Pod may be narrowed until it is scheduled.
+        if not before.get("nodeSelector", {}).items() <= spec.get("nodeSelector", {}).items():
+            message = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
+            found.append(bad_value("spec.nodeSelector", spec.get("nodeSelector"), message))
+        spec = _without_placement(spec)
+        before = _without_placement(before)
     free = ("activeDeadlineSeconds", "tolerations", "schedulingGates")
     if _without(spec, free) != _without(before, free):
         found.append(forbidden_value("spec", f"pod updates may not change fields other than {_POD_FIELDS}"))
@@ -143,8 +169,11 @@ def _claim(new: Raw, old: Raw, found: Found) -> None:
     is_bound = old.get("status", {}).get("phase") == "Bound"
     storage, known = (part["resources"].get("requests", {}).get("storage", "0") for part in (spec, before))
     if is_bound:
-        spec["resources"]["requests"] = before["resources"].get("requests", {})
-    if spec != before:
+        spec["resources"]["requests"] = {**spec["resources"].get("requests", {}), "storage": known}
+    free = ("volumeAttributesClassName",) if is_bound else ()
+    if spec["volumeMode"] != before.get("volumeMode"):
+        found.append(bad_value("volumeMode", spec["volumeMode"], _IMMUTABLE))
+    if _without(spec, free) != _without(before, free):
         message = (
             "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims"
         )
@@ -158,6 +187,11 @@ def _claim(new: Raw, old: Raw, found: Found) -> None:
 def _priority(new: Raw, old: Raw, found: Found) -> None:
     if new["value"] != old["value"]:
         found.append(forbidden_value("value", "may not be changed in an update."))
+
+
+def _quota(new: Raw, old: Raw, found: Found) -> None:
+    if set(new["spec"].get("scopes", ())) != set(old["spec"].get("scopes", ())):
+        found.append(bad_value("spec.scopes", new["spec"].get("scopes"), _IMMUTABLE))
 
 
 def _service(new: Raw, old: Raw, found: Found) -> None:
@@ -174,6 +208,9 @@ def _service(new: Raw, old: Raw, found: Found) -> None:
     address = spec.get("clusterIPs", [None])[0]
     if before.get("clusterIPs", [address])[0] != address:
         found.append(bad_value("spec.clusterIPs[0]", spec.get("clusterIPs"), "may not change once set"))
+    elif address != "None" and before.get("ipFamilies", spec["ipFamilies"])[0] != spec["ipFamilies"][0]:
+        message = f"expected an {spec['ipFamilies'][0]} value as indicated by `ipFamilies[0]`"
+        found.append(bad_value("spec.clusterIPs[0]", address, message))
 
 
 def _node(new: Raw, old: Raw, found: Found) -> None:
@@ -198,6 +235,7 @@ _CHECKS: Mapping[str, Callable[[Raw, Raw, Found], None]] = {
     "PersistentVolumeClaim": _claim,
     "Pod": _pod,
     "PriorityClass": _priority,
+    "ResourceQuota": _quota,
     "Secret": _immutable_data,
     "Service": _service,
 }

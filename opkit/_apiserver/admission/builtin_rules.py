@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from opkit._apiserver.admission import builtin_changes
+import contextlib
+
+from opkit._apiserver.admission import builtin_changes, builtin_creation
 from opkit._apiserver.builtins import additions
 from opkit._apiserver.crd_validation import crd
 from opkit._apiserver.errors import Cause
@@ -10,6 +12,10 @@ from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.validation import checks, objects
 from opkit._core.api.body import Raw
 from opkit._kubemodel import decoding, types
+from opkit._kubemodel.errors import DecodeError
+
+POD_SPEC_SUBRESOURCES = ("binding", "ephemeralcontainers", "resize")
+"""The subresources that change fields of a Pod that are otherwise immutable."""
 
 
 def complete(endpoint: Endpoint, body: Raw, old: Raw | None, unknown: list[str]) -> Raw:
@@ -38,16 +44,31 @@ def decoded(endpoint: Endpoint, body: Raw, unknown: list[str]) -> Raw:
     return made
 
 
-def causes(endpoint: Endpoint, body: Raw, old: Raw | None) -> list[Cause]:
-    """Return the validation errors of a built-in object whose defaults are applied, ignoring its metadata."""
-    if endpoint.kind.kind == "CustomResourceDefinition":
+def causes(endpoint: Endpoint, body: Raw, old: Raw | None, subresource: str) -> list[Cause]:
+    """Return the validation errors of a built-in object whose defaults are applied. See also `metadata.causes`."""
+    kind = endpoint.kind.kind
+    if kind == "CustomResourceDefinition":
         return list(crd.causes(body, old))
     found: list[Cause] = []
     checks.check(_type_of(endpoint), body, "", found)
+    if found and old is not None:
+        # An object from an older state file may break a newer rule, and must still accept updates.
+        stored = _stored_causes(endpoint, old)
+        found = [cause for cause in found if cause not in stored]
     if endpoint.kind.group == "events.k8s.io":
         objects.check_new_event(body, old, found)
-    if old is not None:
-        builtin_changes.check_change(endpoint.kind.kind, body, old, found)
+    if old is None:
+        builtin_creation.check_creation(kind, body, found)
+    elif subresource not in POD_SPEC_SUBRESOURCES:
+        builtin_changes.check_change(kind, body, old, found)
+    return found
+
+
+def _stored_causes(endpoint: Endpoint, stored: Raw) -> list[Cause]:
+    """Return the validation errors of a stored object, or none if it has a value of the wrong type."""
+    found: list[Cause] = []
+    with contextlib.suppress(DecodeError):
+        checks.check(_type_of(endpoint), decoded(endpoint, stored, []), "", found)
     return found
 
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from opkit._apiserver import errors
 from opkit._apiserver.admission import names
+from opkit._apiserver.builtins import formats
 from opkit._apiserver.errors import Cause, bad_value, forbidden_value, required
 from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.schemas.schema import identity_causes
@@ -72,14 +73,21 @@ def embedded_causes(resources: Iterable[SchemaValue]) -> Iterator[Cause]:
         yield from (Cause(cause.reason, f"{path}.{cause.field}", cause.message) for cause in found)
 
 
-def causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
-    """Yield the validation errors of an object's name, labels, annotations, finalizers and owner references."""
-    name = meta.get("name")
-    if not name:
-        yield required("metadata.name", "name or generateName is required")
-    else:
+def name_causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
+    """Yield the validation errors of a new object's `name` and `generateName`."""
+    prefix = meta.get("generateName")
+    if prefix and kind.key != ("", "replicationcontrollers"):  # of which kube-apiserver checks only the name
+        for problem in names.name_problems(kind.group, kind.plural, formats.as_prefix(prefix)):
+            yield bad_value("metadata.generateName", prefix, problem)
+    if name := meta.get("name"):
         for problem in names.name_problems(kind.group, kind.plural, name):
             yield bad_value("metadata.name", name, problem)
+    else:
+        yield required("metadata.name", "name or generateName is required")
+
+
+def causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
+    """Yield the validation errors of an object's labels, annotations, finalizers and owner references."""
     yield from names.label_causes(meta.get("labels") or {})
     yield from names.annotation_causes(meta.get("annotations") or {})
     yield from names.finalizer_causes(meta.get("finalizers") or (), kind.is_builtin)

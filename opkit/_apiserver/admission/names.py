@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from opkit._apiserver.errors import Cause, bad_value, required, too_long
@@ -10,18 +10,25 @@ from opkit._core.api.names import dns_label_problems, domain_problems, key_probl
 
 ANNOTATIONS_LIMIT = 256 * 1024
 
-_LABEL_NAMED = frozenset({"namespaces", "services"})
-_PATH_NAMED_GROUP = "rbac.authorization.k8s.io"
+_NAME_FORMATS: Mapping[tuple[str, str], Callable[[str], list[str]]] = {
+    ("", "events"): segment_problems,
+    ("", "namespaces"): dns_label_problems,
+    ("", "services"): dns_label_problems,
+    ("apps", "statefulsets"): dns_label_problems,
+    ("policy", "poddisruptionbudgets"): segment_problems,
+    ("rbac.authorization.k8s.io", "clusterrolebindings"): segment_problems,
+    ("rbac.authorization.k8s.io", "clusterroles"): segment_problems,
+    ("rbac.authorization.k8s.io", "rolebindings"): segment_problems,
+    ("rbac.authorization.k8s.io", "roles"): segment_problems,
+}
+"""The validators of the resources whose names are not DNS subdomains."""
 
 _STANDARD_FINALIZERS = frozenset({"kubernetes", "orphan", "foregroundDeletion"})
 
 
 def name_problems(group: str, plural: str, name: str) -> list[str]:
     """Return the error messages for an invalid object name. The naming rules depend on the resource."""
-    # RBAC names such as system:admin only need to be valid path segments.
-    if group == _PATH_NAMED_GROUP:
-        return segment_problems(name)
-    return dns_label_problems(name) if plural in _LABEL_NAMED and not group else domain_problems(name)
+    return _NAME_FORMATS.get((group, plural), domain_problems)(name)
 
 
 def label_causes(labels: Mapping[str, str]) -> Iterator[Cause]:

@@ -138,19 +138,22 @@ def _qos_class(containers: Iterable[Raw]) -> str:
     return "Guaranteed" if is_guaranteed else "Burstable"
 
 
+def job_labels(meta: Raw) -> dict[str, str]:
+    """Return the labels that identify the Pods of the Job with this metadata."""
+    labels = {"controller-uid": meta.get("uid", ""), "job-name": meta.get("name", "")}
+    return labels | {f"batch.kubernetes.io/{key}": value for key, value in labels.items()}
+
+
 def _job(body: Raw, old: Raw | None) -> None:
     meta, spec = body["metadata"], body["spec"]
     if old is None and not spec["manualSelector"]:
-        uid, name = meta.get("uid", ""), meta.get("name", "")
+        # Given values stay, so that validation rejects a copy of another Job.
         template = spec["template"].setdefault("metadata", {})
-        marks = {"controller-uid": uid, "job-name": name}
-        template["labels"] = {
-            **template.get("labels", {}),
-            **marks,
-            **{f"batch.kubernetes.io/{key}": value for key, value in marks.items()},
-        }
+        template["labels"] = job_labels(meta) | template.get("labels", {})
         selector = spec.setdefault("selector", {})
-        selector["matchLabels"] = {**selector.get("matchLabels", {}), "batch.kubernetes.io/controller-uid": uid}
+        selector["matchLabels"] = {"batch.kubernetes.io/controller-uid": meta.get("uid", "")} | selector.get(
+            "matchLabels", {}
+        )
     _copy_template_labels(meta, spec["template"])
 
 
@@ -205,6 +208,8 @@ def _drop_old_type_fields(body: Raw, before: Raw) -> None:
 
 def _allocate_cluster_ips(body: Raw, before: Raw) -> None:
     spec = body["spec"]
+    if not before and "clusterIPs" in spec and "clusterIP" not in spec:
+        return  # validation rejects this
     if "clusterIP" not in spec and "clusterIPs" not in spec and before.get("type") != "ExternalName":
         # Keep the allocated values when an update omits them.
         spec.update({field: before[field] for field in _ALLOCATED if field in before and field not in spec})
@@ -223,7 +228,7 @@ def _allocate_cluster_ips(body: Raw, before: Raw) -> None:
     spec.setdefault("ipFamilyPolicy", "RequireDualStack" if is_free else "SingleStack")
     first = "IPv6" if ":" in spec["clusterIP"] else "IPv4"
     second = "IPv4" if first == "IPv6" else "IPv6"
-    spec.setdefault("ipFamilies", [first, second] if is_free else [first])
+    spec.setdefault("ipFamilies", [first, second] if is_free and spec["ipFamilyPolicy"] != "SingleStack" else [first])
 
 
 def _keep_node_ports(spec: Raw, before: Raw) -> None:

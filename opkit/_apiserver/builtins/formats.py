@@ -111,7 +111,21 @@ def positive(value: int) -> Problems:
     return () if value > 0 else ("must be greater than 0",)
 
 
+def above_zero(value: int) -> Problems:
+    """Validate a positive number, for the fields whose message spells out the zero."""
+    return () if value > 0 else ("must be greater than zero",)
+
+
+def bounded(low: int, too_low: str, high: int, too_high: str = "") -> Format:
+    """Return a validator for an inclusive range that has its own message for each end."""
+    too_high = too_high or f"must be less than or equal to {high}"
+    return lambda value: (too_low,) if value < low else (too_high,) if value > high else ()
+
+
 port_number = between(1, 65535)
+weight = bounded(1, "must be in the range 1-100", 100, "must be in the range 1-100")
+_TIMEOUT_RANGE = "must be greater than 0 and less than 86400"
+affinity_timeout = bounded(1, _TIMEOUT_RANGE, 86400, _TIMEOUT_RANGE)
 user = between(0, (1 << 31) - 1)
 _MODE_ERRORS = ("must be a number between 0 and 0777 (octal), both inclusive",)
 
@@ -130,20 +144,70 @@ def int_or_percent(value: int | str) -> Problems:
     return not_negative(value) if isinstance(value, int) else percentage(value)
 
 
-def address(value: str) -> Problems:
+def share(value: int | str) -> Problems:
+    """Validate a number of Pods, or a percentage of them up to 100%."""
+    problems = list(int_or_percent(value))
+    if isinstance(value, str) and not problems and float(value[:-1]) > 100:
+        problems.append("must not be greater than 100%")
+    return problems
+
+
+def _without_leading_zeros(text: str) -> str:
+    return re.sub(r"(^|[./])0+(?=\d)", r"\1", text)
+
+
+def parse_address(value: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    """Parse an IP address, which may have leading zeros but no zone. Returns `None` for other text."""
     try:
-        ipaddress.ip_address(value)
+        return None if "%" in value else ipaddress.ip_address(_without_leading_zeros(value))
     except ValueError:
-        return ("must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)",)
-    return ()
+        return None
+
+
+def parse_network(value: str) -> ipaddress.IPv4Interface | ipaddress.IPv6Interface | None:
+    """Parse an IP address with a prefix length. Returns `None` for other text."""
+    try:
+        is_cidr = re.fullmatch(r"[^%]+/\d+", value)
+        return ipaddress.ip_interface(_without_leading_zeros(value)) if is_cidr else None
+    except ValueError:
+        return None
+
+
+def address(value: str) -> Problems:
+    parsed = parse_address(value)
+    if parsed is None:
+        yield "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
+    elif parsed.version == 4 and value != str(parsed):
+        yield "must not have leading 0s"
+    elif parsed.version == 6 and parsed.ipv4_mapped:
+        yield "must not be an IPv4-mapped IPv6 address"
+
+
+def external_address(value: str) -> Problems:
+    """Validate an IP address that other hosts must be able to reach."""
+    parsed = parse_address(value)
+    if (problems := list(address(value))) or parsed is None:
+        yield from problems
+    elif parsed.is_unspecified:
+        yield f"may not be unspecified ({value})"
+    elif parsed.is_loopback:
+        yield "may not be in the loopback range (127.0.0.0/8, ::1/128)"
+    elif parsed.is_link_local:
+        yield "may not be in the link-local range (169.254.0.0/16, fe80::/10)"
+    elif str(parsed).startswith(("224.0.0.", "ff02:")):
+        yield "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)"
 
 
 def network(value: str) -> Problems:
-    try:
-        ipaddress.ip_network(value, strict=False)
-    except ValueError:
-        return ("must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)",)
-    return () if "/" in value else ("must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)",)
+    parsed = parse_network(value)
+    if parsed is None:
+        yield "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
+    elif parsed.version == 4 and value != str(parsed):
+        yield "must not have leading 0s in IP or prefix length"
+    elif parsed.version == 6 and parsed.ipv4_mapped:
+        yield "must not have an IPv4-mapped IPv6 address"
+    elif parsed.ip != parsed.network.network_address:
+        yield "must not have bits set beyond the prefix length"
 
 
 def absolute_path(value: str) -> Problems:
@@ -184,6 +248,26 @@ def host(value: str) -> Problems:
     return wildcard_name(value) if "*" in value else domain_problems(value)
 
 
+def rule_host(value: str) -> Problems:
+    """Validate the host of an Ingress rule."""
+    if parse_address(value) is not None:
+        yield "must be a DNS name, not an IP address"
+    yield from host(value)
+
+
+def as_prefix(name: str) -> str:
+    """Return the name that kube-apiserver validates in place of a name prefix, which may end in a hyphen."""
+    return f"{name[:-2]}a" if len(name) > 1 and name.endswith("-") else name
+
+
+def name_prefix(value: str) -> Problems:
+    return domain_problems(as_prefix(value))
+
+
+def driver(value: str) -> Problems:
+    return domain_problems(value.lower())
+
+
 def provisioner(value: str) -> Problems:
     return key_problems(value.lower())
 
@@ -193,65 +277,27 @@ kernel_parameter = _pattern_validator(
     "must have at most 253 characters and be a valid sysctl name",
     253,
 )
-indexes = _pattern_validator(
-    r"\d+(-\d+)?(,\d+(-\d+)?)*",
-    "error parsing succeededIndexes: must be comma-separated numbers or ranges, such as 1,3-5",
+
+
+_SEARCH_LABEL = "_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
+_search_domain = _pattern_validator(
+    rf"{_SEARCH_LABEL}(\.{_SEARCH_LABEL})*",
+    "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and must"
+    " start and end with an alphanumeric character",
+    253,
+    ("example.com",),
 )
 
 
 def search_domain(value: str) -> Problems:
     """Validate a DNS search domain, which may contain underscores."""
-    return () if value == "." else domain_problems(value.removesuffix(".").replace("_", "-"))
+    return () if value == "." else _search_domain(value.removesuffix("."))
 
 
 def domain_path(value: str) -> Problems:
     domain, slash, path = value.partition("/")
     is_good = slash and path and not list(domain_problems(domain))
     return () if is_good else ('must be a domain-prefixed path (such as "acme.io/foo")',)
-
-
-_MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
-_DAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
-_CRON = ((0, 59, ()), (0, 23, ()), (1, 31, ()), (1, 12, _MONTHS), (0, 6, _DAYS))
-_NAMED = ("@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly")
-
-
-def schedule(value: str) -> Problems:
-    """Validate a cron schedule: five fields, or a descriptor such as `@daily`."""
-    if "TZ" in value:
-        return ("cannot use TZ or CRON_TZ in schedule, use timeZone field instead",)
-    if value.startswith("@"):
-        return () if value in _NAMED or value.startswith("@every ") else (f"unrecognized descriptor: {value}",)
-    parts = value.split()
-    if len(parts) != 5:
-        return (f"expected exactly 5 fields, found {len(parts)}: [{' '.join(parts)}]",)
-    for part, (low, high, names) in zip(parts, _CRON, strict=True):
-        if not all(_is_valid_cron_item(item, low, high, names) for item in part.split(",")):
-            return (f"failed to parse the field {part}",)
-    return ()
-
-
-def _is_valid_cron_item(item: str, low: int, high: int, names: tuple[str, ...]) -> bool:
-    """
-    Return whether one comma-separated item of a cron field is valid: `*`, a number or a range, with an optional step.
-    """
-    span, slash, step = item.partition("/")
-    if slash and not (step.isdigit() and int(step)):
-        return False
-    if span in ("*", "?"):
-        return True
-    ends = [str(names.index(end.lower()) + low) if end.lower() in names else end for end in span.split("-")]
-    return (
-        len(ends) <= 2
-        and all(end.isdigit() and low <= int(end) <= high for end in ends)
-        and int(ends[0]) <= int(ends[-1])
-    )
-
-
-def time_zone(value: str) -> Problems:
-    """Validate only the syntax of a time zone, because the available zones depend on the machine."""
-    is_name = re.fullmatch(r"[A-Z][\w+-]*(/[A-Z][\w+-]*)*", value, re.ASCII) and value != "Local"
-    return () if is_name else (f"unknown time zone {value}",)
 
 
 def labels(value: Mapping[str, str]) -> Iterable[tuple[str, str]]:

@@ -12,19 +12,43 @@ import functools
 from typing import Any
 
 from opkit._apiserver.builtins.formats import Format
-from opkit._apiserver.errors import bad_value, duplicate, required
-from opkit._apiserver.validation import containers, fields, objects, pods, services, workloads
-from opkit._apiserver.validation.field_errors import Check, Found, unsupported
+from opkit._apiserver.errors import bad_value, duplicate, required, too_long, too_many
+from opkit._apiserver.validation import (
+    autoscalers,
+    containers,
+    fields,
+    ingresses,
+    jobs,
+    objects,
+    pods,
+    quotas,
+    resources,
+    scheduling,
+    security,
+    services,
+    volumes,
+    workloads,
+)
+from opkit._apiserver.validation.field_errors import Check, Found, repeats, unsupported
 from opkit._core.api.body import Raw
 from opkit._kubemodel.types import Field, named
 
 _CHECKS: dict[str, Check] = {
+    **autoscalers.CHECKS,
     **containers.CHECKS,
+    **ingresses.CHECKS,
+    **jobs.CHECKS,
     **objects.CHECKS,
     **pods.CHECKS,
+    **quotas.CHECKS,
+    **resources.CHECKS,
+    **scheduling.CHECKS,
+    **security.CHECKS,
     **services.CHECKS,
+    **volumes.CHECKS,
     **workloads.CHECKS,
 }
+_MAX_LENGTHS = {**fields.MAX_ITEMS, **fields.MAX_BYTES}
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -35,10 +59,11 @@ class _CheckPlan:
     below: tuple[tuple[str, str, str], ...]
     items: tuple[tuple[str, Format], ...]
     unique: tuple[tuple[str, str], ...]
+    lengths: tuple[tuple[str, int], ...]
     check: Check | None
 
     def __bool__(self) -> bool:
-        return bool(self.values or self.below or self.items or self.unique or self.check)
+        return bool(self.values or self.below or self.items or self.unique or self.lengths or self.check)
 
 
 def check(type: str, value: Raw, at: str, found: Found) -> None:
@@ -46,6 +71,8 @@ def check(type: str, value: Raw, at: str, found: Found) -> None:
     Append the validation errors of a value of a built-in Go type to `found`. `at` is its field path, ending in a dot.
     """
     plan = _plan(type)
+    if type in workloads.EFFECTIVE:
+        value = workloads.EFFECTIVE[type](value)
     for name, is_required, supported, problem in plan.values:
         item = value.get(name)
         if is_required and not item:
@@ -64,6 +91,8 @@ def check(type: str, value: Raw, at: str, found: Found) -> None:
             found += [bad_value(f"{at}{name}[{index}]", item, text) for text in problem(item)]
     for name, key in plan.unique:
         _check_unique(value.get(name) or (), f"{at}{name}", key, found)
+    for name, most in plan.lengths:
+        _check_length(value.get(name) or (), most, at + name, found)
     if plan.check is not None:
         plan.check(value, at, found)
 
@@ -80,12 +109,14 @@ def _check_below(form: str, type: str, value: Any, at: str, found: Found) -> Non
 
 
 def _check_unique(items: Any, at: str, key: str, found: Found) -> None:
-    seen = set()
-    for index, item in enumerate(items):
-        if name := item.get(key):
-            if name in seen:
-                found.append(duplicate(f"{at}[{index}].{key}", name))
-            seen.add(name)
+    found += [
+        duplicate(f"{at}[{index}].{key}", name) for index, name in repeats(item.get(key) for item in items) if name
+    ]
+
+
+def _check_length(value: Any, most: int, at: str, found: Found) -> None:
+    if len(value) > most:
+        found.append(too_long(at, most) if isinstance(value, str) else too_many(at, len(value), most))
 
 
 @functools.cache
@@ -110,7 +141,8 @@ def _plan(type: str) -> _CheckPlan:
     ]
     unique = [(name, key) for name in known.fields if (key := fields.UNIQUE.get(f"{type}.{name}"))]
     items = [(name, problem) for name in known.fields if (problem := fields.ITEMS.get(f"{type}.{name}"))]
-    return _CheckPlan(tuple(values), tuple(below), tuple(items), tuple(unique), _CHECKS.get(type))
+    lengths = [(name, most) for name in known.fields if (most := _MAX_LENGTHS.get(f"{type}.{name}"))]
+    return _CheckPlan(tuple(values), tuple(below), tuple(items), tuple(unique), tuple(lengths), _CHECKS.get(type))
 
 
 def _is_required(type: str, field: Field) -> bool:

@@ -1,23 +1,31 @@
-"""Validate containers: their ports, environment, resources, probes and security context."""
+"""Validate containers: their ports, environment, mounts, probes and hooks."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from opkit._apiserver.builtins import formats
 from opkit._apiserver.errors import bad_value, duplicate, forbidden_value, required
-from opkit._apiserver.validation.field_errors import Check, Found, not_found, replace_errors, unsupported
-from opkit._core.api import quantities
+from opkit._apiserver.validation import resources
+from opkit._apiserver.validation.field_errors import (
+    Check,
+    Found,
+    check_format,
+    move_errors,
+    not_found,
+    repeats,
+    replace_errors,
+    unsupported,
+)
 from opkit._core.api.body import Raw
 from opkit._core.api.names import key_problems
 
-_POD_FIELDS = (
-    "metadata.annotations",
-    "metadata.labels",
-    "metadata.name",
-    "metadata.namespace",
-    "metadata.uid",
+_METADATA_FIELDS = ("metadata.name", "metadata.namespace", "metadata.uid")
+_FILE_FIELDS = (*_METADATA_FIELDS, "metadata.annotations", "metadata.labels")
+_VARIABLE_FIELDS = (
+    *_METADATA_FIELDS,
     "spec.nodeName",
     "spec.serviceAccountName",
     "status.hostIP",
@@ -25,12 +33,15 @@ _POD_FIELDS = (
     "status.podIP",
     "status.podIPs",
 )
-_SUBSCRIPTS = ("metadata.annotations['", "metadata.labels['")
+_POD_FIELDS = (*_FILE_FIELDS, *_VARIABLE_FIELDS, "spec.restartPolicy", "spec.schedulerName", "status.phase")
+_SUBSCRIPT = re.compile(r"metadata\.(annotations|labels)\['(.*)'\]", re.DOTALL)
+_BYTE_DIVISORS = ("1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei")
+_BYTE_RESOURCES = {"memory": "memory", "ephemeral": "local ephemeral storage", "hugepages": "hugepages"}
+_RESIZE_VALUES = {"resourceName": ("cpu", "memory"), "restartPolicy": ("NotRequired", "RestartContainer")}
 _RESOURCES = tuple(
     f"{kind}.{name}" for kind in ("limits", "requests") for name in ("cpu", "ephemeral-storage", "memory")
 )
 _PAGES = ("limits.hugepages-", "requests.hugepages-")
-_STANDARD = frozenset({"cpu", "memory", "ephemeral-storage"})
 _HANDLERS = ("exec", "httpGet", "tcpSocket", "grpc", "sleep")
 _SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
 
@@ -45,6 +56,8 @@ def _container(container: Raw, at: str, found: Found) -> None:
     if "restartPolicyRules" in container and "restartPolicy" not in container:
         found.append(required(f"{at}restartPolicy", "must specify restartPolicy when restart rules are used"))
     _check_mounts(container, at, found)
+    _check_devices(container, at, found)
+    _check_resize_policy(container.get("resizePolicy", ()), f"{at}resizePolicy", found)
     is_privileged = container.get("securityContext", {}).get("privileged")
     if not is_privileged and any(
         mount.get("mountPropagation") == "Bidirectional" for mount in container.get("volumeMounts", ())
@@ -54,17 +67,69 @@ def _container(container: Raw, at: str, found: Found) -> None:
 
 
 def _check_mounts(container: Raw, at: str, found: Found) -> None:
-    seen = set()
-    for index, mount in enumerate(container.get("volumeMounts", ())):
-        if mount["mountPath"] in seen:
-            found.append(bad_value(f"{at}volumeMounts[{index}].mountPath", mount["mountPath"], "must be unique"))
-        seen.add(mount["mountPath"])
+    mounts = container.get("volumeMounts", ())
+    for index, path in repeats(mount["mountPath"] for mount in mounts):
+        found.append(bad_value(f"{at}volumeMounts[{index}].mountPath", path, "must be unique"))
+    for index, mount in enumerate(mounts):
         if "subPath" in mount and "subPathExpr" in mount:
             message = "subPathExpr and subPath are mutually exclusive"
             found.append(bad_value(f"{at}volumeMounts[{index}].subPathExpr", mount["subPathExpr"], message))
+        # kube-apiserver omits the index for the following fields.
         for name in ("subPath", "subPathExpr"):
-            for problem in formats.local_relative_path(mount.get(name, "")):
-                found.append(bad_value(f"{at}volumeMounts.{name}", mount[name], problem))
+            check_format(mount.get(name, ""), formats.local_relative_path, f"{at}volumeMounts.{name}", found)
+        for name in mount.keys() & {"mountPropagation", "recursiveReadOnly"}:
+            move_errors(found, f"{at}volumeMounts[{index}].{name}", f"{at}volumeMounts.{name}")
+        if mount.get("recursiveReadOnly") in ("Enabled", "IfPossible"):
+            place = f"{at}volumeMounts.recursiveReadOnly"
+            if not mount.get("readOnly"):
+                found.append(forbidden_value(place, "may only be specified when readOnly is true"))
+            if mount.get("mountPropagation", "None") != "None":
+                found.append(
+                    forbidden_value(place, "may only be specified when mountPropagation is None or not specified")
+                )
+
+
+def _check_devices(container: Raw, at: str, found: Found) -> None:
+    """Check that block devices share no name or path with each other or with a mount."""
+    devices = container.get("volumeDevices", ())
+    for field, mount_field, phrase in (("name", "name", "exist"), ("devicePath", "mountPath", "exist as a path")):
+        of_devices = [device[field] for device in devices]
+        of_mounts = [mount[mount_field] for mount in container.get("volumeMounts", ())]
+        for index, value in repeats(of_devices):
+            found.append(bad_value(f"{at}volumeDevices[{index}].{field}", value, "must be unique"))
+        for index, value in enumerate(of_devices):
+            if value in of_mounts:
+                found.append(
+                    bad_value(
+                        f"{at}volumeDevices[{index}].{field}", value, f"must not already {phrase} in volumeMounts"
+                    )
+                )
+        for index, value in enumerate(of_mounts):
+            if value in of_devices:
+                found.append(
+                    bad_value(
+                        f"{at}volumeMounts[{index}].{mount_field}", value, f"must not already {phrase} in volumeDevices"
+                    )
+                )
+    for index, device in enumerate(devices):
+        if formats.path_without_backsteps(device["devicePath"]):
+            message = "can not contain backsteps ('..')"
+            found.append(bad_value(f"{at}volumeDevices[{index}].devicePath", device["devicePath"], message))
+
+
+def _check_resize_policy(policies: Sequence[Raw], at: str, found: Found) -> None:
+    found += [
+        duplicate(f"{at}[{index}]", name) for index, name in repeats(policy["resourceName"] for policy in policies)
+    ]
+    for policy in policies:
+        for field, supported in _RESIZE_VALUES.items():
+            if policy[field] not in supported:
+                found.append(unsupported(at, policy[field], supported) if policy[field] else required(at))
+
+
+def _restart_rule(rule: Raw, at: str, found: Found) -> None:
+    if "exitCodes" not in rule:
+        found.append(required(f"{at}exitCodes", "must be specified"))
 
 
 def _variable(variable: Raw, at: str, found: Found) -> None:
@@ -81,54 +146,43 @@ def _variable(variable: Raw, at: str, found: Found) -> None:
         found.append(bad_value(f"{at}valueFrom", "", "may not have more than one field specified at a time"))
 
 
-def check_pod_field(selector: Raw, at: str, found: Found, known: Iterable[str] = _POD_FIELDS) -> None:
-    """Validate a downward API reference to a Pod field."""
-    path = selector.get("fieldPath")
-    if path and path not in known and not path.startswith(_SUBSCRIPTS):
-        message = f"error converting fieldPath: field label not supported: {path}"
+def _pod_field(selector: Raw, at: str, found: Found) -> None:
+    """Validate a downward API reference to a Pod field. Variables and files support different fields."""
+    path = selector["fieldPath"]
+    if not path:
+        return
+    supported = _VARIABLE_FIELDS if at.endswith("valueFrom.fieldRef.") else _FILE_FIELDS
+    field = "spec.nodeName" if path == "spec.host" else path
+    if selector["apiVersion"] != "v1":
+        message = f"error converting fieldPath: unsupported pod version: {selector['apiVersion']}"
         found.append(bad_value(f"{at}fieldPath", path, message))
+    elif subscript := _SUBSCRIPT.fullmatch(path):
+        key = subscript[2].lower() if subscript[1] == "annotations" else subscript[2]
+        check_format(key, key_problems, at[:-1], found)
+    elif field not in _POD_FIELDS:
+        found.append(
+            bad_value(f"{at}fieldPath", path, f"error converting fieldPath: field label not supported: {path}")
+        )
+    elif field not in supported:
+        found.append(unsupported(f"{at}fieldPath", field, supported))
 
 
 def _resource_field(selector: Raw, at: str, found: Found) -> None:
-    name = selector.get("resource")
-    if name and name not in _RESOURCES and not name.startswith(_PAGES):
-        found.append(unsupported(f"{at}resource", name, _RESOURCES))
-
-
-def _resources(resources: Raw, at: str, found: Found) -> None:
-    limits, requests = resources.get("limits", {}), resources.get("requests", {})
-    for part, amounts in (("limits", limits), ("requests", requests)):
-        for name, amount in amounts.items():
-            check_amount(name, amount, f"{at}{part}[{name}]", found)
-    for name, amount in requests.items():
-        limit = limits.get(name)
-        can_exceed = "/" not in name and not name.startswith("hugepages-")
-        if limit is None:
-            if not can_exceed:
-                found.append(required(f"{at}limits", "Limit must be set for non overcommitable resources"))
-        elif not can_exceed and quantities.value(amount) != quantities.value(limit):
-            found.append(bad_value(f"{at}requests", amount, f"must be equal to {name} limit of {limit}"))
-        elif quantities.value(amount) > quantities.value(limit):
-            found.append(bad_value(f"{at}requests", amount, f"must be less than or equal to {name} limit of {limit}"))
-
-
-def resource_problems(name: str) -> list[str]:
-    """Validate the name of a container resource."""
-    problems = list(key_problems(name))
-    if "/" not in name and name not in _STANDARD and not name.startswith("hugepages-"):
-        problems.append("must be a standard resource for containers")
-        if len(problems) == 1:
-            problems.insert(0, "must be a standard resource type or fully qualified")
-    return problems
-
-
-def check_amount(name: str, amount: str, at: str, found: Found) -> None:
-    """Validate one entry of a container's or Pod's resource list, such as `cpu: 100m`."""
-    found += [bad_value(at, name, problem) for problem in resource_problems(name)]
-    if quantities.value(amount) < 0:
-        found.append(bad_value(at, amount, "must be greater than or equal to 0"))
-    elif ("/" in name or name.startswith("hugepages-")) and quantities.value(amount) % 10**9:
-        found.append(bad_value(at, amount, "must be an integer"))
+    name = selector["resource"]
+    if name not in _RESOURCES and not name.startswith(_PAGES):
+        if name:
+            found.append(unsupported(f"{at}resource", name, _RESOURCES))
+        return
+    divisor = selector.get("divisor", "0")
+    resource = re.split("[.-]", name)[1]
+    if resource == "cpu" and divisor not in ("0", "1m", "1"):
+        found.append(
+            bad_value(f"{at}divisor", name, "only divisor's values 1m and 1 are supported with the cpu resource")
+        )
+    elif resource != "cpu" and divisor not in ("0", *_BYTE_DIVISORS):
+        values = ", ".join(_BYTE_DIVISORS)
+        message = f"only divisor's values {values} are supported with the {_BYTE_RESOURCES[resource]} resource"
+        found.append(bad_value(f"{at}divisor", name, message))
 
 
 def _handler(handler: Raw, at: str, found: Found) -> None:
@@ -145,26 +199,24 @@ def _request(action: Raw, at: str, found: Found) -> None:
             found.append(bad_value(f"{at}httpHeaders", header["name"], problem))
 
 
-def _security_context(context: Raw, at: str, found: Found) -> None:
-    if context.get("allowPrivilegeEscalation") is False:
-        if context.get("privileged"):
-            message = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true"
-            found.append(bad_value(at[:-1], context, message))
-        if "CAP_SYS_ADMIN" in context.get("capabilities", {}).get("add", ()):
-            message = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN"
-            found.append(bad_value(at[:-1], context, message))
+def check_in_pod(container: Raw, spec: Raw, at: str, volumes: Mapping[str, Raw], found: Found) -> None:
+    """Run the checks of a container that depend on the spec of its Pod. `volumes` are the Pod's valid volumes."""
+    _check_volumes(container, at, volumes, found)
+    _check_probes(container, at, found)
+    resources.check_claims(container, spec, at, found)
+    grace = spec["terminationGracePeriodSeconds"]
+    for hook in ("postStart", "preStop"):
+        sleep = container.get("lifecycle", {}).get(hook, {}).get("sleep")
+        if sleep is not None and not 0 <= sleep["seconds"] <= grace:
+            message = f"must be non-negative and less than terminationGracePeriodSeconds ({grace})"
+            found.append(bad_value(f"{at}lifecycle.{hook}.sleep", sleep["seconds"], message))
+    for policy in container.get("resizePolicy", ()):
+        if spec["restartPolicy"] == "Never" and policy["restartPolicy"] != "NotRequired":
+            message = "must be 'NotRequired' when pod `restartPolicy` is 'Never'"
+            found.append(bad_value(f"{at}resizePolicy", policy["restartPolicy"], message))
 
 
-def _seccomp(profile: Raw, at: str, found: Found) -> None:
-    if (profile["type"] == "Localhost") != ("localhostProfile" in profile):
-        if profile["type"] == "Localhost":
-            found.append(required(f"{at}localhostProfile", "must be set when seccomp type is Localhost"))
-        else:
-            message = "can only be set when seccomp type is Localhost"
-            found.append(bad_value(f"{at}localhostProfile", profile["localhostProfile"], message))
-
-
-def check_probes(container: Raw, at: str, found: Found) -> None:
+def _check_probes(container: Raw, at: str, found: Found) -> None:
     """Run the checks that are specific to liveness, startup and readiness probes."""
     for name in ("livenessProbe", "startupProbe"):
         probe: Any = container.get(name)
@@ -179,12 +231,23 @@ def check_probes(container: Raw, at: str, found: Found) -> None:
         )
 
 
-def check_volumes(container: Raw, at: str, volumes: Mapping[str, Raw], found: Found) -> None:
-    """Check that mounts and devices name volumes of the Pod."""
+def _check_volumes(container: Raw, at: str, volumes: Mapping[str, Raw], found: Found) -> None:
+    """Check that mounts, devices and variables name volumes of the Pod that have a suitable type."""
     for field in ("volumeMounts", "volumeDevices"):
         for index, mount in enumerate(container.get(field, ())):
-            if mount["name"] not in volumes:
-                found.append(not_found(f"{at}{field}[{index}].name", mount["name"]))
+            name = mount["name"]
+            if name not in volumes:
+                found.append(not_found(f"{at}{field}[{index}].name", name))
+            elif field == "volumeDevices" and not volumes[name].keys() & {"persistentVolumeClaim", "ephemeral"}:
+                message = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode"
+                found.append(bad_value(f"{at}{field}[{index}].name", name, message))
+    for index, variable in enumerate(container.get("env", ())):
+        if (file := variable.get("valueFrom", {}).get("fileKeyRef")) is not None:
+            place = f"{at}env[{index}].valueFrom.fileKeyRef.volumeName"
+            if file["volumeName"] not in volumes:
+                found.append(not_found(place, file["volumeName"]))
+            elif "emptyDir" not in volumes[file["volumeName"]]:
+                found.append(bad_value(place, file["volumeName"], "referenced volume must be of type emptyDir"))
 
 
 def check_host_ports(containers: Iterable[Raw], at: str, found: Found) -> None:
@@ -201,14 +264,12 @@ def check_host_ports(containers: Iterable[Raw], at: str, found: Found) -> None:
 
 CHECKS: Mapping[str, Check] = {
     "core.v1.Container": _container,
+    "core.v1.ContainerRestartRule": _restart_rule,
     "core.v1.EnvVar": _variable,
     "core.v1.EphemeralContainer": _container,
     "core.v1.HTTPGetAction": _request,
     "core.v1.LifecycleHandler": _handler,
-    "core.v1.ObjectFieldSelector": check_pod_field,
+    "core.v1.ObjectFieldSelector": _pod_field,
     "core.v1.Probe": _handler,
     "core.v1.ResourceFieldSelector": _resource_field,
-    "core.v1.ResourceRequirements": _resources,
-    "core.v1.SeccompProfile": _seccomp,
-    "core.v1.SecurityContext": _security_context,
 }

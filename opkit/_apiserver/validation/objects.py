@@ -1,4 +1,4 @@
-"""Validate ConfigMaps, Secrets, storage, RBAC, quotas, webhooks and Events."""
+"""Validate ConfigMaps, Secrets, RBAC, webhooks and Events."""
 
 from __future__ import annotations
 
@@ -9,9 +9,7 @@ from collections.abc import Mapping
 
 from opkit._apiserver.builtins import formats
 from opkit._apiserver.errors import bad_value, duplicate, forbidden_value, required, too_long
-from opkit._apiserver.validation import containers
-from opkit._apiserver.validation.field_errors import Check, Found, replace_errors, unsupported
-from opkit._core.api import quantities
+from opkit._apiserver.validation.field_errors import Check, Found, unsupported
 from opkit._core.api.body import Raw
 from opkit._core.api.names import domain_problems, key_problems
 
@@ -23,52 +21,8 @@ _SECRET_KEYS = {
     "kubernetes.io/tls": ("tls.crt", "tls.key"),
 }
 _ACCOUNT = "kubernetes.io/service-account.name"
-_ACCESS_MODES = ("ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod")
-VOLUME_FIELDS = frozenset(
-    {
-        "accessModes",
-        "capacity",
-        "claimRef",
-        "mountOptions",
-        "nodeAffinity",
-        "persistentVolumeReclaimPolicy",
-        "storageClassName",
-        "volumeAttributesClassName",
-        "volumeMode",
-    }
-)
-"""The PersistentVolume spec fields that are not volume sources."""
-_LIMIT_TYPES = ("Pod", "Container", "PersistentVolumeClaim")
 _RBAC = "rbac.authorization.k8s.io"
 _HIGHEST_PRIORITY = 1_000_000_000
-_COUNTED = ("requests.", "limits.", "hugepages-")
-_QUOTAS = frozenset(
-    {
-        "configmaps",
-        "cpu",
-        "ephemeral-storage",
-        "memory",
-        "persistentvolumeclaims",
-        "pods",
-        "replicationcontrollers",
-        "resourcequotas",
-        "secrets",
-        "services",
-        "services.loadbalancers",
-        "services.nodeports",
-    }
-)
-_SCOPES = frozenset(
-    {
-        "BestEffort",
-        "CrossNamespacePodAffinity",
-        "NotBestEffort",
-        "NotTerminating",
-        "PriorityClass",
-        "Terminating",
-        "VolumeAttributesClass",
-    }
-)
 
 
 def _check_keys(data: Mapping[str, str], at: str, found: Found) -> None:
@@ -119,39 +73,6 @@ def _is_object(encoded: str) -> bool:
         return False
 
 
-# Storage
-
-
-def _claim(spec: Raw, at: str, found: Found) -> None:
-    modes = spec.get("accessModes", ())
-    if not modes:
-        found.append(required(f"{at}accessModes", "at least 1 access mode is required"))
-    found += [unsupported(f"{at}accessModes", mode, _ACCESS_MODES) for mode in modes if mode not in _ACCESS_MODES]
-    if "ReadWriteOncePod" in modes and set(modes) & set(_ACCESS_MODES) != {"ReadWriteOncePod"}:
-        found.append(forbidden_value(f"{at}accessModes", "may not use ReadWriteOncePod with other access modes"))
-    storage = spec["resources"].get("requests", {}).get("storage")
-    if storage is None:
-        found.append(required(f"{at}resources[storage]"))
-    elif quantities.value(storage) <= 0:
-        found.append(bad_value(f"{at}resources[storage]", storage, "must be greater than zero"))
-
-
-def _volume(spec: Raw, at: str, found: Found) -> None:
-    modes = spec.get("accessModes", ())
-    if not modes:
-        found.append(required(f"{at}accessModes"))
-    found += [unsupported(f"{at}accessModes", mode, _ACCESS_MODES) for mode in modes if mode not in _ACCESS_MODES]
-    sources = [name for name in spec if name not in VOLUME_FIELDS]
-    if not sources:
-        found.append(required(at[:-1], "must specify a volume type"))
-    for name in sources[1:]:
-        replace_errors(found, at + name, forbidden_value(at + name, "may not specify more than 1 volume type"))
-    if not spec.get("capacity"):
-        found.append(required(f"{at}capacity"))
-    elif set(spec["capacity"]) != {"storage"}:
-        found.append(unsupported(f"{at}capacity", list(spec["capacity"]), ("storage",)))
-
-
 # RBAC
 
 
@@ -160,6 +81,12 @@ def _role(role: Raw, at: str, found: Found) -> None:
         if rule.get("nonResourceURLs"):
             message = "namespaced rules cannot apply to non-resource URLs"
             found.append(bad_value(f"{at}rules[{index}].nonResourceURLs", rule["nonResourceURLs"], message))
+
+
+def _cluster_role(role: Raw, at: str, found: Found) -> None:
+    if "aggregationRule" in role and not role["aggregationRule"].get("clusterRoleSelectors"):
+        message = "at least one clusterRoleSelector required if aggregationRule is non-nil"
+        found.append(required(f"{at}aggregationRule.clusterRoleSelectors", message))
 
 
 def _rule(rule: Raw, at: str, found: Found) -> None:
@@ -207,51 +134,13 @@ def _subject(subject: Raw, at: str, found: Found) -> None:
         found.append(unsupported(f"{at}apiGroup", subject.get("apiGroup", ""), (kinds[subject["kind"]],)))
 
 
-# Quotas
-
-
-def _limit(item: Raw, at: str, found: Found) -> None:
-    if "/" not in item["type"] and item["type"] not in _LIMIT_TYPES:
-        found.append(bad_value(f"{at}type", item["type"], "must be a standard limit type or fully qualified"))
-    for field in ("max", "min", "default", "defaultRequest", "maxLimitRequestRatio"):
-        for name in item.get(field, {}):
-            problems = containers.resource_problems(name) if item["type"] in ("Pod", "Container") else ()
-            found += [bad_value(f"{at}{field}[{name}]", name, problem) for problem in problems]
-    if item["type"] == "Pod":
-        for field in ("default", "defaultRequest"):
-            if field in item:
-                found.append(forbidden_value(at + field, "may not be specified when `type` is 'Pod'"))
-    for name, least in item.get("min", {}).items():
-        most = item.get("max", {}).get(name)
-        if most is not None and quantities.value(least) > quantities.value(most):
-            found.append(bad_value(f"{at}min[{name}]", least, f"min value {least} is greater than max value {most}"))
-
-
-def _cluster_role(role: Raw, at: str, found: Found) -> None:
-    if "aggregationRule" in role and not role["aggregationRule"].get("clusterRoleSelectors"):
-        message = "at least one clusterRoleSelector required if aggregationRule is non-nil"
-        found.append(required(f"{at}aggregationRule.clusterRoleSelectors", message))
-
-
-def _quota(spec: Raw, at: str, found: Found) -> None:
-    if not set(spec.get("scopes", ())) <= _SCOPES:
-        found.append(bad_value(f"{at}scopes", spec["scopes"], "unsupported scope"))
-    for name, amount in spec.get("hard", {}).items():
-        problems = list(key_problems(name))
-        if not problems and "/" not in name and not name.startswith(_COUNTED) and name not in _QUOTAS:
-            problems = ["must be a standard resource type or fully qualified", "must be a standard resource for quota"]
-        found += [bad_value(f"{at}hard[{name}]", name, problem) for problem in problems]
-        if quantities.value(amount) < 0:
-            found.append(bad_value(f"{at}hard[{name}]", amount, "must be greater than or equal to 0"))
+# Others
 
 
 def _priority(priority: Raw, at: str, found: Found) -> None:
     if priority["value"] > _HIGHEST_PRIORITY and not priority["metadata"].get("name", "").startswith("system-"):
         message = f"maximum allowed value of a user defined priority is {_HIGHEST_PRIORITY}"
         found.append(forbidden_value(f"{at}value", message))
-
-
-# Others
 
 
 def _webhook(hook: Raw, at: str, found: Found) -> None:
@@ -348,11 +237,7 @@ CHECKS: Mapping[str, Check] = {
     "apps.v1.ControllerRevision": _revision,
     "core.v1.ConfigMap": _config_map,
     "core.v1.Event": _event,
-    "core.v1.LimitRangeItem": _limit,
     "core.v1.NodeSpec": _node,
-    "core.v1.PersistentVolumeClaimSpec": _claim,
-    "core.v1.PersistentVolumeSpec": _volume,
-    "core.v1.ResourceQuotaSpec": _quota,
     "core.v1.Secret": _secret,
     "rbac.v1.ClusterRole": _cluster_role,
     "rbac.v1.ClusterRoleBinding": _cluster_binding,

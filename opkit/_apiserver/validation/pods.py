@@ -1,30 +1,58 @@
-"""Validate Pods and Pod templates: containers, volumes and scheduling constraints."""
+"""Validate Pods and Pod templates."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
-from opkit._apiserver.builtins import formats
 from opkit._apiserver.errors import bad_value, duplicate, forbidden_value, required
-from opkit._apiserver.validation import containers
-from opkit._apiserver.validation.field_errors import Check, Found, replace_errors
-from opkit._core.api import quantities
+from opkit._apiserver.validation import containers, resources, scheduling, security
+from opkit._apiserver.validation.field_errors import (
+    Check,
+    Found,
+    check_labels,
+    replace_errors,
+)
 from opkit._core.api.body import Raw
-from opkit._core.api.names import dns_label_problems, key_problems, value_problems
+from opkit._core.api.names import key_problems
 
-_FILE_FIELDS = ("metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid")
+_APPARMOR = "container.apparmor.security.beta.kubernetes.io/"
+_DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 
 
-def check_spec(spec: Raw, at: str, found: Found, claims: Mapping[str, Raw] | None = None) -> None:
-    """Validate a Pod spec. `claims` are the volumes from a StatefulSet's claim templates."""
-    _check_containers(spec, at, found, _valid_volumes(spec, at, found) | dict(claims or {}))
+def _all_containers(spec: Raw, at: str) -> dict[str, Raw]:
+    """Return the regular, init and ephemeral containers of a Pod spec by path."""
+    return {
+        f"{at}{field}[{index}].": container
+        for field in ("containers", "initContainers", "ephemeralContainers")
+        for index, container in enumerate(spec.get(field) or ())
+    }
+
+
+def _check_spec(spec: Raw, at: str, found: Found) -> None:
+    _check_containers(spec, at, found)
+    _check_network(spec, at, found)
+    scheduling.check_pod(spec, at, found)
+    if "overhead" in spec:
+        resources.check_requirements({"limits": spec["overhead"]}, f"{at}overhead.", found)
+    if "resources" in spec:
+        resources.check_pod_level(spec, f"{at}resources.", found)
+    security.check_pod(spec, at, _all_containers(spec, at), found)
+
+
+def _check_network(spec: Raw, at: str, found: Found) -> None:
     if spec["dnsPolicy"] == "None" and not spec.get("dnsConfig", {}).get("nameservers"):
         _report_missing_nameservers(spec, at, found)
-    _check_labels(spec.get("nodeSelector", {}), f"{at}nodeSelector", found)
-    for name, amount in spec.get("overhead", {}).items():
-        containers.check_amount(name, amount, f"{at}overhead.limits[{name}]", found)
-    for index, gate in enumerate(spec.get("schedulingGates", ())):
-        found += [bad_value(f"{at}schedulingGates[{index}]", gate["name"], text) for text in key_problems(gate["name"])]
+    for field in ("setHostnameAsFQDN", "hostNetwork"):
+        if "hostnameOverride" in spec and spec.get(field):
+            found.append(forbidden_value(f"{at}hostnameOverride", f"may not be specified when {field} is true"))
+    if not spec.get("hostNetwork"):
+        return
+    for number, container in enumerate(spec["containers"] or ()):
+        for index, port in enumerate(container.get("ports", ())):
+            if port.get("hostPort", port["containerPort"]) != port["containerPort"]:
+                message = "must match `containerPort` when `hostNetwork` is true"
+                found.append(bad_value(f"{at}containers[{number}].ports[{index}].hostPort", port["hostPort"], message))
 
 
 def _valid_volumes(spec: Raw, at: str, found: Found) -> dict[str, Raw]:
@@ -34,21 +62,20 @@ def _valid_volumes(spec: Raw, at: str, found: Found) -> dict[str, Raw]:
     return {volume["name"]: volume for index, volume in volumes if f"{at}volumes[{index}" not in wrong}
 
 
-def _check_containers(spec: Raw, at: str, found: Found, volumes: Mapping[str, Raw]) -> None:
+def _check_containers(spec: Raw, at: str, found: Found) -> None:
     if not spec["containers"]:
         found.append(required(f"{at}containers"))
-    names = {container["name"] for container in spec["containers"] or ()}
-    for field in ("containers", "initContainers", "ephemeralContainers"):
-        for index, container in enumerate(spec.get(field) or ()):
-            place = f"{at}{field}[{index}]."
-            containers.check_volumes(container, place, volumes, found)
-            containers.check_probes(container, place, found)
-            if field != "containers":
-                if container["name"] and container["name"] in names:
-                    found.append(duplicate(f"{place}name", container["name"]))
-                names.add(container["name"])
+    volumes = _valid_volumes(spec, at, found)
+    names = set()
+    for place, container in _all_containers(spec, at).items():
+        containers.check_in_pod(container, spec, place, volumes, found)
+        if container["name"] and container["name"] in names:
+            found.append(duplicate(f"{place}name", container["name"]))
+        names.add(container["name"])
     for index, container in enumerate(spec.get("initContainers", ())):
         _check_init_container(container, f"{at}initContainers[{index}].", found)
+        # Init containers run one after another, so they may share host ports.
+        containers.check_host_ports([container], f"{at}initContainers", found)
     containers.check_host_ports(spec["containers"] or (), f"{at}containers", found)
 
 
@@ -67,18 +94,37 @@ def _check_init_container(container: Raw, at: str, found: Found) -> None:
         if field in container:
             message = "may not be set for init containers without restartPolicy=Always"
             replace_errors(found, at + field, forbidden_value(at + field, message))
+    for index, policy in enumerate(container.get("resizePolicy", ())):
+        if policy["restartPolicy"] == "RestartContainer":
+            message = "must not be set to 'RestartContainer' for non-sidecar initContainers"
+            found.append(bad_value(f"{at}resizePolicy[{index}].restartPolicy", "RestartContainer", message))
 
 
-def _check_labels(labels: Mapping[str, str], at: str, found: Found) -> None:
-    found += [bad_value(at, value, problem) for value, problem in formats.labels(labels)]
+def _check_annotations(pod: Raw, at: str, found: Found) -> None:
+    """Validate the annotations that have a meaning for a Pod or a Pod template."""
+    for key, value in (pod["metadata"].get("annotations") or {}).items():
+        place = f"{at}[{key}]"
+        if key == _DELETION_COST and not _is_deletion_cost(value):
+            found.append(bad_value(place, value, "must be a 32bit integer"))
+        elif key.startswith(_APPARMOR):
+            name = key.removeprefix(_APPARMOR)
+            if all(container["name"] != name for container in _all_containers(pod["spec"], "").values()):
+                found.append(bad_value(place, name, "container not found"))
+            if value not in ("", "runtime/default", "unconfined") and not value.startswith("localhost/"):
+                found.append(bad_value(place, value, f'invalid AppArmor profile name: "{value}"'))
 
 
-def check_template(template: Raw, at: str, found: Found, claims: Mapping[str, Raw] | None = None) -> None:
+def _is_deletion_cost(text: str) -> bool:
+    return re.fullmatch("0|[-1-9][0-9]{0,20}", text) is not None and text != "-" and -(2**31) <= int(text) < 2**31
+
+
+def check_template(template: Raw, at: str, found: Found) -> None:
     """Validate a Pod template."""
-    _check_labels(template["metadata"].get("labels", {}), f"{at}labels", found)
+    check_labels(template["metadata"].get("labels", {}), f"{at}labels", found)
     for key in template["metadata"].get("annotations", {}):
         found += [bad_value(f"{at}annotations", key, problem) for problem in key_problems(key.lower())]
-    check_spec(template["spec"], f"{at}spec.", found, claims)
+    _check_annotations(template, f"{at}annotations", found)
+    _check_spec(template["spec"], f"{at}spec.", found)
     if "ephemeralContainers" in template["spec"]:
         found.append(
             forbidden_value(f"{at}spec.ephemeralContainers", "ephemeral containers not allowed in pod template")
@@ -86,114 +132,28 @@ def check_template(template: Raw, at: str, found: Found, claims: Mapping[str, Ra
 
 
 def _pod(pod: Raw, at: str, found: Found) -> None:
-    check_spec(pod["spec"], f"{at}spec.", found)
-
-
-def _volume(volume: Raw, at: str, found: Found) -> None:
-    kinds = [name for name in volume if name != "name"]
-    for name in kinds[1:]:
-        replace_errors(found, at + name, forbidden_value(at + name, "may not specify more than 1 volume type"))
-    limit = volume.get("emptyDir", {}).get("sizeLimit")
-    if limit is not None and quantities.value(limit) < 0:
-        found.append(forbidden_value(f"{at}emptyDir.sizeLimit", "SizeLimit field must be a valid resource quantity"))
+    spec = pod["spec"]
+    _check_annotations(pod, f"{at}metadata.annotations", found)
+    _check_spec(spec, f"{at}spec.", found)
+    for place, container in _all_containers(spec, f"{at}spec.").items():
+        image = container.get("image", "")
+        if image != image.strip():
+            found.append(bad_value(f"{place}image", image, "must not have leading or trailing whitespace"))
 
 
 def _dns(config: Raw, at: str, found: Found) -> None:
+    for field, most, unit in (("nameservers", 3, "nameservers"), ("searches", 32, "search paths")):
+        if len(config.get(field, ())) > most:
+            found.append(bad_value(at + field, config[field], f"must not have more than {most} {unit}"))
+    if len(" ".join(config.get("searches", ()))) > 2048:
+        message = "must not have more than 2048 characters (including spaces) in the search list"
+        found.append(bad_value(f"{at}searches", config["searches"], message))
     for index, option in enumerate(config.get("options", ())):
         if not option.get("name"):
             found.append(required(f"{at}options[{index}]", "must not be empty"))
 
 
-def _source(source: Raw, at: str, found: Found) -> None:
-    if len(source) > 1:
-        found.append(forbidden_value(at[:-1], "may not specify more than 1 volume type per source"))
-
-
-def _file(file: Raw, at: str, found: Found) -> None:
-    if "fieldRef" not in file and "resourceFieldRef" not in file:
-        message = "one of fieldRef and resourceFieldRef is required"
-        found.append(required(at[:-1], message))
-
-
-def _toleration(toleration: Raw, at: str, found: Found) -> None:
-    operator, value = toleration.get("operator", ""), toleration.get("value", "")
-    if not toleration.get("key") and operator != "Exists":
-        message = 'operator must be Exists when `key` is empty, which means "match all values and all keys"'
-        found.append(bad_value(f"{at}operator", operator, message))
-    if "tolerationSeconds" in toleration and toleration.get("effect") != "NoExecute":
-        message = "effect must be 'NoExecute' when `tolerationSeconds` is set"
-        found.append(bad_value(f"{at}effect", toleration.get("effect", ""), message))
-    if operator == "Exists" and value:
-        found.append(bad_value(f"{at}operator", value, "value must be empty when `operator` is 'Exists'"))
-    elif operator in ("", "Equal") and (problems := list(value_problems(value))):
-        found.append(bad_value(f"{at}operator", value, ";".join(problems)))
-
-
-def _topology_spread(constraint: Raw, at: str, found: Found) -> None:
-    if constraint.get("minDomains") is not None and constraint["whenUnsatisfiable"] != "DoNotSchedule":
-        message = "can only use minDomains if whenUnsatisfiable=DoNotSchedule"
-        found.append(bad_value(f"{at}minDomains", constraint["minDomains"], message))
-
-
-def _requirement(requirement: Raw, at: str, found: Found) -> None:
-    """Validate a label selector requirement."""
-    operator, values = requirement["operator"], requirement.get("values", ())
-    if operator in ("In", "NotIn"):
-        if not values:
-            found.append(required(f"{at}values", "must be specified when `operator` is 'In' or 'NotIn'"))
-    elif operator in ("Exists", "DoesNotExist"):
-        if values:
-            message = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'"
-            found.append(forbidden_value(f"{at}values", message))
-    else:
-        found.append(bad_value(f"{at}operator", operator, "not a valid selector operator"))
-    _check_requirement_texts(requirement, at, found)
-
-
-def _node_requirement(requirement: Raw, at: str, found: Found) -> None:
-    if requirement["operator"] not in ("Gt", "Lt"):
-        _requirement(requirement, at, found)
-        return
-    if len(requirement.get("values", ())) != 1:
-        found.append(required(f"{at}values", "must be specified single value when `operator` is 'Lt' or 'Gt'"))
-    _check_requirement_texts(requirement, at, found)
-
-
-def _check_requirement_texts(requirement: Raw, at: str, found: Found) -> None:
-    found += [bad_value(f"{at}key", requirement["key"], problem) for problem in key_problems(requirement["key"])]
-    for index, value in enumerate(requirement.get("values", ())):
-        found += [bad_value(f"{at}values[{index}]", value, problem) for problem in value_problems(value)]
-
-
-def _selector(selector: Raw, at: str, found: Found) -> None:
-    _check_labels(selector.get("matchLabels", {}), f"{at}matchLabels", found)
-
-
-def _node_selector(selector: Raw, at: str, found: Found) -> None:
-    if not selector["nodeSelectorTerms"]:
-        found.append(required(f"{at}nodeSelectorTerms", "must have at least one node selector term"))
-
-
-def _affinity_term(term: Raw, at: str, found: Found) -> None:
-    for field in ("matchLabelKeys", "mismatchLabelKeys"):
-        if field in term and "labelSelector" not in term:
-            found.append(forbidden_value(at + field, "must not be specified when labelSelector is not set"))
-    for name in term.get("namespaces", ()):
-        found += [bad_value(f"{at}namespace", name, problem) for problem in dns_label_problems(name)]
-    found += [bad_value(f"{at}topologyKey", term["topologyKey"], text) for text in key_problems(term["topologyKey"])]
-
-
 CHECKS: Mapping[str, Check] = {
-    "core.v1.DownwardAPIVolumeFile": _file,
-    "core.v1.NodeSelector": _node_selector,
-    "core.v1.NodeSelectorRequirement": _node_requirement,
     "core.v1.Pod": _pod,
     "core.v1.PodDNSConfig": _dns,
-    "core.v1.PodAffinityTerm": _affinity_term,
-    "core.v1.Toleration": _toleration,
-    "core.v1.TopologySpreadConstraint": _topology_spread,
-    "core.v1.Volume": _volume,
-    "core.v1.VolumeProjection": _source,
-    "meta.v1.LabelSelector": _selector,
-    "meta.v1.LabelSelectorRequirement": _requirement,
 }

@@ -7,6 +7,7 @@ from typing import Any
 
 from opkit._apiserver import errors
 from opkit._apiserver.admission import bodies, metadata
+from opkit._apiserver.admission.builtin_rules import POD_SPEC_SUBRESOURCES
 from opkit._apiserver.errors import Cause, bad_value
 from opkit._apiserver.kinds.builtin_kinds import GENERATION_METADATA, REQUIRES_RESOURCE_VERSION
 from opkit._apiserver.kinds.kind import Endpoint, Kind
@@ -19,8 +20,6 @@ from opkit._apiserver.writes.context import NAMESPACES, WriteContext
 from opkit._apiserver.writes.options import Options
 from opkit._core.api.body import Raw
 from opkit._kubemodel.field_rules import builtin_rules
-
-_POD_SPEC_SUBRESOURCES = ("binding", "ephemeralcontainers", "resize")
 
 
 def replace(
@@ -237,9 +236,7 @@ def _next_state(
         options.warn_about_finalizers(endpoint, new["metadata"], old["metadata"])
         node_ports.allocate(endpoint.kind, new, old, context.storage.node_ports, options.dry_run)
     checked = bodies.with_applied_nulls(endpoint, merged, new) if is_apply and not options.drops_nulls else new
-    # These subresources exist to change fields that are otherwise immutable.
-    before = None if options.subresource in _POD_SPEC_SUBRESOURCES else old
-    bodies.raise_if_invalid(endpoint, meta, [*found, *bodies.causes(endpoint, checked, before, options.subresource)])
+    bodies.raise_if_invalid(endpoint, meta, [*found, *bodies.causes(endpoint, checked, old, options.subresource)])
     return new
 
 
@@ -253,7 +250,7 @@ def _with_subresource(old: Raw, given: Raw, subresource: str) -> Raw:
             **(old.get("spec") or {}),
             "finalizers": finalizers if isinstance(finalizers, list) else [],
         }
-    elif subresource in _POD_SPEC_SUBRESOURCES:
+    elif subresource in POD_SPEC_SUBRESOURCES:
         spec = given.get("spec")
         new["spec"] = _pod_spec(old["spec"], spec if isinstance(spec, dict) else {}, subresource)
         if subresource == "binding":

@@ -36,13 +36,9 @@ KNOWN = {
     "core.v1.PodSpec.priorityClassName",
     "core.v1.PodSpec.runtimeClassName",
     "core.v1.ServiceSpec.ipFamilyPolicy",
-    "batch.v1.PodFailurePolicyOnExitCodesRequirement.containerName",
-    "core.v1.CSIVolumeSource.nodePublishSecretRef",
     "core.v1.PersistentVolumeSpec.nodeAffinity",
     "core.v1.PersistentVolumeSpec.volumeAttributesClassName",
     "core.v1.PodSpec.serviceAccountName",
-    "core.v1.ResourceFieldSelector.divisor",
-    "core.v1.SecurityContext.procMount",
     "storage.v1.StorageClass.allowedTopologies",
     # These differ in whether they increment the generation.
     "discovery.v1.Endpoint.deprecatedTopology",

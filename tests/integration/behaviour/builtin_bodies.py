@@ -1,6 +1,7 @@
 """Provide minimal valid bodies of built-in kinds, and a Pod that uses most features."""
 
 import copy
+import json
 
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 
@@ -227,6 +228,24 @@ ALL = [
     body("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", webhooks=[WEBHOOK]),
 ]
 """At least one body of each kind."""
+
+
+def minimal(kind):
+    """Return the first body of a kind in `ALL`, in the kind's newest version."""
+    bodies = [given for given in ALL if given["kind"] == kind]
+    return max(bodies, key=lambda given: given["apiVersion"])
+
+
+def changed(given, changes):
+    """Return a copy of a body with values set by slash-separated path. Missing parents are added."""
+    result = json.loads(json.dumps(given))  # unlike deepcopy, this separates the parts that a body shares
+    for path, value in changes.items():
+        *parents, last = path.split("/")
+        holder = result
+        for step in parents:
+            holder = holder[int(step)] if isinstance(holder, list) else holder.setdefault(step, {})
+        holder[int(last) if isinstance(holder, list) else last] = copy.deepcopy(value)
+    return result
 
 
 def path_of(body):
