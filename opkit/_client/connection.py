@@ -20,6 +20,7 @@ from opkit._client.auth.logins import login
 from opkit._client.auth.proxies import ignored_proxy_hint
 from opkit._client.decoding import decode
 from opkit._client.permissions import with_rbac_hint
+from opkit._client.timeouts import CONNECT_TIMEOUT, REQUEST_TIMEOUT, RESPONSE_TIMEOUT
 from opkit._client.transport.fence import Fence, is_write
 from opkit._client.transport.http import Response
 from opkit._client.transport.kopf_logins import call_login_handlers
@@ -42,13 +43,6 @@ It receives the host, the method, the status code or `<error>`, and the latency 
 
 # The delays in seconds between attempts. The caller handles longer outages.
 RETRIES = (0.5, 1.0, 2.0)
-
-# Default timeouts in seconds, which `settings.kopf.networking` overrides. `_TOTAL` is also kopf's default.
-_TOTAL = 300.0
-_CONNECT = 30.0
-
-# The API server ends a request after 60 s, so a response that takes longer is lost.
-_RESPONSE = 70.0
 
 # Seconds after which a cancelled first request counts as a failure to connect.
 _HANGING = 10.0
@@ -81,7 +75,7 @@ class Connection:
         fence: Fence | None = None,
     ) -> None:
         networking = getattr(settings, "networking", None)
-        self._total: float | None = _TOTAL if networking is None else networking.request_timeout
+        self._total: float | None = REQUEST_TIMEOUT if networking is None else networking.request_timeout
         connect: float | None = None if networking is None else networking.connect_timeout
         self._on_attempt = on_attempt
         self._loop = asyncio.get_running_loop()
@@ -97,7 +91,7 @@ class Connection:
         self._cache: CredentialCache[Infos] = CredentialCache(self._login.read, first_pause=_LOGIN_PAUSE)
         self._logging_in = asyncio.Lock()
         self._used: Infos = ()
-        self._sessions = HttpSessions(fence, connect=_CONNECT if connect is None else connect)
+        self._sessions = HttpSessions(fence, connect=CONNECT_TIMEOUT if connect is None else connect)
         self._retries = retries
         self._is_closed = False
         self.warnings = ServerWarnings()
@@ -216,8 +210,10 @@ class Connection:
             headers["User-Agent"] = user_agent
         if total is None:
             total = self._total
-            if total == _TOTAL:
-                total, read_timeout = (total, read_timeout or _RESPONSE) if is_list else (_RESPONSE, read_timeout)
+            if total == REQUEST_TIMEOUT:
+                total, read_timeout = (
+                    (total, read_timeout or RESPONSE_TIMEOUT) if is_list else (RESPONSE_TIMEOUT, read_timeout)
+                )
         pauses, logins = iter(self._retries if backoffs is None else backoffs), 0
         unconfirmed: ApiError | None = None
         attempts = itertools.count()

@@ -15,6 +15,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Itera
 from typing import Any, Protocol
 
 from opkit._client.resumable_watch import Watchable, resumable_watch
+from opkit._client.timeouts import DISCOVERY_TIMEOUT
 from opkit._core.api import namespace_patterns
 from opkit._core.api.body import Raw
 from opkit._core.api.protocol import Mark, Topology, WatchScope
@@ -28,8 +29,6 @@ logger = logging.getLogger("opkit.discovery")
 # No response, bad credentials and throttling affect all requests, not one API version.
 _SERVER_WIDE = (0, 401, 429)
 
-# The timeout in seconds for one request, so that a hanging API does not block the others.
-_TIMEOUT = 15.0
 
 Get = Callable[[str], Awaitable[Any]]
 """A function that GETs a path and returns the decoded response. Raises `ApiError`."""
@@ -90,10 +89,11 @@ async def _fetch(get: Get, path: str, key: str) -> Mapping[str, Any]:
     Accepting an empty response, a proxy's error page or a Status would make all resources look deleted.
     """
     try:
-        async with asyncio.timeout(_TIMEOUT):
+        async with asyncio.timeout(DISCOVERY_TIMEOUT):
             document = await get(path)
     except TimeoutError as error:
-        raise ApiError(f"the discovery request for {path} got no response within {_TIMEOUT:g} s", status=504) from error
+        message = f"the discovery request for {path} got no response within {DISCOVERY_TIMEOUT:g} s"
+        raise ApiError(message, status=504) from error
     if isinstance(document, Mapping) and key in document and isinstance(document[key], list | None):
         return document
     raise ApiError(f"the discovery response for {path} has no {key!r} list", status=502)

@@ -18,13 +18,12 @@ from opkit._apiserver.http.queries import ListQuery
 from opkit._apiserver.http.transports import WatchTransport
 from opkit._apiserver.http.views import ObjectView
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.storage.watchers import BufferedEvent, Watcher
+from opkit._apiserver.storage.watchers import BOOKMARK_INTERVAL, BufferedEvent, Watcher
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.wakeup import Wakeup
 from opkit._apiserver.webhooks.transport import run
 from opkit.errors import ApiError
 
-_BOOKMARK_INTERVAL = 60.0
 # Send a bookmark this many seconds before the timeout, so that the client can resume without a list.
 _LAST_BOOKMARK = 2.0
 
@@ -113,7 +112,7 @@ class WatchStream:
     def _until_next(self, left: float) -> float:
         if not self._query.bookmarks:
             return left
-        return min(_BOOKMARK_INTERVAL, left - _LAST_BOOKMARK if left > _LAST_BOOKMARK else left)
+        return min(BOOKMARK_INTERVAL, left - _LAST_BOOKMARK if left > _LAST_BOOKMARK else left)
 
     def _is_bookmark_due(self, left: float) -> bool:
         """

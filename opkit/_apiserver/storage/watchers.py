@@ -14,6 +14,9 @@ from opkit._apiserver.storage.records import Record, StoredChange
 from opkit._apiserver.storage.shards import ShardSelector
 from opkit._core.api.selector import FieldSelector, LabelSelector
 
+BOOKMARK_INTERVAL = 60.0
+"""Seconds between two bookmarks of a watch."""
+
 BufferedEvent = tuple[str, Record]
 """A watch event: its type and the object's record."""
 

@@ -15,6 +15,7 @@ from opkit._apiserver.http.routes import Route
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
+from opkit._client.timeouts import REQUEST_TIMEOUT, RESPONSE_TIMEOUT
 from opkit._client.transport.responses import response_error
 from opkit._core.api.body import Raw, metadata, serialize
 from opkit._core.api.protocol import Batch, Mark
@@ -22,6 +23,7 @@ from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.observers.observer import Write
 from opkit.errors import ApiError, Unreachable
 from opkit.testing._http.messages import Request, Response, respond
+from opkit.testing._http.timeouts import response_timeout
 
 T = TypeVar("T")
 
@@ -66,6 +68,7 @@ async def request(
     total: float | None,
 ) -> Response:
     """Send a request as opkit's HTTP client does: return a successful response, or raise `ApiError`."""
+    total = RESPONSE_TIMEOUT if total is None else total
     url = f"{path}?{urllib.parse.urlencode(params)}" if params else path
     body = None if payload is None else serialize(payload)
     try:
@@ -81,6 +84,7 @@ async def send(connection: Connection, request: Request, timeout: float | None =
     """Send a request and return its response. Raises `OSError` if there is none within `timeout` virtual seconds."""
     deadline = None if timeout is None else asyncio.get_running_loop().time() + timeout
     exchange = _Exchange(connection, request)
+    token = response_timeout.set(max(timeout or 0, REQUEST_TIMEOUT))
     try:
         async with asyncio.timeout_at(deadline):
             if (route := exchange.begin()) is None:
@@ -95,6 +99,8 @@ async def send(connection: Connection, request: Request, timeout: float | None =
         return exchange.failed(error)
     except TimeoutError:
         raise TimeoutError("the request timed out") from None
+    finally:
+        response_timeout.reset(token)
     return exchange.response
 
 

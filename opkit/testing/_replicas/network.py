@@ -23,10 +23,11 @@ from opkit._apiserver import topology
 from opkit._apiserver.cluster import NOTHING_SENT, Sent, bookmark
 from opkit._apiserver.faults import Fault, FaultPlan
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.storage.watchers import Selection, Watcher
+from opkit._apiserver.storage.watchers import BOOKMARK_INTERVAL, Selection, Watcher
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.wakeup import Wakeup
 from opkit._apiserver.webhooks.exchange import Exchange
+from opkit._client.timeouts import DISCOVERY_TIMEOUT, REQUEST_TIMEOUT
 from opkit._core.api.body import identity
 from opkit._core.api.protocol import Batch, Topology
 from opkit._core.api.resource import Resource, ResourceSelector
@@ -35,6 +36,7 @@ from opkit._runtime.sources.usage_graph import is_in_use_finalizer
 from opkit.errors import ApiError
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._guesses import PlaceholderCrds
+from opkit.testing._http.timeouts import response_timeout
 from opkit.testing._usage import REQUESTS
 
 
@@ -155,9 +157,6 @@ class Channel:
             self._travel(message.arrive, self._network.latency() + self._network.retransmit_delay(cut))
 
 
-# Seconds between two bookmarks of a watch.
-_BOOKMARKS = 60.0
-
 Pump = Callable[[], None]
 """A function that sends a watch's pending events to its client."""
 
@@ -257,9 +256,9 @@ class SimulatedApiServer:
         def send_bookmark() -> None:
             if not feed.is_closed:
                 bookmark()
-                self._timeline.after(_BOOKMARKS, send_bookmark)
+                self._timeline.after(BOOKMARK_INTERVAL, send_bookmark)
 
-        self._timeline.after(_BOOKMARKS, send_bookmark)
+        self._timeline.after(BOOKMARK_INTERVAL, send_bookmark)
 
 
 class WatchFeed:
@@ -303,10 +302,6 @@ def _closed() -> ApiError:
 
 
 _T = TypeVar("_T")
-
-# The real client's request timeout in seconds.
-_TIMEOUT = 300.0
-
 
 _READS = frozenset({"get", "list", "watch", "discover"})
 
@@ -366,7 +361,7 @@ class NetworkConnection(ProcessConnection):
         resource: Resource,
         subresource: str | None,
         request: Callable[[Endpoint], _T],
-        within: float = _TIMEOUT,
+        within: float | None = None,
         *,
         sent: Sent = NOTHING_SENT,
     ) -> _T:
@@ -387,6 +382,7 @@ class NetworkConnection(ProcessConnection):
             reply=lambda result: self._reply(functools.partial(_settle, response, result)),
         )
         self._pod.requests.send(functools.partial(self._server.receive, message))
+        within = response_timeout.get() if within is None else within
         timeout = loop.call_later(within, _settle, response, ApiError.of(0, message="the request timed out"))
         try:
             return await response
@@ -445,7 +441,7 @@ class NetworkConnection(ProcessConnection):
 
             self.pending_watches += 1
             try:
-                endpoint = await self._request("watch", resource, None, request, timeout or _TIMEOUT)
+                endpoint = await self._request("watch", resource, None, request, timeout or REQUEST_TIMEOUT)
             finally:
                 self.pending_watches -= 1
             yield ()  # the watch is accepted
@@ -487,7 +483,8 @@ class NetworkConnection(ProcessConnection):
                 feed.open(watchers)
                 pump()
 
-            await self._request("discover", self.store.endpoint(*topology.WATCHED[0]).resource(), None, request)
+            crds = self.store.endpoint(*topology.WATCHED[0]).resource()
+            await self._request("discover", crds, None, request, DISCOVERY_TIMEOUT)
             while (item := await inbox.next(None)) is not None:
                 yield item
 

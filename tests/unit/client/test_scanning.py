@@ -68,7 +68,7 @@ def test_missing_group_or_version_is_empty(scan):
 
 
 def test_hanging_version_times_out_without_affecting_others(scan, monkeypatch):
-    monkeypatch.setattr(discovery, "_TIMEOUT", 0.05)
+    monkeypatch.setattr(discovery, "DISCOVERY_TIMEOUT", 0.05)
     found = scan("e.io", **{"/apis/e.io/v2": asyncio.Event().wait})
     assert [one.version for one in found] == ["v1"] and found.failed == {"v2"}
 
