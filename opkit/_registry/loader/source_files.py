@@ -80,8 +80,14 @@ def is_user_module(module: object) -> bool:
 
 
 def is_inside(module: object, folder: Path) -> bool:
-    """Return whether a module is entirely inside a directory."""
-    return all(Path(place).is_relative_to(folder) for place in _places(module))
+    """Return whether a module is entirely inside a directory, however their paths are spelled."""
+    file = file_of(module)
+    # The file itself may be a link, as in a mounted ConfigMap.
+    places = [os.path.dirname(file)] if file is not None else _places(module)
+    real = os.path.realpath(folder)
+    return all(
+        Path(place).is_relative_to(folder) or Path(os.path.realpath(place)).is_relative_to(real) for place in places
+    )
 
 
 def _places(module: object) -> list[str]:
