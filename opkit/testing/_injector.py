@@ -175,7 +175,7 @@ class FakeEventInjector(Harness, Observations):
     def _start_again(self) -> None:
         self._recorder.note("restart", "a new process starts")
         if not self._closed:
-            self._code.restart()
+            self._code.restart(store=self.store)
             self._process = self._new_process()
 
     @recorded
@@ -203,7 +203,7 @@ class FakeEventInjector(Harness, Observations):
             self._start_process()
 
     def _start_process(self) -> None:
-        self._code.restart()
+        self._code.restart(store=self.store)
         self._process = self._new_process()
 
     @recorded

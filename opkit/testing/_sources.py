@@ -26,12 +26,14 @@ from opkit._registry.loader.isolation import Load
 from opkit._registry.loader.source_files import file_of, files_of
 from opkit._registry.registry import Registry
 from opkit.testing._collectors import Collectors
+from opkit.testing._libraries.destination import reading_during_import
 from opkit.testing._libraries.redirect import Redirect
 from opkit.testing._patches import patches_of, replace_attributes, watch, without_patches
 from opkit.testing._rerun import run_again
 from opkit.testing._wall_clock import WallClock
 
 if TYPE_CHECKING:
+    from opkit._apiserver.store import ClusterStore
     from opkit.testing._process import Process
 
 _KOPF_DECORATOR = re.compile(rb"@kopf\.")
@@ -130,15 +132,16 @@ class HandlerModules:
         """Return whether the test has imported some of the modules itself, so that they outlast it."""
         return self._load is not None and bool(self._modules().keys() - self._load.modules.keys())
 
-    def restart(self, kept: Collection[str] = ()) -> None:
+    def restart(self, kept: Collection[str] = (), store: ClusterStore | None = None) -> None:
         """
         Execute the handler modules again, discarding their global state except for the test's monkeypatches.
 
-        `kept` names modules without handlers, and globals as `module.name` or `*.name`, that keep their state.
+        `kept` names modules without handlers, and globals as `module.name` or `*.name`, that keep their state. The
+        modules' clients read from `store`, or else from an empty cluster.
         """
         self._collectors.restart()
         self.redirect.restart()
-        with self.clock.following(), self.activated():
+        with self.clock.following(), self.activated(), reading_during_import(store):
             modules = self._modules()
             if kept:
                 files = {declaration.place.file for declaration in self.registry.declarations}

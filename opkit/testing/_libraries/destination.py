@@ -53,6 +53,8 @@ class Destination:
     """Whether to take every request, or only those for the simulated cluster and the developer's clusters."""
     process: Callable[[], Process | None]
     """A function that returns the running process, or `None` while the handlers are imported."""
+    store: ClusterStore | None = None
+    """The cluster that the handlers read while they are imported again. The first import sees an empty one."""
 
     def takes(self, url: str) -> bool:
         """Return whether a request for this URL goes to the simulated cluster."""
@@ -70,7 +72,7 @@ class Destination:
 
         request, process = messages.Request(method, url, headers, body), self.process()
         if process is None:
-            return _during_import(request), bytes
+            return _during_import(request, self.store), bytes
         if not in_handler_thread():
             with _one_at_a_time:
                 return client.send_now(process.cluster, request), bytes
@@ -92,7 +94,9 @@ class Destination:
         if process is None or asyncio.get_running_loop() is not process.loop:  # as under `asyncio.run`
             with _one_at_a_time:
                 request = messages.Request(method, url, headers, body)
-                return _during_import(request) if process is None else client.send_now(process.cluster, request)
+                if process is None:
+                    return _during_import(request, self.store)
+                return client.send_now(process.cluster, request)
         return await client.send(process.cluster, messages.Request(method, url, headers, body), timeout)
 
 
@@ -107,6 +111,11 @@ def delivering(destination: Destination) -> Iterator[None]:
         yield
     finally:
         _stack.pop()
+
+
+def reading_during_import(store: ClusterStore | None) -> contextlib.AbstractContextManager[None]:
+    """Let the handlers that are imported during a `with` block read from this cluster."""
+    return delivering(dataclasses.replace(_stack[-1], store=store))
 
 
 def current_destination() -> Destination | None:
@@ -127,11 +136,12 @@ def no_connections(url: object) -> None:
         )
 
 
-def _during_import(request: Request) -> Response:
-    """Answer a request that is sent before the operator runs from an empty cluster, which suffices for discovery."""
+def _during_import(request: Request, store: ClusterStore | None) -> Response:
+    """Respond to a request that is sent before the operator runs. An empty cluster suffices for discovery."""
     from opkit.testing._http.messages import respond
 
-    store = ClusterStore(time_of_day, random.Random(0))
+    if store is None:
+        store = ClusterStore(time_of_day, random.Random(0))
     if (route := request.route(store)) is not None and (verb := request.verb(route)) not in ("get", "list"):
         raise RuntimeError(
             f"can't {verb} {route.endpoint.kind.plural} while the handlers are imported, because the simulated "

@@ -331,7 +331,7 @@ class ReplicaGroup(Harness):
         running = [one for one in self._replicas if one.is_running]
         for replica in running:
             replica.kill()
-        self._code.restart()
+        self._code.restart(store=self.store)
         for replica in running:
             replica.restart()
 

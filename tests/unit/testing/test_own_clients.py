@@ -286,6 +286,15 @@ def test_modules_can_read_but_not_write_while_they_are_imported(start, notes):
         start('create(core(), "early")\n', HANDLERS["sync"])
 
 
+@pytest.mark.parametrize("kill", [False, True])
+def test_modules_read_the_cluster_when_a_restart_imports_them(start, notes, kill):
+    read = 'notes.append([item.metadata.name for item in core().list_namespaced_config_map("default").items])\n'
+    op, _ = start(read, connect("no setup"), HANDLERS["sync"])
+    op.settle()
+    op.restart(kill=kill)
+    assert notes == [[], [op.list("configmaps")[0].name]]
+
+
 def test_a_client_corrects_a_guessed_kind(start):
     op, _ = start("""
         @kopf.on.event("example.com", "v1", "servicemonitors")
