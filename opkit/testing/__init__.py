@@ -10,6 +10,7 @@ from opkit.testing import _developer  # noqa: F401  # reads the environment befo
 
 if TYPE_CHECKING:
     from opkit._apiserver.faults import RequestFailure, WatchFailure
+    from opkit.testing._call_log import CallLog
     from opkit.testing._conformance.backends import QueueBackendConformance
     from opkit.testing._conformance.queues import QueueConformance
     from opkit.testing._embedded import EmbeddedCluster
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from opkit.testing._virtual_time import Endless
 
 __all__ = [
+    "CallLog",
     "EmbeddedCluster",
     "Endless",
     "FakeEventInjector",
@@ -47,6 +49,7 @@ __all__ = [
 ]
 
 _MODULES = {
+    "CallLog": "_call_log",
     "EmbeddedCluster": "_embedded",
     "Endless": "_virtual_time",
     "FakeEventInjector": "_injector",

@@ -41,6 +41,9 @@ class Harness(Records, abc.ABC):
     calls.
     """
 
+    runs = 0
+    """How often any operator has been run, which tells the fault search about tests that it can't repeat."""
+
     def __init__(
         self,
         handlers: Handlers | HandlerModules,
@@ -226,6 +229,7 @@ class Harness(Records, abc.ABC):
         calls.
         """
         self._has_run = True
+        Harness.runs += 1
         with (
             self._code.clock.following(self._handlers_wall),
             no_real_sleep(*self._loops),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import collections
 import contextlib
-import copy
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, TypeVar
@@ -55,6 +54,17 @@ class _Watches(faults.FaultPlan):
         stream.is_held = self.held in (faults.ANY, stream.resource)
 
 
+class _LastError(logging.Handler):
+    """Keep the last warning or error that the operator has logged."""
+
+    text = "none was logged"
+
+    def emit(self, record: logging.LogRecord) -> None:
+        cause = f" ({record.exc_info[1]!r})" if record.exc_info else ""
+        with contextlib.suppress(Exception):  # a malformed message is not the search's concern
+            self.text = " ".join(record.getMessage().split()) + cause
+
+
 class AttemptInjector(TracedInjector):
     """Inject one fault, and compare the cluster with the expected one after each later step."""
 
@@ -66,6 +76,7 @@ class AttemptInjector(TracedInjector):
         """Create the injector. `kept` names the modules and globals that belong to the test, and survive a kill."""
         super().__init__(*args, **options)
         self.fault = fault
+        self.name = name_of(self.number, fault)
         self.has_injected = False
         self.is_behind = False
         """Whether the test has let the operator run during an outage that still lasts."""
@@ -76,6 +87,8 @@ class AttemptInjector(TracedInjector):
         self.unrecovered: list[str] = []
         """What was wrong after the first step from which the operator did not recover."""
         self._faults = _Watches()
+        self._last_error = _LastError(logging.WARNING)
+        logging.root.addHandler(self._last_error)
         self._expectations, self._recording = expectations, expectations.recording
         self._kept = kept
         self._killed: list[Process] = []
@@ -142,7 +155,7 @@ class AttemptInjector(TracedInjector):
     def _start_again(self) -> None:
         self._recorder.note("restart", "a new process starts")
         self._faults = _Watches()
-        self._code.restart(self._kept)
+        self._code.restart(self._kept, self.store)
         self._process = self._new_process()
 
     def _end_killed(self) -> None:
@@ -168,6 +181,7 @@ class AttemptInjector(TracedInjector):
             self._end_killed()  # while the test's mocks are still in place
 
     def _stop(self) -> list[str]:
+        logging.root.removeHandler(self._last_error)
         self._is_traced = False
         self._end_killed()
         self._faults.release()
@@ -302,13 +316,6 @@ class AttemptInjector(TracedInjector):
             if index < len(usual)
         )
 
-    def _observe(self, key: object, call: Callable[[], T]) -> T:
-        # More calls, writes and Events are no findings, so the test sees the usual ones.
-        if self.has_injected and key in self._recording.observations:
-            result: T = copy.copy(self._recording.observations[key])
-            return result
-        return call()
-
     def describe(self, wrong: Sequence[Difference]) -> list[str]:
         """Describe how the cluster differs from the expected one."""
         usual = {key for position, step in self._recording.steps() if position < self.position for key in step.state}
@@ -325,7 +332,13 @@ class AttemptInjector(TracedInjector):
     def _describe_stuck(self) -> str:
         last = {call.uid: call for call in self._recorder.calls}.values()
         stuck = [describe_call(call) for call in last if call.outcome in (None, Outcome.FAILURE)]
-        return f"the operator does not recover: {stuck[0] if stuck else 'it stays busy'}"
+        reason = stuck[0] if stuck else f"it stays busy; the last error: {self._last_error.text}"
+        return f"the operator does not recover: {reason}"
+
+
+def name_of(number: int, fault: Fault) -> str:
+    """Return the name of the attempt that injects a fault into a test's injector with this number."""
+    return f"{fault.name}:operator{number + 1}" if number else fault.name
 
 
 def _result(call: Call) -> object:

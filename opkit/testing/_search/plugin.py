@@ -10,9 +10,8 @@ from __future__ import annotations
 import ast
 import contextlib
 import dataclasses
+import functools
 import re
-import signal
-import threading
 import zlib
 from collections.abc import Collection, Generator, Iterator
 from types import ModuleType, SimpleNamespace
@@ -21,15 +20,19 @@ from typing import Any
 import pytest
 from _pytest.runner import runtestprotocol
 
+from opkit._crd.type_caches import clear_type_caches
 from opkit._registry.loader.imported import imports_of
 from opkit._registry.loader.source_files import source_of
-from opkit.testing._search import assertions
-from opkit.testing._search.search import NotSearched, Result, Run, Search
+from opkit.testing._harness import Harness
+from opkit.testing._search import assertions, summary
+from opkit.testing._search.search import NotSearched, Run, Search
+from opkit.testing._search.timeouts import Timeouts
+from opkit.testing._search.views import observing_output
 
 DEFAULT_LIMIT = 1000
 
-# The further failed attempts, and the further problems of the first one, that a report lists.
-_LISTED = 8
+_HAS_RUN = pytest.StashKey[bool]()
+_NO_FIXTURE = "it does not use the event_injector fixture"
 
 _PATH = re.compile(r"[^.*\[][^*\[]*")
 
@@ -82,6 +85,8 @@ class FaultSearchPlugin:
         self._sections: list[tuple[str, str]] = []
         """The captured output of the last run."""
         self._is_rerun = self._is_finishing = False
+        self._timeouts = Timeouts(self._interrupt)
+        config.pluginmanager.register(self._timeouts)
         if (replay := config.getoption("--opkit-replay")) is not None:
             wanted, _, self._only = replay.partition(":")
             if not self._only or not any(_test_id(item) == wanted for item in items):
@@ -91,7 +96,7 @@ class FaultSearchPlugin:
                 )
             config.hook.pytest_deselected(items=[item for item in items if _test_id(item) != wanted])
             items[:] = [item for item in items if _test_id(item) == wanted]
-        is_for_all = config.getoption("--opkit-faults") or replay is not None
+        self._is_for_all = is_for_all = config.getoption("--opkit-faults") or replay is not None
         self._options = {
             item.nodeid: Options.of(item)
             for item in items
@@ -110,7 +115,8 @@ class FaultSearchPlugin:
             reports[1] = self._search(item, search, options, reports[1])
         # Tear down the wider fixtures that the next test does not use.
         self._is_finishing = True
-        teardown = runtestprotocol(item, log=False, nextitem=nextitem)[-1]
+        with self._timeouts.restarted(item):
+            teardown = runtestprotocol(item, log=False, nextitem=nextitem)[-1]
         self._is_finishing = False
         for report in [*reports[:-1], teardown if teardown.failed else reports[-1]]:
             item.ihook.pytest_runtest_logreport(report=report)
@@ -121,21 +127,22 @@ class FaultSearchPlugin:
         self, item: pytest.Function, search: Search, options: Options, report: pytest.TestReport
     ) -> pytest.TestReport:
         """Search a test that has passed, and return the new report of its call."""
-        summary: dict[str, Any] = {}
+        outcome: dict[str, Any] = {"warnings": {}}
 
         def call() -> None:
             try:
                 if not _uses_injector(item):
-                    raise NotSearched("it does not use event_injector")
-                with assertions.guarded(item.module, search.judge):
+                    raise NotSearched(_NO_FIXTURE)
+                with assertions.guarded(item.module, self._judge):
                     result = search.search(options.limit, self._only)
             except NotSearched as reason:
-                summary["obstacle"] = str(reason)
+                outcome["warnings"] = {f"not searched, because {reason}": ""}
                 return
-            summary.update(attempts=result.attempts, failed=len(result.findings), beyond_limit=result.beyond_limit)
-            summary["skipped"] = dict(result.skipped)
+            outcome["totals"] = {"tests": 1, "attempts": result.attempts, "failed": len(result.findings)}
+            outcome.update(skipped=dict(result.skipped), excused=result.excused, warnings=result.warnings)
             if result.findings:
-                raise _Found(_report(item, result))
+                replay = functools.partial(_replay_options, item)
+                raise _Found(summary.report(result, replay, item.config.get_verbosity() > 0))
 
         info = pytest.CallInfo.from_call(call, "call", reraise=(pytest.exit.Exception, KeyboardInterrupt))
         if info.excinfo is not None:
@@ -144,18 +151,28 @@ class FaultSearchPlugin:
             if report.failed and isinstance(info.excinfo.value, _Found):
                 report.longrepr = str(info.excinfo.value)
         report.duration += 0 if info.excinfo is not None else info.duration
-        vars(report)["opkit_faults"] = summary  # pytest-xdist passes it to the main process
+        vars(report)["opkit_faults"] = outcome  # pytest-xdist passes it to the main process
         return report
 
     def _execute(self, item: pytest.Function, run: Run) -> list[pytest.TestReport]:
         """Run a test, and tear down only its own fixtures."""
         self._run, item.stash[self._injector] = run, run.make
         try:
-            with _interruptible():
-                return runtestprotocol(item, log=False, nextitem=item.parent)  # type: ignore[arg-type]
+            with self._timeouts.restarted(item), observing_output(run.observe):
+                reports = runtestprotocol(item, log=False, nextitem=item.parent)  # type: ignore[arg-type]
         finally:
             self._run = None
             del item.stash[self._injector]
+        if isinstance(run.interruption, KeyboardInterrupt):
+            raise run.interruption
+        return reports
+
+    def _judge(self, text: str, error: BaseException | None) -> bool:
+        return self._run is not None and self._run.judge(text, error)
+
+    def _interrupt(self, error: BaseException) -> None:
+        if self._run is not None:
+            self._run.interrupt(error)
 
     def _rerun(self, item: pytest.Function, run: Run) -> None:
         """Run a test again, and leave nothing of that run in its report."""
@@ -169,6 +186,12 @@ class FaultSearchPlugin:
         finally:
             self._is_rerun = False
             item._report_sections, item.user_properties = sections, properties
+        clear_type_caches()
+        if (error := run.interruption) is not None:
+            if (attempt := run.attempt) is not None:
+                error.add_note(f"in the attempt: {attempt.fault}")
+                error.add_note(f"To repeat only this attempt: pytest {_replay_options(item, attempt.name)}")
+            raise error
 
     @pytest.hookimpl(tryfirst=True, specname="pytest_runtest_setup")
     def pytest_runtest_setup_skipped(self) -> None:
@@ -188,17 +211,19 @@ class FaultSearchPlugin:
         if self._is_rerun and "subtests" in (fixtures := getattr(item, "funcargs", {})):
             # The real fixture would report each attempt's subtests.
             fixtures["subtests"] = SimpleNamespace(test=lambda *_, **__: contextlib.nullcontext())
+        runs = Harness.runs
         try:
             return (yield)
         finally:
             self._end_tracing()
+            item.stash[_HAS_RUN] = Harness.runs > runs
 
     def _end_tracing(self) -> None:
         if self._run is not None:
             self._run.end_tracing()
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_runtest_makereport(self, call: pytest.CallInfo[None]) -> Generator[None, Any, Any]:
+    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, Any]:
         self._keep_error(call)
         is_replay = self._only is not None and self._run is not None and self._run.repeats_finding
         if self._is_rerun and not is_replay and call.excinfo is not None:
@@ -206,32 +231,13 @@ class FaultSearchPlugin:
             call.excinfo = pytest.CallInfo.from_call(pytest.skip, call.when).excinfo
         report = yield
         self._keep_error(call)  # that of a unittest.TestCase appears only now
+        if call.when == "call" and self._is_for_all and self._run is None and item.stash.get(_HAS_RUN, False):
+            vars(report).setdefault("opkit_faults", {"warnings": {f"not searched, because {_NO_FIXTURE}": ""}})
         return report
 
     def _keep_error(self, call: pytest.CallInfo[None]) -> None:
         if self._run is not None and self._run.error is None and call.excinfo is not None:
             self._run.error = call.excinfo.value
-
-
-@contextlib.contextmanager
-def _interruptible() -> Iterator[None]:
-    """Raise `KeyboardInterrupt` after a block in which Ctrl-C may only have failed a handler's run."""
-    before, signals = signal.getsignal(signal.SIGINT), []
-    if threading.current_thread() is not threading.main_thread() or before is not signal.default_int_handler:
-        yield
-        return
-
-    def interrupt(number: int, _frame: object) -> None:
-        signals.append(number)
-        raise KeyboardInterrupt
-
-    signal.signal(signal.SIGINT, interrupt)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGINT, before)
-    if signals:
-        raise KeyboardInterrupt
 
 
 def _uses_injector(item: pytest.Item) -> bool:
@@ -253,19 +259,6 @@ def _names_used_by(item: pytest.Function) -> Iterator[str]:
                     yield f"*.{node.attr}"
 
 
-def _report(item: pytest.Item, result: Result) -> str:
-    first, *others = result.findings
-    lines = [
-        str(first),
-        *(f"  and {problem}" for problem in first.problems[1 : _LISTED + 1]),
-        "",
-        first.details.strip("\n"),
-    ]
+def _replay_options(item: pytest.Item, attempt: str) -> str:
     seed = getattr(getattr(item, "callspec", None), "params", {}).get("_opkit_seed")
-    option = f"--opkit-replay={_test_id(item)}:{first.name}" + ("" if seed is None else f" --opkit-seed={seed}")
-    lines += ["", f"To repeat only this attempt: pytest {option}"]
-    if others:
-        lines += ["", f"{len(result.findings)} of {result.attempts} attempts failed. The others:"]
-        lines += [f"  {one}" for one in others[:_LISTED]]
-        lines += [f"  and {len(others) - _LISTED} more"] if len(others) > _LISTED else []
-    return "\n".join(lines)
+    return f"--opkit-replay={_test_id(item)}:{attempt}" + ("" if seed is None else f" --opkit-seed={seed}")

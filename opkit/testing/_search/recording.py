@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import collections
 import contextlib
-import copy
 import dataclasses
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, TypeVar
@@ -100,7 +99,6 @@ class Recording:
 
     rounds: list[Round] = dataclasses.field(default_factory=list)
     points: list[Point] = dataclasses.field(default_factory=list)
-    observations: dict[object, Any] = dataclasses.field(default_factory=dict)
     calls: list[Call] = dataclasses.field(default_factory=list)
     watched: set[str] = dataclasses.field(default_factory=set)
     obstacle: str = ""
@@ -161,12 +159,6 @@ class RecordingInjector(TracedInjector):
 
     def _versions_by_resource(self) -> set[tuple[str, int]]:
         return {(kind.plural, record.version) for kind, record in self.store.all_records()}
-
-    def _observe(self, key: object, call: Callable[[], T]) -> T:
-        result = call()
-        # A running call is completed in place.
-        self.recording.observations[key] = list(map(copy.copy, result)) if isinstance(result, list) else result
-        return result
 
     def _intercept(self, request: Request, name: str, where: str) -> Interference | None:
         sent, resource = request.sent, request.resource
@@ -229,13 +221,15 @@ class LookAheadInjector(TracedInjector):
     def __init__(self, *args: Any, stop: Position, result: Step, steps: int, **options: Any) -> None:
         """Create the injector. `result` gets the states after the step `stop`, and the test has this many `steps`."""
         super().__init__(*args, **options)
-        self._stop_at, self._result, self._steps = stop, result, steps
+        self.stop_at = stop
+        self._result = result
+        self._steps = steps
 
     def _step(self, method: str, call: Callable[[], T]) -> T:
         if self._count("steps") > self._steps:
             pytest.skip("the test waits for a state that has passed")
         result = call()
-        if self.position != self._stop_at:
+        if self.position != self.stop_at:
             return result
         states, limit = [self._state()], len(self._recorder.calls) + _CALLS_AHEAD
         has_timers = bool(self._plan.kopf_handlers) or any(one.polls for one in self._plan.resources)

@@ -8,21 +8,20 @@ import copy
 import dataclasses
 import datetime
 import functools
+import re
 import traceback
 from collections.abc import Callable, Collection, Sequence
-from types import FrameType
 from typing import Any
 
 import pytest
 
-from opkit._crd.type_caches import clear_type_caches
 from opkit.testing._callers import is_user_code, location
-from opkit.testing._search import assertions
-from opkit.testing._search.attempt import AHEAD, NEEDS_OPERATOR, AttemptInjector
+from opkit.testing._search.attempt import AHEAD, NEEDS_OPERATOR, AttemptInjector, name_of
 from opkit.testing._search.expectations import Expectations
 from opkit.testing._search.faults import Fault, Outage, faults_of
 from opkit.testing._search.recording import LookAheadInjector, Recording, RecordingInjector, Step
 from opkit.testing._search.traced import Position, TracedInjector, Tracing
+from opkit.testing._search.views import RecordingView, UsualView, View, stack_of_test
 from opkit.testing._sources import HandlerModules
 
 # The timeline entries that a report shows before and after the fault.
@@ -33,6 +32,12 @@ _CONFIRMATIONS = 3
 
 # Seconds by which a run's clock is ahead, so that its times differ in both minutes and seconds.
 _DELAY = 61
+
+_USUAL = "they pass without the repeated calls, logs and times that a fault changes"
+_BEHIND = "the operator was down or behind"
+_FURTHER = "the operator was further after an extra run"
+_NAMED = "repeats pass only because of these names; use opkit.testing.CallLog, or another name if they are duplicates"
+_OUTLIVING = "these fakes outlive an attempt, so they may hide bugs; create or reset them in a function-scoped fixture"
 
 
 class NotSearched(Exception):
@@ -46,8 +51,18 @@ class Run:
         """Create a run. `kind` returns the class for the injector with a given number."""
         self.injectors: list[TracedInjector] = []
         self.error: BaseException | None = None
-        self.is_confirmed = False
-        """Whether an assertion has failed that more calls can't explain."""
+        self.interruption: BaseException | None = None
+        """The error of a timeout or of Ctrl-C."""
+        self.view = tracing.view
+        self.first: Run | None = None
+        """The failed run that this one repeats, with the usual view."""
+        self.reached: set[object] = set()
+        self.failed: dict[object, str] = {}
+        """The assertions that have failed."""
+        self.raised: BaseException | None = None
+        """The error of the last assertion that has failed in both runs."""
+        self.excused: dict[str, str] = {}
+        """The reasons why other failed assertions don't count."""
         self.repeats_finding = False
         """Whether this run repeats an attempt that has just failed."""
         self._kind, self._tracing, self._kept = kind, tracing, kept
@@ -57,8 +72,50 @@ class Run:
         code.clock.start += datetime.timedelta(seconds=self._tracing.delay)
         if self._tracing.is_rerun and not self.injectors and (code.has_imported_modules or self._tracing.delay):
             code.restart(self._kept)  # they still have the state of the previous run, or the time of their import
-        self.injectors.append(self._kind(len(self.injectors))(code, *args, tracing=self._tracing, **options))
+        number = len(self.injectors)
+        self.injectors.append(self._kind(number)(code, *args, tracing=self._tracing, number=number, **options))
         return self.injectors[-1]
+
+    def interrupt(self, error: BaseException) -> None:
+        """End the run with an error, even if the operator takes it for the failure of a handler."""
+
+        def fail() -> None:
+            raise error
+
+        self.interruption = error
+        for injector in self.injectors:
+            if injector._loop.is_running():
+                injector._loop.interrupt(fail)
+
+    def observe(self, name: str, value: Any) -> Any:
+        return value if any(injector._is_busy_with for injector in self.injectors) else self.view.observe(name, value)
+
+    def judge(self, text: str, error: BaseException | None) -> bool:
+        """Note the result of an assertion, and return whether the test continues after it."""
+        if any(injector._is_busy_with for injector in self.injectors):
+            return False  # a fake has made it, for a handler
+        attempt = self.attempt
+        if attempt is None or not attempt.has_injected:
+            return any(isinstance(one, LookAheadInjector) and one.position > one.stop_at for one in self.injectors)
+        stack = stack_of_test()
+        self.reached.add(key := (stack, text))
+        if error is None:
+            return True
+        assertion = f"{location(*stack[0])}: {text}" if stack else text
+        if attempt.is_behind or attempt.comparison.is_ahead:
+            self.excused[assertion] = _BEHIND if attempt.is_behind else _FURTHER
+            return True
+        view = self.view
+        # Released versions accept repeats in anything that the test calls `calls`, such as a filtered copy of a list.
+        if isinstance(view, UsualView) and re.search(r"\bcalls\b", text) and view.differs_only_by_repeats():
+            view.repeated["calls"] = "named"
+            return True
+        self.failed[key] = assertion
+        # An assertion that has passed with the real values can't be a finding.
+        if self.first is None or key in self.first.reached - self.first.failed.keys():
+            return True
+        self.raised = error
+        return False
 
     def end_tracing(self) -> None:
         for injector in self.injectors:
@@ -83,6 +140,11 @@ class Finding:
     details: str = ""
     """The test's own error and the timeline."""
 
+    @property
+    def cause(self) -> str:
+        """Return the first problem, without the values and counts that depend on the fault."""
+        return re.sub(r" is .* instead of .*| \(attempt .*?\)", "", self.problems[0])
+
     def __str__(self) -> str:
         return f"{self.fault}: {self.problems[0]}"
 
@@ -95,7 +157,10 @@ class Result:
     findings: list[Finding] = dataclasses.field(default_factory=list)
     skipped: collections.Counter[str] = dataclasses.field(default_factory=collections.Counter)
     """The number of attempts that could not be judged, by reason."""
-    beyond_limit: int = 0
+    excused: dict[str, str] = dataclasses.field(default_factory=dict)
+    """The failed assertions that were no findings, with the reasons."""
+    warnings: dict[str, str] = dataclasses.field(default_factory=dict)
+    """The things that may hide a bug, by the reason."""
 
 
 class Search:
@@ -106,9 +171,10 @@ class Search:
         self._execute, self._ignore, self._kept = execute, ignore, kept
         self._expectations: list[Expectations] = []
         self._salt = 0
-        self._current: Run | None = None
+        self._usual = RecordingView()
+        self._result = Result()
         self._confirmed: set[object] = set()
-        self.first_run = Run(lambda _: RecordingInjector, Tracing(ignore, is_rerun=False), kept)
+        self.first_run = Run(lambda _: RecordingInjector, Tracing(ignore, self._usual, is_rerun=False), kept)
         """The test's ordinary run, which must have passed before `search` is called."""
 
     def search(self, limit: int, only: str | None = None) -> Result:
@@ -121,9 +187,12 @@ class Search:
         faults = [(number, fault) for number, one in enumerate(recordings) for fault in faults_of(one)]
         if not faults:
             raise NotSearched("it does not run an operator")
-        if named := [one for one in faults if _name(*one) == only]:
+        if named := [one for one in faults if name_of(*one) == only]:
             faults, limit = named, 1
-        result = Result(beyond_limit=max(0, len(faults) - limit))
+        result = self._result
+        if len(faults) > limit:
+            left_out = f"the limit left out {len(faults) - limit} of {len(faults)} attempts"
+            result.warnings["searched in part"] = f"{left_out}; use opkit_faults(limit={len(faults)})"
         self._expectations = [Expectations(one) for one in recordings]
         for number, recording in enumerate(recordings):
             for position, step in recording.steps():
@@ -154,33 +223,23 @@ class Search:
             if isinstance(outcome, str):
                 result.skipped[outcome] += 1
             elif outcome is not None:
-                result.findings.append(dataclasses.replace(outcome, details="") if result.findings else outcome)
+                is_known = any(finding.cause == outcome.cause for finding in result.findings)
+                result.findings.append(dataclasses.replace(outcome, details="") if is_known else outcome)
         return result
 
-    def _run(
-        self,
-        number: int | None,
-        kind: Callable[..., TracedInjector],
-        salt: int = 0,
-        delay: float = 0,
-        repeats_finding: bool = False,
+    def _new_run(
+        self, number: int | None, kind: Callable[..., TracedInjector], view: View, salt: int = 0, delay: float = 0
     ) -> Run:
-        """Run the test with one injector of this kind, or with all of them if `number` is `None`."""
-        self._current = run = Run(
-            lambda one: kind if number in (None, one) else TracedInjector,
-            Tracing(self._ignore, salt, delay),
-            self._kept,
-        )
-        run.repeats_finding = repeats_finding
-        self._execute(run)
-        self._current = None
-        clear_type_caches()
-        return run
+        """Prepare a run with one injector of this kind, or with all of them if `number` is `None`."""
+        tracing = Tracing(self._ignore, view, salt, delay)
+        return Run(lambda one: kind if number in (None, one) else TracedInjector, tracing, self._kept)
 
     def _repeat_without_faults(self, delay: float = 0) -> None:
         """Check that the test is repeatable, and learn which of its values are random."""
         self._salt += 1
-        run = self._run(None, RecordingInjector, self._salt, delay)
+        view = RecordingView()
+        run = self._new_run(None, RecordingInjector, view, self._salt, delay)
+        self._execute(run)
         if run.error is not None:
             raise NotSearched(
                 f"it fails when it is repeated without a fault ({_failure(run.error)[0]}); reset its state in a fixture"
@@ -192,14 +251,17 @@ class Search:
             if len(states[0]) != len(states[1]) or any(map(expected.differences, *states)):
                 expected.random = before
                 raise NotSearched("it takes another course each time, even without a fault")
+        self._usual.learn(view, is_delayed=bool(delay))
+        if fakes := self._usual.outliving(view):
+            self._result.warnings[_OUTLIVING] = ", ".join(fakes)
 
     def _look_ahead(self, number: int, position: Position, step: Step) -> None:
         expectations = self._expectations[number]
         kind = functools.partial(LookAheadInjector, stop=position, steps=len(list(expectations.recording.steps())))
-        self._run(number, functools.partial(kind, result=step))
+        self._execute(self._new_run(number, functools.partial(kind, result=step), View()))
         if step.ahead:  # these states may have random values of their own
             again = dataclasses.replace(step, later=[], resynced=[], restarted=[])
-            self._run(number, functools.partial(kind, result=again), salt=1, delay=_DELAY)
+            self._execute(self._new_run(number, functools.partial(kind, result=again), View(), salt=1, delay=_DELAY))
             expectations.random.learn(step.ahead, again.ahead)
 
     def _is_new(self, finding: Finding) -> bool:
@@ -213,53 +275,53 @@ class Search:
     def _attempt(self, number: int, fault: Fault, repeats_finding: bool = False) -> Finding | str | None:
         """Run the test with a fault. Return a finding, the reason why it can't be judged, or `None` if it passes."""
         kind = functools.partial(AttemptInjector, fault=fault, expectations=self._expectations[number], kept=self._kept)
-        run = self._run(number, kind, repeats_finding=repeats_finding)
-        attempt, error = run.attempt, run.error
-        if attempt is None or not attempt.has_injected:
-            return "the operator did not repeat the request"
-        if attempt.has_diverged and (error or attempt.unrecovered or attempt.comparison.wrong):
-            return AHEAD
-        if error is not None and (reason := _inconclusive(run, attempt, error)):
-            if not attempt.unrecovered:
-                return reason
-            error = None
-        problems = attempt.unrecovered or attempt.describe(attempt.comparison.wrong)
-        details = ""
-        if error is not None:
-            summary, details = _failure(error)
-            if not problems:
-                details += "A fault repeats calls. If this only checks a fake's record of them, name that `calls`.\n"
-            # A missing or extra object says more than the assertion, and that says more than a field.
-            problems = [*problems, summary] if attempt.unrecovered else [summary, *problems]
-        elif not attempt.unrecovered and problems:
-            paths = list(dict.fromkeys(".".join(one.path) for one in attempt.comparison.wrong))
-            details = f"If such a difference is harmless, exclude it with opkit_faults(ignore={paths[:3]}).\n"
-        if not problems:
-            return None
-        timeline = attempt._recorder.excerpt("FAULT", _BEFORE, _AFTER)
-        return Finding(_name(number, fault), str(fault), problems, f"{details}\nTimeline:\n{timeline}")
-
-    def judge(self, assertion: assertions.Assertion, has_failed: bool, frame: FrameType) -> bool:
-        """Return whether the current run continues after an assertion."""
-        run = self._current
-        attempt = run.attempt if run is not None else None
-        if run is not None and any(isinstance(one, LookAheadInjector) for one in run.injectors):
-            return not any(one._is_busy_with for one in run.injectors)
-        if attempt is None and not has_failed:
-            assertion.note_success(frame)
-        if run is None or attempt is None or not (has_failed and attempt.has_injected) or attempt._is_busy_with:
-            return not has_failed
-        if attempt.is_behind or attempt.comparison.is_ahead or assertion.may_fail_after_retries(frame):
-            return True
-        # An operator that has missed a state makes fewer calls.
-        if assertion.is_about_calls and isinstance(attempt.fault, Outage) and attempt.fault.first < attempt.fault.last:
-            return True
-        run.is_confirmed = True
-        return False
+        run = self._new_run(number, kind, View())
+        self._execute(run)
+        outcome = _outcome(run)
+        if run.failed or isinstance(outcome, Finding):
+            first = run
+            view = UsualView(
+                self._usual, (number, fault.first) if isinstance(fault, Outage) and fault.first < fault.last else None
+            )
+            run = self._new_run(number, kind, view)
+            run.first = first
+            run.repeats_finding = repeats_finding
+            self._execute(run)
+            if (outcome := _outcome(run)) is None:
+                passing = [assertion for key, assertion in first.failed.items() if key not in run.failed]
+                passing += [_failure(first.error)[0]] if first.error is not None and run.raised is None else []
+                run.excused = dict.fromkeys(passing, _USUAL) | run.excused
+                self._result.warnings |= {_NAMED: names} if passing and (names := view.repeating("named")) else {}
+        self._result.excused |= run.excused if outcome is None else {}
+        return outcome
 
 
-def _name(number: int, fault: Fault) -> str:
-    return f"{fault.name}:operator{number + 1}" if number else fault.name
+def _outcome(run: Run) -> Finding | str | None:
+    """Return an attempt's finding, the reason why it can't be judged, or `None` if it has passed."""
+    attempt, error = run.attempt, run.error
+    if attempt is None or not attempt.has_injected:
+        return "the operator did not repeat the request"
+    if attempt.has_diverged and (error or attempt.unrecovered or attempt.comparison.wrong):
+        return AHEAD
+    if error is not None and (reason := _inconclusive(run, attempt, error)):
+        if not attempt.unrecovered:
+            return reason
+        error = None
+    problems = attempt.unrecovered or attempt.describe(attempt.comparison.wrong)
+    details = ""
+    if error is not None:
+        summary, details = _failure(error)
+        if isinstance(run.view, UsualView) and (names := run.view.repeating("reported")):
+            details += f"Items repeat or change places in {names}. If that is harmless, use opkit.testing.CallLog.\n"
+        # A missing or extra object says more than the assertion, and that says more than a field.
+        problems = [*problems, summary] if attempt.unrecovered else [summary, *problems]
+    elif not attempt.unrecovered and problems:
+        paths = list(dict.fromkeys(".".join(one.path) for one in attempt.comparison.wrong))
+        details = f"If such a difference is harmless, exclude it with opkit_faults(ignore={paths[:3]}).\n"
+    if not problems:
+        return None
+    timeline = attempt._recorder.excerpt("FAULT", _BEFORE, _AFTER)
+    return Finding(attempt.name, str(attempt.fault), problems, f"{details}\nTimeline:\n{timeline}")
 
 
 def _inconclusive(run: Run, attempt: AttemptInjector, error: BaseException) -> str:
@@ -270,8 +332,8 @@ def _inconclusive(run: Run, attempt: AttemptInjector, error: BaseException) -> s
         return NEEDS_OPERATOR
     if attempt.comparison.is_ahead:
         return AHEAD
-    if not run.is_confirmed and assertions.mentions_calls(error):
-        return "the test depends on the number of a mock's calls"
+    if run.first is not None and run.first.error is None and error is not run.raised:
+        return "the test can't continue with the calls, logs and times of the run without faults"
     return ""
 
 

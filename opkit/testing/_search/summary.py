@@ -1,26 +1,47 @@
-"""Print how many attempts the fault search has made, and what it has left out."""
+"""Report a test's findings, and print what the fault search has tried, excused and left out."""
 
 from __future__ import annotations
 
 import collections
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
 
-# The tests that are named for one reason, unless pytest is verbose.
-_NAMED = 3
+if TYPE_CHECKING:
+    from opkit.testing._search.search import Result
+
+# The tests that are named for one reason, and the further problems and causes in a report, unless pytest is verbose.
+_NAMED, _LISTED = 3, 8
+
+
+def report(result: Result, replay: Callable[[str], str], is_verbose: bool) -> str:
+    """Describe the failed attempts of a test, grouped by their first problem. `replay` returns an attempt's options."""
+    causes = collections.defaultdict(list)
+    for finding in result.findings:
+        causes[finding.cause].append(finding)
+    lines = []
+    for first, *others in list(causes.values())[: None if is_verbose else _LISTED]:
+        lines += [str(first), *(f"  and {problem}" for problem in first.problems[1 : _LISTED + 1])]
+        lines += ["", first.details.strip("\n"), ""] if first.details else []
+        lines.append(f"To repeat only this attempt: pytest {replay(first.name)}")
+        lines += [f"The same problem in {_counted(len(others), 'more attempt')}:"] if others else []
+        lines += [*_listed([f"{other}\n    {replay(other.name)}" for other in others], is_verbose), ""]
+    lines.append(f"{len(result.findings)} of {result.attempts} attempts failed, with {_counted(len(causes), 'cause')}.")
+    return "\n".join(lines) + (" -v lists them all." if len(causes) > _LISTED and not is_verbose else "")
 
 
 def write_summary(reporter: Any, searches: Mapping[str, Mapping[str, Any]]) -> None:
     """Write the summary of the searches, which are given by test."""
     totals: collections.Counter[str] = collections.Counter()
     skipped: collections.Counter[str] = collections.Counter()
-    obstacles: dict[str, list[str]] = {}
+    excused = collections.defaultdict(list)
+    warnings = collections.defaultdict(list)
     for test, search in searches.items():
-        if "obstacle" in search:
-            obstacles.setdefault(search["obstacle"], []).append(test)
-        elif search:
-            totals.update(tests=1, attempts=search["attempts"], failed=search["failed"])
-            skipped.update(search["skipped"])
+        totals.update(search.get("totals"))
+        skipped.update(search.get("skipped"))
+        for assertion, reason in search.get("excused", {}).items():
+            excused[reason].append(f"{test}: {assertion}")
+        for warning, subject in search["warnings"].items():
+            warnings[warning].append(f"{test}: {subject}" if subject else test)
     reporter.write_sep("-", "opkit faults")
     reporter.write_line(
         f"{_counted(totals['attempts'], 'attempt')} in {_counted(totals['tests'], 'test')}: "
@@ -28,18 +49,20 @@ def write_summary(reporter: Any, searches: Mapping[str, Mapping[str, Any]]) -> N
     )
     for reason, count in skipped.most_common():
         reporter.write_line(f"  {count} skipped, because {reason}")
-    for test, search in searches.items():
-        if left := search.get("beyond_limit"):
-            needed = search["attempts"] + left
-            line = f"{test}: the limit left out {left} of {needed} attempts; use opkit_faults(limit={needed})"
-            reporter.write_line(line, yellow=True)
-    for reason, tests in obstacles.items():
-        named = tests if reporter.verbosity > 0 else tests[:_NAMED]
-        reporter.write_line(f"not searched, because {reason}", yellow=True)
-        for test in named:
-            reporter.write_line(f"  {test}")
-        if len(named) < len(tests):
-            reporter.write_line(f"  and {len(tests) - len(named)} more; -v lists them")
+    is_verbose = reporter.verbosity > 0
+    for reason, assertions in excused.items():
+        hint = ":" if is_verbose else "; -v lists them"
+        reporter.write_line(f"{_counted(len(assertions), 'failed assertion')} excused, because {reason}{hint}")
+        for assertion in assertions if is_verbose else ():
+            reporter.write_line(f"  {assertion}")
+    for warning, tests in warnings.items():
+        reporter.write_line("\n".join([warning, *_listed(tests, is_verbose)]), yellow=True)
+
+
+def _listed(items: Sequence[str], is_verbose: bool) -> list[str]:
+    if len(items) > _NAMED and not is_verbose:
+        items = [*items[:_NAMED], f"and {len(items) - _NAMED} more; -v lists them"]
+    return [f"  {item}" for item in items]
 
 
 def _counted(number: int, noun: str) -> str:

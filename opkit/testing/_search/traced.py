@@ -23,6 +23,7 @@ from opkit.testing._injector import FakeEventInjector
 from opkit.testing._process import RESYNCS
 from opkit.testing._references import Reference, ResourceName
 from opkit.testing._search.requests import InterceptedConnection, Interference, Request
+from opkit.testing._search.views import View
 
 T = TypeVar("T")
 
@@ -40,6 +41,7 @@ class Tracing:
     """Hold the options of a `TracedInjector`."""
 
     ignore: Collection[str]
+    view: View
     salt: int = 0
     """A number that selects the UIDs, generated names and resource versions."""
     delay: float = 0
@@ -48,19 +50,17 @@ class Tracing:
 
 
 def _observed(method: Callable[..., T]) -> Any:
-    """Pass the result of an injector's method through `_observe`."""
-
-    def call(self: TracedInjector, *args: Any, **options: Any) -> T:
-        return self._observe_for_test(method.__name__, lambda: method(self, *args, **options))
-
-    return call
+    """Pass the result of an injector's method through the run's view."""
+    return lambda self, *args, **options: self._observe(method.__name__, method(self, *args, **options))
 
 
 class TracedInjector(FakeEventInjector):
-    """Call a method for each change, step, observation and API request. Subclasses override these."""
+    """Call a method for each change, step and API request. Subclasses override these."""
 
-    def __init__(self, *args: Any, tracing: Tracing, **options: Any) -> None:
+    def __init__(self, *args: Any, tracing: Tracing, number: int, **options: Any) -> None:
+        """Create the injector. `number` counts those that the test has created before."""
         super().__init__(*args, **options)
+        self.number = number
         self._tracing = tracing
         self.store.version += 1000 * tracing.salt
         self._start += datetime.timedelta(seconds=tracing.delay)
@@ -78,10 +78,6 @@ class TracedInjector(FakeEventInjector):
 
     def _step(self, method: str, call: Callable[[], T]) -> T | None:
         """Let the operator run."""
-        return call()
-
-    def _observe(self, key: object, call: Callable[[], T]) -> T:
-        """Return what the operator has done, as opposed to the state of the cluster."""
         return call()
 
     def _intercept(self, request: Request, name: str, where: str) -> Interference | None:
@@ -108,7 +104,8 @@ class TracedInjector(FakeEventInjector):
         number, step = self.position
         try:
             if change is None:
-                return self._step(method, call)
+                with self._tracing.view.step(self):
+                    return self._step(method, call)
             self.position = (number + bool(step), 0)
             # The test's objects get the same UIDs in each run, whatever the operator has created before.
             self._random.seed(f"{self.seed} {self._tracing.salt} {self._count('changes')}")
@@ -164,11 +161,8 @@ class TracedInjector(FakeEventInjector):
         name = f"{request.verb}:{plural}{f'.{request.subresource}' if request.subresource else ''}"
         return self._intercept(request, f"{name}:{self._count(name)}", where)
 
-    def _observe_for_test(self, method: str, call: Callable[[], T]) -> T:
-        if self._is_busy_with:
-            return call()
-        key = (self.position, method)
-        return self._observe((key, self._count(key)), call)
+    def _observe(self, name: str, value: T) -> T:
+        return value if self._is_busy_with else self._tracing.view.observe(name, value)
 
     calls = _observed(FakeEventInjector.calls)
     filtered = _observed(FakeEventInjector.filtered)
@@ -181,14 +175,19 @@ class TracedInjector(FakeEventInjector):
 
     @property
     def now(self) -> float:
-        return self._observe_for_test("now", self._now)
+        return self._observe("now", self._now())
+
+    def get(self, *args: Any, **options: Any) -> Body:
+        return self._observe_body(super().get(*args, **options))
 
     def list(self, resource: ResourceName, namespace: str | None = None) -> Sequence[Body]:
-        def call() -> Sequence[Body]:
-            return FakeEventInjector.list(self, resource, namespace)
+        bodies = super().list(resource, namespace)
+        if self._names.resource(resource).plural == "events":
+            return self._observe("events", bodies)
+        return [self._observe_body(body) for body in bodies]
 
-        is_event = self._names.resource(resource).plural == "events"
-        return self._observe_for_test("events", call) if is_event else call()
+    def _observe_body(self, body: Body) -> Body:
+        return self._observe(f"body {body.get('kind')} {body.namespace}/{body.name}", body)
 
     def _state(self) -> State:
         if self._snapshot[0] != self.store.version:

@@ -91,17 +91,34 @@ def test_each_seeded_bug_is_found_and_no_twin_fails(tmp_path, pattern):
         assert failures[f"test_{pattern}_{name}[correct]"] is None
 
 
+@pytest.mark.full
 def test_opkit_prevents_these_stale_state_bugs(tmp_path):
     failures, output = search(tmp_path, CORPUS / "cases.py", "-k", "test_prevented")
     assert list(failures.values()) == [None] * 4 and "attempts in 4 tests" in output, output
 
 
 def test_correct_operators_pass(tmp_path):
-    failures, output = search(tmp_path, CORPUS / "correct.py")
+    failures, output = search(tmp_path, CORPUS / "correct.py", "-k", "test" if IS_FULL else "random or calls or phases")
     assert not any(failures.values()) and f"attempts in {len(failures)} tests: 0 failed" in output, output
 
 
-@pytest.mark.skipif(not IS_FULL, reason="takes minutes; set OPKIT_TEST_FULL=1")
+@pytest.mark.parametrize(
+    "selection",
+    [
+        "mock_called_once or respx or plain_list",
+        pytest.param("not (mock_called_once or respx or plain_list)", marks=pytest.mark.full),
+    ],
+    ids=["common", "others"],
+)
+def test_repeats_pass_and_lost_or_different_calls_are_found_in_any_style(tmp_path, selection):
+    failures, output = search(tmp_path, CORPUS / "styles.py", "-k", selection)
+    found = {test for test, failure in failures.items() if failure and "--opkit-replay" in failure}
+    assert found and "not searched" not in output and "outlive" not in output, output
+    assert found == {test for test in failures if "[correct]" not in test}, output
+    assert found == {test for test, failure in failures.items() if failure}, output
+
+
+@pytest.mark.full
 @pytest.mark.parametrize("tests", sorted(ROOT.glob("samples/*/test_handlers.py")), ids=lambda path: path.parent.name)
 def test_samples_pass(tmp_path, tests):
     failures, output = search(tmp_path, tests, "--opkit-seed=0")

@@ -76,6 +76,8 @@ def test_the_report_names_the_fault_and_shows_the_timeline(session, test, option
             "*call reconcile for default/db*success",
             "*--opkit-replay=*",
             "  error 500 when creating ConfigMap db (handlers.py:12): ConfigMap db is never created",
+            "    --opkit-replay=*:500:apply:configmaps:1",
+            "4 of 11 attempts failed, with 1 cause.",
             "11 attempts in 1 test: 4 failed, 0 skipped",
         ]
     )
@@ -305,3 +307,171 @@ def test_a_leak_into_a_wider_fake_is_reported_and_ends_the_search(session):
     """
     result = session(tests, "--opkit-faults")
     result.stdout.fnmatch_lines(["killed before writing the status*", "*has left state behind"])
+
+
+def operator(handler, after, before="", arguments=""):
+    """Return a test with one reconcile handler of Things, which has these statements around its steps."""
+    return f"""
+    import opkit, pytest
+    from unittest import mock
+
+    def manifest(kind, name):
+        return {{"apiVersion": "v1", "kind": kind, "metadata": {{"name": name}}}}
+
+    def test_it(event_injector, {arguments}):
+        registry = opkit.Registry()
+        {before}
+
+        @opkit.reconcile("example.com", "v1", "things", registry=registry)
+        async def reconcile(name, cluster, patch):
+            {handler}
+
+        op = event_injector(registry)
+        op.add("things", "a")
+        op.drain()
+        {after}
+    """
+
+
+def test_excused_assertions_are_counted_and_listed(session):
+    after = 'assert notify.call_count == 1 and op.exists("things", "a") and len(op.calls()) == 1'
+    tests = operator("notify(); patch.status['done'] = True", after, "notify = mock.Mock()")
+    session(tests, "--opkit-faults").stdout.fnmatch_lines(["2 failed assertions excused, because *; -v lists them"])
+    result = session(tests, "--opkit-faults", "-v")
+    result.assert_outcomes(passed=1)
+    result.stdout.fnmatch_lines(
+        [
+            "  test_it.py::test_it: test_it.py:18: assert notify.call_count == 1",
+            "  test_it.py::test_it: test_it.py:18: assert len(op.calls()) == 1",
+        ]
+    )
+
+
+@pytest.mark.parametrize(
+    ("name", "outcome", "line"),
+    [
+        ("buckets", "failed", "Items repeat or change places in buckets. *opkit.testing.CallLog."),
+        ("calls", "passed", "repeats pass only because of these names*"),
+    ],
+)
+def test_repeats_in_a_plain_list_are_reported_or_warned_about(session, name, outcome, line):
+    after = f'assert {name} == ["a"] and op.get("things", "a").metadata["generation"] == 1'
+    result = session(
+        operator(f"{name}.append(name); patch.status['id'] = name", after, f"{name} = []"), "--opkit-faults"
+    )
+    result.assert_outcomes(**{outcome: 1})
+    result.stdout.fnmatch_lines([line])
+
+
+def test_each_cause_has_a_replay_option(session):
+    handler = """for kind in ("ConfigMap", "Secret"):
+                try:
+                    await cluster.apply(manifest(kind, name))
+                except opkit.ApiError:
+                    pass"""
+    session(operator(handler, ""), "--opkit-faults").stdout.fnmatch_lines(
+        [
+            "error 500 *: ConfigMap a is never created",
+            "To repeat only this attempt: *:500:apply:configmaps:1",
+            "error 500 *: Secret a is never created",
+            "To repeat only this attempt: *:500:apply:secrets:1",
+            "2 of * attempts failed, with 2 causes.",
+        ]
+    )
+
+
+def test_an_operator_that_stays_busy_is_reported_with_its_last_error(session, pytester):
+    pytester.makepyfile(
+        busy="""
+        import kopf, pykube
+
+        @kopf.on.create("example.com", "v1", "things", backoff=300)
+        def create(name, **_):
+            api = pykube.HTTPClient(pykube.KubeConfig.from_env())
+            pykube.Secret(api, {"metadata": {"name": name, "namespace": "default"}}).create()
+
+        @kopf.on.event("example.com", "v1", "things")
+        def observe(**_):
+            pass
+        """
+    )
+    tests = """
+    def test_it(event_injector):
+        op = event_injector("busy.py")
+        op.add("things", "a")
+        op.drain()
+    """
+    session(tests, "--opkit-faults").stdout.fnmatch_lines(["*it stays busy; the last error: *already exists*"])
+
+
+@pytest.mark.parametrize(("reset", "is_named"), [("", True), ("hosts.clear()", False)])
+def test_a_fake_that_outlives_an_attempt_is_named(session, reset, is_named):
+    tests = operator("hosts.add(name)", 'assert hosts == {"a"}', reset, "hosts")
+    result = session(
+        f"{tests}\n    hosts = pytest.fixture(lambda: set(), scope='module', name='hosts')", "--opkit-faults"
+    )
+    result.assert_outcomes(passed=1)
+    assert ("  test_it.py::test_it: hosts" in result.outlines) == is_named
+
+
+def test_tests_that_run_an_operator_without_the_fixture_are_named(session):
+    tests = """
+    from opkit.testing import FakeEventInjector
+
+    def test_own_injector():
+        with FakeEventInjector("handlers.py") as op:
+            op.drain()
+
+    def test_replicas(replicas):
+        replicas("handlers.py", n=1).advance(1)
+
+    def test_other():
+        pass
+    """
+    result = session(tests, "--opkit-faults")
+    result.stdout.fnmatch_lines(["not searched, because *event_injector*", "*::test_own_injector", "*::test_replicas"])
+    result.stdout.no_fnmatch_line("*::test_other")
+
+
+@pytest.mark.parametrize(
+    ("options", "check"),
+    [
+        # Each run shortens the timer, which the next one must not inherit.
+        ("--timeout=600 --timeout-method=signal", "assert signal.setitimer(signal.ITIMER_REAL, 200)[0] > 200"),
+        (
+            "--timeout=600 --timeout-method=thread",
+            "(timer,) = [t for t in threading.enumerate() if 'timeout' in t.name]; "
+            "assert timer not in RUNS; RUNS += [timer]",
+        ),
+        (
+            "-o faulthandler_timeout=600",
+            "RUNS += [1]; assert faulthandler.dump_traceback_later.call_count >= len(RUNS)",
+        ),
+    ],
+    ids=["signal", "thread", "faulthandler"],
+)
+def test_each_attempt_gets_a_new_timer(pytester, options, check):
+    module = """
+    import faulthandler, signal, threading
+
+    RUNS = []
+    faulthandler.dump_traceback_later = mock.Mock()
+    """
+    pytester.makepyfile(test_it=operator("patch.status['done'] = True", "", f"global RUNS; {check}") + module)
+    result = pytester.runpytest_subprocess("-p", "no:asyncio", "--opkit-faults", *options.split())
+    result.stdout.fnmatch_lines(["7 attempts in 1 test: 0 failed*"])
+
+
+@pytest.mark.parametrize("option", ["timeout_func_only=false", "timeout_func_only=true"])
+def test_a_timeout_in_a_handler_fails_the_test(pytester, option):
+    handler = """try:
+                await cluster.apply(manifest("Secret", name))
+            except opkit.ApiError:
+                import signal
+                signal.raise_signal(signal.SIGALRM)"""
+    pytester.makepyfile(test_it=operator(handler, "") + "\n    def test_next(): pass")
+    result = pytester.runpytest_subprocess("-p", "no:asyncio", "--opkit-faults", "--timeout=600", "-o", option)
+    result.assert_outcomes(failed=1, passed=1)
+    result.stdout.fnmatch_lines(
+        ["E*Timeout*", "*in the attempt: error 500 when creating Secret a*", "*--opkit-replay=*"]
+    )

@@ -1,0 +1,246 @@
+"""
+Control what a test sees of the things that a fault may change: repeated calls, logs, metrics and times.
+
+If an attempt fails, it is repeated with a view that shows these as they were without the fault. So the test's own
+assertions decide, and nothing has to be guessed from their text.
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import copy
+import dataclasses
+import itertools
+import operator
+import re
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from types import FrameType, ModuleType
+from typing import Any, TypeVar
+from unittest import mock
+
+import pytest
+
+from opkit.testing._callers import is_user_code
+from opkit.testing._search.calls import FakeCall, fields_of, without_repeats
+from opkit.testing._search.fakes import Member, Path, members_of, reachable
+
+T = TypeVar("T")
+
+Stack = tuple[tuple[str, int], ...]
+Step = tuple[int, int, int]
+"""The numbers of an injector, a round and a step in it."""
+
+# The fields that the API conventions reserve for counting writes and for their times.
+_BOOKKEEPING = re.compile(r"\.metadata\.(generation|resourceVersion)|.*\w(Timestamp|TransitionTime)")
+
+
+def frames_of_test() -> list[FrameType]:
+    """Return the running frames of the test, its fixtures and its helpers, the innermost first."""
+    frames, frame = [], sys._getframe(1)
+    while frame.f_back is not None and frame.f_code.co_name != "runtestprotocol":
+        frames += [frame] if is_user_code(frame.f_code.co_filename) else []
+        frame = frame.f_back
+    return frames
+
+
+def stack_of_test() -> Stack:
+    """Return the lines that the test is executing, which identify this place in each of its runs."""
+    return tuple((frame.f_code.co_filename, frame.f_lineno) for frame in frames_of_test())
+
+
+class View:
+    """Show a test everything as it is."""
+
+    def observe(self, name: str, value: T) -> T:
+        """Return what the test gets for a value that it has read."""
+        return value
+
+    def step(self, injector: Any) -> contextlib.AbstractContextManager[None]:
+        """Wrap a block in which the operator of a `TracedInjector` runs."""
+        return contextlib.nullcontext()
+
+
+@dataclasses.dataclass(slots=True)
+class _Log:
+    """Hold the calls that a fake has recorded since the test last changed it or the cluster."""
+
+    before: list[Any]
+    shown: list[Any]
+    round: object
+    calls: list[FakeCall] = dataclasses.field(default_factory=list)
+
+
+class RecordingView(View):
+    """Record the values that a test reads, and the calls of its fakes after each step."""
+
+    def __init__(self) -> None:
+        self.values: dict[object, list[Any]] = collections.defaultdict(list)
+        self.calls: dict[Step, dict[Path, list[FakeCall]]] = {}
+        self._initial: dict[Path, tuple[Member, object]] = {}
+        self._logs: dict[Path, _Log] = {}
+        self._expected: dict[Path, Any] = {}
+
+    def observe(self, name: str, value: T) -> T:
+        # A running handler call is completed in place, and the test may edit a body.
+        kept = list(map(copy.copy, value)) if isinstance(value, list) else value
+        self.values[name, stack_of_test()].append(copy.deepcopy(value) if name.startswith("body ") else kept)
+        return value
+
+    @contextlib.contextmanager
+    def step(self, injector: Any) -> Iterator[None]:
+        position: Step = (injector.number, *injector.position)
+        first_call = len(injector._recorder.calls)
+        members = self._members(injector)
+        self._initial = self._initial or {member.path: (member, _contents(member.value)) for member in members}
+        for member in members:
+            log = self._logs.get(member.path)
+            items = member.items()
+            if items is not None and (log is None or log.round != position[:2] or not _is_same(items, log.shown)):
+                self._logs[member.path] = _Log(items, items, position[:2])
+        yield
+        objects = max(1, len({call.uid for call in injector._recorder.calls[first_call:]}))
+        self.calls[position] = {}
+        for member in self._members(injector):
+            if (items := member.items()) is None:
+                continue
+            log = self._logs.get(member.path)
+            if log is None or log.round != position[:2] or not _is_same(items[: len(log.shown)], log.shown):
+                log = self._logs[member.path] = _Log([], [], position[:2])
+            log.calls += [FakeCall(item, position[2], objects, fields_of(item)) for item in items[len(log.shown) :]]
+            self.calls[position] |= {member.path: list(log.calls)} if log.calls else {}
+            log.shown = self._show(member, log, items, position)
+
+    def _members(self, injector: Any) -> list[Member]:
+        scopes: dict[object, Mapping[str, Any]] = {}
+        for depth, frame in enumerate(frames_of_test()):
+            scopes |= {depth: dict(frame.f_locals), frame.f_code.co_filename: frame.f_globals}
+        members = list(reachable({**scopes, "handlers": injector._code._modules()}, self._expected))
+        harmless = {id(member.value) for member in members if member.repeats != "reported"}
+        return [member for member in members if member.repeats != "reported" or id(member.value) not in harmless]
+
+    def _show(self, member: Member, log: _Log, items: list[Any], position: Step) -> list[Any]:
+        return items
+
+    def learn(self, again: RecordingView, is_delayed: bool) -> None:
+        """Note which arguments differ in another run without faults."""
+        for position, logs in self.calls.items():
+            for path, calls in logs.items():
+                for call, other in zip(calls, again.calls.get(position, {}).get(path, ()), strict=False):
+                    (call.timed if is_delayed else call.random).update(call.differences(other))
+
+    def outliving(self, again: RecordingView) -> list[str]:
+        """Return the fakes that another run has found as this one has left them."""
+        return [
+            str(member)
+            for path, (member, contents) in again._initial.items()
+            if path[1:] and path in self._initial and not isinstance(member.value, ModuleType | int)
+            if self._initial[path][0].value is member.value and self._initial[path][1] != contents
+        ]
+
+
+class UsualView(RecordingView):
+    """Show a test the values of the run without faults, and its fakes without their harmless repeats."""
+
+    def __init__(self, usual: RecordingView, missed: tuple[int, int] | None) -> None:
+        """Create the view. `missed` is the injector and the round whose state the operator never sees, if any."""
+        super().__init__()
+        self.repeated: dict[str, str] = {}
+        """The `Member.repeats` of each list that has had repeats."""
+        self._usual = usual
+        self._history: dict[object, tuple[Member, set[FakeCall]]] = {}
+        self._has_other_calls = False
+        # An operator that misses a state for which it would have made calls needs other calls afterwards.
+        self._missed = missed if any(logs for step, logs in usual.calls.items() if step[:2] == missed) else None
+        self._incomparable: set[Path] = set()
+        if self._missed is not None:
+            self._expected = {path: calls[0].item for logs in usual.calls.values() for path, calls in logs.items()}
+
+    def observe(self, name: str, value: T) -> T:
+        key = (name, stack_of_test())
+        self.values[key].append(None)
+        if not (values := self._usual.values.get(key)):
+            return value
+        usual: T = values[min(len(self.values[key]), len(values)) - 1]
+        if not name.startswith("body "):
+            return copy.copy(usual)
+        _copy_bookkeeping(usual, value, "")
+        return value
+
+    def repeating(self, repeats: str) -> str:
+        """Return the names of the lists that have had repeats of this kind."""
+        return ", ".join(name for name, kind in self.repeated.items() if kind == repeats)
+
+    def differs_only_by_repeats(self) -> bool:
+        """Return whether only plain lists differ from the run without faults, and in ways that a fault explains."""
+        differs = self.repeating("reported") or self._incomparable
+        return bool(differs) and not self._has_other_calls and self.repeating("named") in ("", "calls")
+
+    def _show(self, member: Member, log: _Log, items: list[Any], position: Step) -> list[Any]:
+        recorded = {step: logs.get(member.path, []) for step, logs in self._usual.calls.items()}
+        # A test that polls may take more steps than usual.
+        wanted = recorded.get(
+            max((step for step in recorded if (*position[:2], 0) <= step <= position), default=position), []
+        )
+        if not wanted and not log.calls:
+            return items
+        usual = list(dict.fromkeys(itertools.chain(*recorded.values())))
+        matched, added = without_repeats(log.calls, wanted, self._earlier_calls(member, log), usual)
+        if len(matched) < len(wanted) and self._missed is not None and position[:2] >= self._missed:
+            self._incomparable.add(member.path)
+        if member.path in self._incomparable:
+            matched, added = wanted, []
+        self._has_other_calls |= bool(added) or len(matched) < len(wanted)
+        shown = [*log.before, *(call.item for call in (*matched, *added))]
+        if _is_same(shown, items) or (member.repeats == "reported" and member.path in self._incomparable):
+            return items
+        self.repeated[str(member)] = member.repeats
+        if member.repeats == "reported":
+            return items
+        member.replace(shown)
+        return shown
+
+    def _earlier_calls(self, member: Member, log: _Log) -> set[FakeCall]:
+        # A mock gets new lists when it is reset, so its owner identifies it. The member keeps that ID in use.
+        key = (id(member.owner), member.path[-1]) if member.path[2:] else id(member.value)
+        _, history = self._history.setdefault(key, (member, set()))
+        history.update(log.calls)
+        return history - set(log.calls)
+
+
+def _is_same(items: list[Any], others: list[Any]) -> bool:
+    return len(items) == len(others) and all(map(operator.is_, items, others))
+
+
+def _contents(value: Any) -> object:
+    scalars = [member for member in members_of(value).values() if type(member) in (str, int, float, bool)]
+    return len(value) if issubclass(type(value), dict | list | set | collections.deque) else None, scalars
+
+
+def _copy_bookkeeping(usual: Any, body: Any, path: str) -> None:
+    ours, theirs = members_of(body), members_of(usual)
+    for name in ours.keys() & theirs.keys():
+        if _BOOKKEEPING.fullmatch(f"{path}.{name}"):
+            body[name] = theirs[name]
+        else:
+            _copy_bookkeeping(theirs[name], ours[name], f"{path}.{name}")
+
+
+@contextlib.contextmanager
+def observing_output(observe: Callable[[str, Any], Any]) -> Iterator[None]:
+    """During a `with` block, pass what a test reads of logs, output and Prometheus metrics through a function."""
+
+    def observed(name: str, original: Any) -> Any:
+        read = getattr(original, "fget", original)
+        function = lambda *args, **options: observe(name, read(*args, **options))  # noqa: E731
+        return property(function) if isinstance(original, property) else function
+
+    sources: list[tuple[type, str]] = [(pytest.CaptureFixture, "readouterr")]
+    sources += itertools.product([pytest.LogCaptureFixture], ["records", "text", "get_records"])
+    if "prometheus_client" in sys.modules:
+        sources.append((sys.modules["prometheus_client"].CollectorRegistry, "get_sample_value"))
+    with contextlib.ExitStack() as stack:
+        for kind, name in sources:
+            stack.enter_context(mock.patch.object(kind, name, observed(name, vars(kind)[name])))
+        yield
