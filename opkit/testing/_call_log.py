@@ -12,7 +12,7 @@ class CallLog(list[T]):
     Record a fake's calls in a list whose repeated items are harmless, as those of a mock are.
 
     A fault makes a handler run again. The fault search reports a repeated item in a plain list, because it may be a
-    duplicate resource. In a `CallLog`, it accepts repeats and another order, but no lost or different call.
+    duplicate resource. In a `CallLog`, it accepts repeats, but no lost or different call.
 
     ```python
     import opkit.testing

@@ -25,8 +25,8 @@ class FakeCall:
 
     item: Any
     step: int
-    objects: int
-    """The number of objects that were handled in that step, each of which may have needed this call."""
+    runs: set[tuple[str, str]]
+    """The UIDs and handlers of that step, any of which may have made this call."""
     fields: dict[Path, str]
     random: set[Path] = dataclasses.field(default_factory=set)
     timed: set[Path] = dataclasses.field(default_factory=set)
@@ -97,7 +97,11 @@ def without_repeats(
         group = partners[identity]
         if (number := identities[:index].count(identity)) < len(group):
             matched.append(group[number])
-        elif sum(call.step >= model.step for call in group) >= model.objects:
+        elif sum(call.step >= model.step for call in group) >= len({uid for uid, _ in model.runs} or {None}):
             matched.append(group[-1])  # the run without faults has more repeats than the attempt
+    # A fault changes the order of objects and handlers. The order in which one handler begins its calls is its own.
+    firsts = [found.index(group[0]) for identity in dict.fromkeys(identities) if (group := partners[identity])]
+    if firsts != sorted(firsts) and len({run for model in wanted for run in model.runs}) == 1:
+        matched.sort(key=found.index)
     known = {call.identity(usual) for call in earlier}
     return matched, [group[0] for identity, group in groups.items() if identity not in known]

@@ -33,7 +33,7 @@ _CONFIRMATIONS = 3
 # Seconds by which a run's clock is ahead, so that its times differ in both minutes and seconds.
 _DELAY = 61
 
-_USUAL = "they pass without the repeated calls, logs and times that a fault changes"
+_USUAL = "of repeated calls, or of logs, counts and times that a fault changes"
 _BEHIND = "the operator was down or behind"
 _FURTHER = "the operator was further after an extra run"
 _NAMED = "repeats pass only because of these names; use opkit.testing.CallLog, or another name if they are duplicates"

@@ -100,7 +100,7 @@ class RecordingView(View):
             if items is not None and (log is None or log.round != position[:2] or not _is_same(items, log.shown)):
                 self._logs[member.path] = _Log(items, items, position[:2])
         yield
-        objects = max(1, len({call.uid for call in injector._recorder.calls[first_call:]}))
+        runs = {(call.uid, call.handler) for call in injector._recorder.calls[first_call:]}
         self.calls[position] = {}
         for member in self._members(injector):
             if (items := member.items()) is None:
@@ -108,7 +108,7 @@ class RecordingView(View):
             log = self._logs.get(member.path)
             if log is None or log.round != position[:2] or not _is_same(items[: len(log.shown)], log.shown):
                 log = self._logs[member.path] = _Log([], [], position[:2])
-            log.calls += [FakeCall(item, position[2], objects, fields_of(item)) for item in items[len(log.shown) :]]
+            log.calls += [FakeCall(item, position[2], runs, fields_of(item)) for item in items[len(log.shown) :]]
             self.calls[position] |= {member.path: list(log.calls)} if log.calls else {}
             log.shown = self._show(member, log, items, position)
 

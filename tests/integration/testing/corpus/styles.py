@@ -362,3 +362,25 @@ def test_periodic_calls(event_injector, bug):
     op.drain()
     op.advance(30)
     assert poll.call_count == 4
+
+
+@bugs("postponed")
+def test_order_of_one_handlers_calls(event_injector, bug):
+    registry, database = opkit.Registry(), mock.Mock()
+
+    @opkit.reconcile(SITES, registry=registry)
+    def reconcile(cluster, patch):
+        try:
+            cluster.list("configmaps")
+            database.back_up()
+        except opkit.ApiError:
+            if bug == "postponed":
+                database.upgrade()
+            raise
+        database.upgrade()
+        patch.status["ready"] = True
+
+    op = event_injector(registry)
+    op.add("sites", "a")
+    op.settle()
+    assert database.mock_calls == [mock.call.back_up(), mock.call.upgrade()]
