@@ -11,6 +11,7 @@ from typing import Any, Literal
 
 from opkit._aliases.members import legacy_members
 from opkit._apiserver.faults import WatchFailure
+from opkit._apiserver.storage.watchers import BOOKMARK_INTERVAL
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.exchange import Call, Exchange, Outcome
 from opkit._core.api.body import Raw, metadata
@@ -28,8 +29,6 @@ from opkit.testing._recorder import KOPF
 from opkit.testing._references import Reference, ResourceName, UnknownResource
 from opkit.testing._sources import HandlerModules, Handlers, Paths
 from opkit.testing._virtual_time import VirtualLoop
-
-_BOOKMARK_INTERVAL = 60.0
 
 
 @legacy_members
@@ -154,7 +153,7 @@ class FakeEventInjector(Harness, Observations):
 
     def _new_process(self) -> Process:
         # kopf reconnects a watch that is silent for 70 s, and lists again if its version has expired by then.
-        bookmarks = _BOOKMARK_INTERVAL if self._plan.kopf_handlers else None
+        bookmarks = BOOKMARK_INTERVAL if self._plan.kopf_handlers else None
         process = Process(
             loop=self._loop,
             cluster=self._connect(faults=self._faults, bookmark_interval=bookmarks),
