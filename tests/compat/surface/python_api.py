@@ -95,22 +95,27 @@ def syntax(module):
     return list(ast.walk(ast.parse(inspect.getsource(sys.modules[module]))))
 
 
-def classes_in(annotation, module):
-    """Yield the classes of opkit in an annotation, including those that are imported for type checkers only."""
+@functools.cache
+def imports_of(module):
     package = sys.modules[module].__package__
-    imported = {
+    return {
         alias.asname or alias.name: f"{importlib.util.resolve_name(source, package)}.{alias.name}"
         for node in syntax(module)
         if isinstance(node, ast.ImportFrom)
         for source in ["." * node.level + (node.module or "")]
         for alias in node.names
     }
+
+
+def classes_in(annotation, module):
+    """Yield the classes of opkit in an annotation, including those that are imported for type checkers only."""
     for name in re.findall(r"[A-Za-z_]\w*(?:\.\w+)*", str(annotation)):
-        path = imported.get(name) or (name if name.startswith("opkit.") else f"{module}:{name}")
+        path = imports_of(module).get(name) or (name if name.startswith("opkit.") else f"{module}:{name}")
         if path.startswith("opkit") and is_ours(found := resolve(path)):
             yield found
 
 
+@functools.cache
 def attributes(cls):
     """Return the attributes that a class declares or assigns to `self`, each with a hint at its type."""
     found = {}
@@ -243,8 +248,9 @@ def settings(group, path="settings"):
     return found
 
 
-def handler_arguments(words):
-    """Return the parameter names that a registry accepts for each kind of handler."""
+@functools.cache
+def handler_kinds():
+    """Return, for each kind of handler, a function that registers one."""
     model = dataclasses.make_dataclass("Spec", [("size", int)])
 
     def typed(spec: model): ...
@@ -253,7 +259,7 @@ def handler_arguments(words):
         for source, target in (("v1", "v2"), ("v2", "v1")):
             opkit.convert("example.com", "webapps", from_=source, to=target)(function)
 
-    kinds = {
+    return {
         "reconcile": lambda f: opkit.reconcile(*RESOURCE)(f),
         "on_invalid": lambda f: opkit.reconcile(*RESOURCE, on_invalid=f)(typed),
         "finalizer": lambda f: opkit.finalizer(*RESOURCE)(f),
@@ -268,17 +274,24 @@ def handler_arguments(words):
         **{name: lambda f, name=name: getattr(opkit, name)()(f) for name in ("startup", "shutdown", "probe")},
     }
 
-    def accepts(kind, names):
-        try:
-            exec(f"def handler({names}): pass", scope := {"__name__": __name__})
-            with opkit.Registry().as_default() as registry:
-                if kind not in ("reconcile", "on_invalid"):
-                    kinds["reconcile"](lambda body: None)
-                kinds[kind](scope["handler"])
-            registry.compile()
-        except (opkit.RegistrationError, SyntaxError, TypeError, AttributeError):
-            return False
-        return True
+
+@functools.cache
+def accepts(kind, names):
+    """Return whether a kind of handler may have these parameters. The releases ask for mostly the same names."""
+    try:
+        exec(f"def handler({names}): pass", scope := {"__name__": __name__})
+        with opkit.Registry().as_default() as registry:
+            if kind not in ("reconcile", "on_invalid"):
+                handler_kinds()["reconcile"](lambda body: None)
+            handler_kinds()[kind](scope["handler"])
+        registry.compile()
+    except (opkit.RegistrationError, SyntaxError, TypeError, AttributeError):
+        return False
+    return True
+
+
+def handler_arguments(words):
+    """Return the parameter names that a registry accepts for each kind of handler."""
 
     def accepted(kind, words):
         # Next to a parameter that takes the object, no unknown name can pass for the object.
@@ -291,4 +304,4 @@ def handler_arguments(words):
         for name in ["webapp", "webapps", "web_app", "app", "obj", "object", "cr", "item"]
         if accepts("reconcile", name)
     ]
-    return {kind: accepted(kind, known) for kind in kinds} | {"names for the object": for_object}
+    return {kind: accepted(kind, known) for kind in handler_kinds()} | {"names for the object": for_object}

@@ -131,6 +131,11 @@ def groups(settings):
     return [getattr(settings, field.name) for field in dataclasses.fields(settings)]
 
 
+@pytest.fixture(scope="module")
+def package_sources():
+    return [path.read_text() for path in PACKAGE.rglob("*.py") if path.name not in ("settings.py", "retry.py")]
+
+
 @pytest.mark.parametrize(
     "name",
     sorted(
@@ -140,8 +145,8 @@ def groups(settings):
         for field in dataclasses.fields(group)
     ),
 )
-def test_each_setting_is_read_somewhere(name):
-    sources = [path.read_text() for path in PACKAGE.rglob("*.py") if path.name not in ("settings.py", "retry.py")]
+def test_each_setting_is_read_somewhere(package_sources, name):
+    sources = list(package_sources)
     if name in {field.name for field in dataclasses.fields(opkit.Retry)}:
         sources.append((PACKAGE / "_core/reconcile/retry.py").read_text())
     assert any(re.search(rf"\.{name}\b", source) for source in sources)
