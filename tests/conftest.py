@@ -86,8 +86,9 @@ def pytest_collection_modifyitems(config, items):
     named = {Path(os.path.abspath(config.invocation_params.dir / file)) for file in files}
     marked = collections.defaultdict(list)
     for item in items:
-        if (marker := item.get_closest_marker("full")) and item.path not in named:
-            marked[item.parent, item.originalname, marker.kwargs.get("keep", 0)].append(item)
+        keeps = [marker.kwargs.get("keep", 0) for marker in item.iter_markers("full")]
+        if keeps and item.path not in named:
+            marked[item.parent, item.originalname, min(keeps)].append(item)
     for (_, _, keep), cases in marked.items():
         # Even spacing from the first case to the last varies every parameter of a product.
         kept = {round(number * (len(cases) - 1) / max(keep - 1, 1)) for number in range(keep)}

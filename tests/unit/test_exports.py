@@ -34,6 +34,7 @@ def test_import_loads_no_event_loop_client_or_test_tool(module):
     assert result.stdout.strip() == ""
 
 
+@pytest.mark.full
 def test_the_package_and_the_injector_need_no_unix_only_names(tmp_path):
     code = """
 import os, signal, socket, sys, time

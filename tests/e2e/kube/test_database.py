@@ -180,6 +180,7 @@ def kill(process):
 
 
 @pytest.mark.kube_version(">=1.25")
+@pytest.mark.full
 def test_nothing_is_lost_or_duplicated(scenario):
     with scenario.operator() as process:
         create_and_edit(scenario)

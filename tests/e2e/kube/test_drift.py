@@ -85,6 +85,7 @@ def test_a_sidecar_that_needs_a_dropped_volume_is_named_and_kept(api, things, re
 
 @pytest.mark.rule("7.32")
 @pytest.mark.parametrize("creator", ["create_only", "create", "OpenAPI-Generator"])
+@pytest.mark.full(keep=1)
 def test_dropped_fields_leave_a_created_child(api, things, registry, running, creator):
     # Kubernetes 1.20 keeps the defaults of a dropped probe, even in a child that was only applied.
     probe = {"livenessProbe": HTTP} if kube_version() in SpecifierSet(">=1.27") else {}

@@ -53,6 +53,7 @@ def ready(things):
 @pytest.mark.rule("17.10")
 @pytest.mark.rule("17.11")
 @pytest.mark.parametrize("subresource", [True, False], ids=["subresource", "no-subresource"])
+@pytest.mark.full(keep=1)
 def test_failures_are_reported_and_a_restarted_operator_clears_them(define, registry, running, subresource):
     schema = {key: value for key, value in markers.conditions().keys.items() if key != markers.CONDITIONS}
     things, ids = define({"conditions": schema}, subresource), itertools.count()

@@ -42,6 +42,7 @@ def events(things, group="api/v1", namespace=None):
 
 
 @pytest.mark.rule("17.4")
+@pytest.mark.full
 def test_an_operator_name_and_a_reason_may_have_spaces(kube, things, registry):
     @opkit.startup(registry=registry)
     def configure(settings):
@@ -62,6 +63,7 @@ def test_an_operator_name_and_a_reason_may_have_spaces(kube, things, registry):
 
 
 @pytest.mark.rule("17.1")
+@pytest.mark.full
 def test_ten_thousand_identical_events_take_at_most_two_writes(kube, things, registry, kubectl):
     """After shutdown, both Event APIs and kubectl show the exact count."""
 

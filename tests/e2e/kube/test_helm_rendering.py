@@ -151,6 +151,7 @@ def only(text, kind):
         [ONLY_WEBHOOKS],
     ],
 )
+@pytest.mark.full(keep=2)
 def test_default_values_render_the_generated_manifests(helm, tmp_path, words):
     path = SAMPLES / words[0]
     if words[0] == ONLY_WEBHOOKS:
@@ -249,6 +250,7 @@ def test_crds_and_the_service_account_can_be_switched_off(helm, project):
         ({"podLabels": {"app.kubernetes.io/name": "other"}}, "app.kubernetes.io/name"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_the_schema_rejects_mistakes(helm, project, values, expected):
     error = helm("template", project / "chart", values=values, status=1)
     assert "schema" in error and expected in error
@@ -272,6 +274,7 @@ def test_the_users_values_and_templates_work_in_a_parent_chart(helm, tmp_path):
     assert only(text, "ConfigMap")["metadata"]["name"] == "a-webapp-operator-hello"
 
 
+@pytest.mark.full
 def test_any_variants_of_a_document_are_merged_into_one_template(helm, tmp_path):
     """The manifests don't need every kind of condition today, but a change of theirs may."""
     chance = random.Random(0)
@@ -305,6 +308,7 @@ def container_of(text):
 
 
 @pytest.mark.parametrize("items", [["team-*", "!*-test"], ["!*-test", "team-*"], ["shop", "!*-test"], ["!a", "!b"]])
+@pytest.mark.full(keep=1)
 def test_an_exclusion_in_its_own_item_is_rejected(helm, project, items):
     assert "team-*,!*-test" in helm("template", project / "chart", values={"watchNamespaces": items}, status=1)
 
@@ -315,6 +319,7 @@ def test_names_can_follow_an_exclusion(helm, project):
 
 
 @pytest.mark.parametrize("pinned", ["shop:v2@sha256:0a", "shop@sha256:0a"])
+@pytest.mark.full(keep=1)
 def test_a_tag_replaces_a_pinned_image(helm, tmp_path, pinned):
     generate("helm", SAMPLES / "minimal", "--out", tmp_path, "--image", pinned)
     for image, expected in (
@@ -336,6 +341,7 @@ def test_a_tag_replaces_a_pinned_image(helm, tmp_path, pinned):
         ("OPKIT_INSTALLATION", []),
     ],
 )
+@pytest.mark.full(keep=1)
 def test_extra_env_overrides_the_charts_defaults(helm, project, name, omitted):
     variable = {"name": name, "value": "mine"}
     default = container_of(helm("template", project / "chart"))
@@ -350,6 +356,7 @@ def test_extra_env_cannot_switch_off_the_election_of_several_replicas(helm, proj
 
 
 @pytest.mark.parametrize("certificates", ["auto", "cert-manager"])
+@pytest.mark.full(keep=1)
 def test_common_annotations_reach_every_object_and_replace_none(helm, project, certificates):
     values = {**ELECTED, "monitoring": {"enabled": True}, "webhooks": {"certificates": certificates}}
     values["serviceAccount"] = {"annotations": {"team": "b"}}
@@ -364,6 +371,7 @@ def test_common_annotations_reach_every_object_and_replace_none(helm, project, c
     ("release", "alias", "name"),
     [("a", "shopOperator", "a-shop-operator"), ("a", "shop_2", "a-shop-2"), ("2" * 53, "shop", "2" * 53 + "-shop")],
 )
+@pytest.mark.full(keep=1)
 def test_aliases_and_release_names_give_valid_names(helm, project, tmp_path, release, alias, name):
     generate("helm", project, "--out", tmp_path / "charts/shop-operator")
     dependency = {"name": "shop-operator", "version": "*", "alias": alias}
@@ -387,6 +395,7 @@ def test_aliases_and_release_names_give_valid_names(helm, project, tmp_path, rel
         ({}, "1.26", False),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_several_replicas_get_a_budget_where_it_cannot_block_a_drain(helm, project, values, version, has_budget):
     text = helm("template", project / "chart", "--kube-version", version, values={**ELECTED, **values})
     assert ("kind: PodDisruptionBudget" in text) is has_budget

@@ -76,6 +76,7 @@ def test_a_lease_that_the_operator_has_created_is_left_to_it(release):
 
 
 @pytest.mark.kube_version(">=1.27")
+@pytest.mark.full
 def test_pods_that_have_a_budget_get_no_second_one(release):
     """The API server would evict none of them."""
 
@@ -101,6 +102,7 @@ def test_pods_that_have_a_budget_get_no_second_one(release):
         assert budgets(selector) == ["mine", NAME]
 
 
+@pytest.mark.full
 def test_an_annotation_keeps_a_platform_from_editing_the_webhooks(release):
     """AKS extends the namespace selector of a configuration without it, which conflicts with the next upgrade."""
     release.upgrade(commonAnnotations={"admissions.enforcer/disabled": "true"})

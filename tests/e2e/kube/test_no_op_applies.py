@@ -161,6 +161,7 @@ class Experiment:
 @pytest.mark.kube_version(">=1.27")
 @pytest.mark.rule("7.25", "7.27")
 @pytest.mark.parametrize("kind", BUILT_IN + CUSTOM, ids=lambda kind: kind.kind)
+@pytest.mark.full(keep=3)
 def test_a_skipped_apply_would_have_changed_nothing(api, things, registry, running, custom_kinds, kind):
     experiment = Experiment(api, things.namespace, kind, registry)
     things.create("a")

@@ -176,6 +176,7 @@ def test_restart_after_a_kill_runs_only_unfinished_finalizers(kube, things, name
     assert log.read_text().split() == ["reconcile", "first", "second", "second"]
 
 
+@pytest.mark.full
 def test_forbidden_resource_is_logged_once_and_does_not_block_others(kube, api, namespace, tmp_path, registry, caplog):
     """Granting the permission fixes it without a restart."""
     seen = []

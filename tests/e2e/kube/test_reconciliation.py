@@ -47,6 +47,7 @@ def counted(registry):
         pytest.param("by-resource-version", 1, id="by-resource-version"),
     ],
 )
+@pytest.mark.full(keep=1)
 def test_each_relevant_change_causes_exactly_one_run(running, registry, things, counted, strategy, runs_per_patch):
     settings = opkit.Settings()
     settings.reconcile.strategy = opkit.ReconcileStrategy(strategy)

@@ -47,6 +47,7 @@ def test_leader_recreates_a_deleted_lease_without_repeating_runs(site):
 
 @pytest.mark.rule("11.6")
 @pytest.mark.parametrize("way", ["requests", "replies"])
+@pytest.mark.full(keep=1)
 def test_partitioned_leader_is_replaced_and_writes_nothing_afterwards(kube, site, tmp_path, way):
     """Requests that it sent during the partition must not arrive after the network recovers."""
     with FaultProxy(kube.port) as proxy:
@@ -88,6 +89,7 @@ def test_api_server_outage_longer_than_the_lease_keeps_the_leader(own_server, tm
     api.close()
 
 
+@pytest.mark.full
 def test_missing_lease_permissions_are_logged_with_the_rule_to_add(kube, api, site, namespace, tmp_path):
     accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"
     api.post(accounts, {"metadata": {"name": "op"}}).ok(201)

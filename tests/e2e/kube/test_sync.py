@@ -74,6 +74,7 @@ def test_a_stored_body_is_not_created_again(api, things, registry, running):
 
 @pytest.mark.rule("13.10", "13.12")
 @pytest.mark.parametrize("options", [{"field_selector": "type=Opaque"}, {"metadata_only": True}], ids=str)
+@pytest.mark.full(keep=1)
 def test_a_referenced_secret_reconciles_its_referrers(api, things, registry, running, options):
     root, seen = f"/api/v1/namespaces/{things.namespace}/secrets", []
     opkit.references(opkit.watch("secrets", **options), of=THINGS, registry=registry)(lambda spec: spec.get("secret"))

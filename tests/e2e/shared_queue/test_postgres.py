@@ -135,6 +135,7 @@ class TestFailures(PostgresSuite):
             assert uids_of(await take(other)) == [statement]
 
     @two_clients
+    @pytest.mark.full
     async def test_frozen_server_times_out_as_unavailable(self, one, other):
         with patch.object(postgres_connections, "TIMEOUT", 0.3), patch.object(statements, "SILENCE", 0.1):
             with self.server.frozen():
@@ -171,6 +172,7 @@ class TestFailures(PostgresSuite):
         assert "deadlock" not in self.server.log()
 
     @two_clients
+    @pytest.mark.full
     async def test_deadlock_with_another_client_is_retried(self, one, other):
         await one.put([entry("a", HOUR), entry("b", HOUR)])
         stranger = await asyncpg.connect(self.server.url(), server_settings={"deadlock_timeout": "1h"})
@@ -204,6 +206,7 @@ CALLS = {
 
 class TestPlans(PostgresSuite):
     @two_clients
+    @pytest.mark.full
     async def test_cached_query_plans_stay_cheap_with_many_entries(self, one, other):
         """The plans were made while the tables were empty."""
         settings = {**statements.SETTINGS, "search_path": self.name}

@@ -99,6 +99,7 @@ def run(folder, *options):
 
 
 @pytest.mark.parametrize("case", ABOVE)
+@pytest.mark.full(keep=2)
 def test_a_file_above_a_limit_is_rejected_in_one_line(tmp_path, case):
     make, words = ABOVE[case]
     (tmp_path / "input.yaml").write_text(make())
@@ -108,6 +109,7 @@ def test_a_file_above_a_limit_is_rejected_in_one_line(tmp_path, case):
 
 
 @pytest.mark.parametrize("case", BELOW)
+@pytest.mark.full(keep=1)
 def test_a_file_at_a_limit_is_applied_reconciled_saved_and_reloaded(tmp_path, case):
     make, count = BELOW[case]
     (tmp_path / "crd.json").write_text(json.dumps(CRD))

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.rule("18.7")
 @pytest.mark.kube_version(">=1.30")
 @pytest.mark.parametrize("version", ["v1", "v2"], ids=["same version", "new storage version"])
 @pytest.mark.parametrize("seed", seeds(8))
+@pytest.mark.full(keep=1)
 def test_harmful_change_of_a_random_model_is_reported(api, namespace, seed, version):
     outcomes = Upgrade(api, namespace, f"{seed} {version}", 60, version=version).run().values()
     assert [one for one in outcomes if one.harm and not one.reports] == []

@@ -51,6 +51,7 @@ def test_kubeconfig_option_overrides_the_environment(run, cluster):
     assert result.returncode == 0 and "kube-system" in result.stdout
 
 
+@pytest.mark.full
 def test_context_option_overrides_the_current_context(run, cluster, tmp_path):
     with_contexts(cluster, tmp_path / "config")
     result = run("--kubeconfig", "config", "--context", "right", "--until-idle")
@@ -70,6 +71,7 @@ def test_context_option_overrides_the_current_context(run, cluster, tmp_path):
     ],
     ids=str,
 )
+@pytest.mark.full(keep=2)
 def test_invalid_kubeconfig_or_context_is_a_usage_error(run, cluster, tmp_path, arguments, said):
     with_contexts(cluster, tmp_path / "config")
     result = run(*arguments)

@@ -188,6 +188,7 @@ def test_usage_errors_are_one_line_and_status_2(opkit_command, arguments, expect
     assert expected_text in result.stderr
 
 
+@pytest.mark.full
 def test_missing_handler_file_exits_with_status_2(develop):
     """Editing a file cannot fix the command line, so `opkit dev` does not wait."""
     project = develop({}, "nowhere.py")
@@ -195,6 +196,7 @@ def test_missing_handler_file_exits_with_status_2(develop):
     assert "no such file or folder: nowhere.py" in project.output.read_text()
 
 
+@pytest.mark.full
 def test_a_reload_creates_a_module_level_metric_again(develop):
     metric = "import prometheus_client\nRUNS = prometheus_client.Counter('greetings', 'Runs.')\n"
     project = develop({"handlers.py": metric + HANDLERS, "words.py": "HELLO = 'Hello'", "sample.yaml": SAMPLE})
@@ -221,6 +223,7 @@ def greet(spec, logger, **_):
 
 
 @pytest.mark.parametrize("other", ["", CONFIG_MAPS], ids=["kopf-only", "mixed"])
+@pytest.mark.full(keep=1)
 def test_kopf_handlers_are_reloaded(develop, tmp_path, other):
     (tmp_path / "config/crds").mkdir(parents=True)
     files = {"words.py": "HELLO = 'Hello'", "config/crds/greetings.yaml": KOPF_CRD, "sample.yaml": SAMPLE}
@@ -230,6 +233,7 @@ def test_kopf_handlers_are_reloaded(develop, tmp_path, other):
     assert dev.said("Good day you").count("Hello you") == 1
 
 
+@pytest.mark.full
 def test_kopf_handlers_see_a_crd_that_is_added_later(develop, tmp_path):
     (tmp_path / "manifests").mkdir()
     files = {"handlers.py": KOPF, "words.py": "HELLO = 'Hello'", "manifests/a.yaml": CONFIG_MAP}

@@ -61,6 +61,7 @@ COMMANDS = {
 
 @pytest.mark.parametrize("setup", SETUPS)
 @pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.full(keep=3)
 def test_only_the_embedded_server_is_contacted(tmp_path, capfd, request, command, setup):
     if command == "dev":
         request.getfixturevalue("default_page_port")

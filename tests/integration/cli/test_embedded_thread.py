@@ -24,6 +24,7 @@ def command(*arguments):
 
 
 @pytest.mark.parametrize("name", COMMANDS)
+@pytest.mark.full(keep=1)
 def test_an_async_handler_may_use_a_blocking_client(tmp_path, request, name):
     if name == "dev":
         request.getfixturevalue("default_page_port")
@@ -54,6 +55,7 @@ async def create(name, namespace, body, **_):
 """
 
 
+@pytest.mark.full
 def test_until_idle_covers_an_async_kopf_handler_with_a_blocking_client(tmp_path):
     (tmp_path / "handlers.py").write_text(KOPF)
     (tmp_path / "secret.yaml").write_text("{apiVersion: v1, kind: Secret, metadata: {name: a}}")

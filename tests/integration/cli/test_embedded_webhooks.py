@@ -86,6 +86,7 @@ def test_manifests_are_converted_and_mutated_and_survive_a_restart(tmp_path):
         assert "The operator created no objects." in result.stdout
 
 
+@pytest.mark.full
 def test_converted_list_may_exceed_the_size_limit_of_a_review(tmp_path):
     handlers = HANDLERS.replace("dict[str, int]", "dict[str, object]").replace("reconcile(App)", "reconcile(Old)")
     app = {"apiVersion": "example.com/v1", "kind": "App", "spec": {"replicas": 1, "text": "x" * 1_000_000}}
@@ -95,12 +96,14 @@ def test_converted_list_may_exceed_the_size_limit_of_a_review(tmp_path):
 
 
 @pytest.mark.parametrize("mode", [["--until-idle"], PROCESSES], ids=["one process", "two processes"])
+@pytest.mark.full(keep=1)
 def test_denied_manifest_ends_the_command(tmp_path, mode):
     result = run(tmp_path, HANDLERS, APP.format(9), *mode)
     assert result.returncode == 1
     assert re.search(f"Error: cannot apply App a: .*{DENIED}", result.stderr) and "Traceback" not in result.stderr
 
 
+@pytest.mark.full
 def test_objects_wait_for_a_namespace_that_needs_a_webhook(tmp_path):
     handlers = f"{WEBHOOKS}\n@opkit.validate('namespaces')\ndef log(name, logger):\n    logger.info('saw %s', name)"
     manifest = """
@@ -115,6 +118,7 @@ def test_objects_wait_for_a_namespace_that_needs_a_webhook(tmp_path):
 @pytest.mark.parametrize(
     ("handlers", "mode"), [(WEBHOOKS, []), (HANDLERS, PROCESSES)], ids=["only webhooks", "two processes"]
 )
+@pytest.mark.full(keep=1)
 def test_other_clients_pass_through_the_webhooks(tmp_path, handlers, mode):
     kubeconfig = tmp_path / "kubeconfig"
     arguments = command(tmp_path, handlers, APP.format(2), "--write-kubeconfig", str(kubeconfig), *mode)
@@ -131,6 +135,7 @@ def test_other_clients_pass_through_the_webhooks(tmp_path, handlers, mode):
     assert process.returncode == 0 and "ERROR" not in errors, errors
 
 
+@pytest.mark.full
 def test_reload_replaces_the_webhooks_and_retries_a_denied_manifest(develop):
     project = develop({"handlers.py": HANDLERS, "sample.yaml": APP.format(9)})
     kubeconfig = re.search(r"KUBECONFIG=(\S+)", project.said(DENIED))[1]

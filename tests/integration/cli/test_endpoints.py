@@ -90,6 +90,7 @@ def replica(folder, environment, options):
 
 @pytest.mark.rule("16.3")
 @pytest.mark.parametrize("mode", MODES)
+@pytest.mark.full(keep=2)
 def test_every_endpoint_responds(tmp_path, mode):
     (tmp_path / "handlers.py").write_text(HANDLERS)
     (tmp_path / "token").write_text(TOKEN)

@@ -99,6 +99,7 @@ def outcome(folder, source):
 @pytest.mark.rule("10.11")
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("loop", ["usual", "asyncio"])
+@pytest.mark.full(keep=2)
 def test_signal_to_a_child_does_not_stop_the_operator(tmp_path, kind, loop):
     without = "import sys\nsys.modules['uvloop'] = None\n" if loop == "asyncio" else ""
     body = textwrap.dedent(KINDS[kind]).strip("\n")
@@ -120,6 +121,7 @@ def go(name):
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.full(keep=1)
 def test_signal_right_after_a_fork_affects_only_the_child(tmp_path, number):
     """A pool that is closed right after its creation sends such a signal."""
     head, at, decorator = HEAD.rpartition("@")
@@ -185,6 +187,7 @@ def go(name):
 
 @pytest.mark.rule("10.11")
 @pytest.mark.parametrize("function", ["def", "async def"])
+@pytest.mark.full(keep=1)
 def test_forked_child_exits_when_its_handler_returns_or_raises(tmp_path, function):
     """Otherwise the child would continue as a second operator."""
     head, at, decorator = HEAD.rpartition("@")
@@ -195,6 +198,7 @@ def test_forked_child_exits_when_its_handler_returns_or_raises(tmp_path, functio
 
 @pytest.mark.rule("10.11")
 @pytest.mark.parametrize(("function", "wait"), [("def", ""), ("async def", "await")])
+@pytest.mark.full
 def test_forked_child_exits_in_startup_and_poll_handlers(tmp_path, function, wait):
     said = outcome(tmp_path, HEAD + ELSEWHERE.format(function=function, wait=wait))
     assert said.count("STARTED 3") == said.count("STARTED") == 1

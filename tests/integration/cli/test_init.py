@@ -55,6 +55,7 @@ def test_project_has_all_files_and_no_template_names(project):
     assert {f"{name}.py" for name in modules} == {one for one in files if re.fullmatch(r"(?!test_)\w+\.py", one)}
 
 
+@pytest.mark.full(keep=1)
 def test_project_passes_its_tests_and_checks(project):
     for options, searched in (((), "1 test"), (("--opkit-faults",), "3 tests")):
         output = run(project, "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio", *options)
@@ -64,6 +65,7 @@ def test_project_passes_its_tests_and_checks(project):
     assert max(len(line) for file in project.glob("*.py") for line in file.read_text().splitlines()) <= 88
 
 
+@pytest.mark.full(keep=1)
 def test_project_reconciles_its_sample_on_the_embedded_server(project):
     found = run(
         project, "opkit", "run", "--embedded", "--apply", "config/crds", "--apply", "sample.yaml", "--until-idle"
@@ -71,6 +73,7 @@ def test_project_reconciles_its_sample_on_the_embedded_server(project):
     assert re.search(r"default/first +reconcile +1 +success", found)
 
 
+@pytest.mark.full
 def test_project_runs_with_opkit_dev_without_options(project, default_page_port):
     developing = Developing(project)
     with contextlib.closing(developing):

@@ -92,12 +92,14 @@ def installed(library):
 
 
 @pytest.mark.parametrize("library", CLIENTS)
+@pytest.mark.full(keep=1)
 def test_no_kubeconfig_is_needed(opkit, library):
     result = opkit(installed(library), "check")
     assert result.returncode == 0 and "keep" in result.stdout, result.stderr
 
 
 @pytest.mark.parametrize("library", CLIENTS)
+@pytest.mark.full(keep=2)
 def test_a_request_is_refused_with_its_line_and_the_fix(opkit, untouched_cluster, library):
     result = opkit(f"{installed(library)}\n{REQUESTS[library].replace('URL', untouched_cluster)}", "generate")
     (line,) = result.stderr.splitlines()
@@ -105,6 +107,7 @@ def test_a_request_is_refused_with_its_line_and_the_fix(opkit, untouched_cluster
 
 
 @pytest.mark.parametrize("reaction", ["continue", "raise SystemExit(1)"])
+@pytest.mark.full(keep=1)
 def test_a_module_that_retries_or_exits_gets_the_same_error(opkit, untouched_cluster, reaction):
     loop = f"while True:\n    try:\n        api.version\n    except Exception:\n        {reaction}"
     result = opkit(CLIENTS["pykube"] + loop, "check")
@@ -136,6 +139,7 @@ atexit.register(print, "noise 6")
 
 
 @pytest.mark.parametrize("words", [("check", "-ojson"), ("generate", "-ojson")])
+@pytest.mark.full(keep=1)
 def test_what_a_module_prints_goes_to_stderr(opkit, words):
     result = opkit(NOISE, *words)
     assert json.loads(result.stdout) and result.stderr.count("noise") == 6

@@ -83,6 +83,7 @@ def run(library, embedded_cluster, tmp_path):
 
 
 @pytest.mark.parametrize("arguments", [["good"], ["other", "--context", "good"]], ids=["current", "--context"])
+@pytest.mark.full(keep=1)
 def test_the_default_client_follows_the_context_and_a_rotated_token(run, embedded_cluster, arguments):
     assert run(*arguments) == [embedded_cluster.url, True, f"Bearer {embedded_cluster.token}", "Bearer rotated"]
 
@@ -99,12 +100,14 @@ pathlib.Path("at-import").write_text(kubernetes.client.CoreV1Api().api_client.co
 """
 
 
+@pytest.mark.full
 def test_a_client_made_at_import_follows_the_kubeconfig_option(run, embedded_cluster, tmp_path, capfd):
     run("other", "--kubeconfig", str(embedded_cluster.kubeconfig), setup=AT_IMPORT)
     assert (tmp_path / "at-import").read_text().startswith(embedded_cluster.url)
     assert "other cluster" not in capfd.readouterr().err
 
 
+@pytest.mark.full
 def test_a_client_made_at_import_for_another_context_is_reported(run, capfd):
     run("other", "--context", "good", setup=AT_IMPORT)
     assert "library for 127.0.0.1:1, but the operator connects to 127.0.0.1:" in capfd.readouterr().err

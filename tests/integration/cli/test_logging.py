@@ -77,6 +77,7 @@ def said(tmp_path):
         pytest.param({"at_import": "logging.basicConfig(force=True, level='INFO')"}, id="basic"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_each_line_is_logged_once_however_logging_is_configured(said, where):
     text = said(**where)
     assert text.count("WORDS") == 1 and text.count("go failed (attempt 1): ValueError: boom") == 1

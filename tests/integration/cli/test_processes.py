@@ -208,6 +208,7 @@ def _check_state(group):
         assert [one["outcome"] for one in group.ask("explain", "configmaps", name)["decisions"] if "outcome" in one]
 
 
+@pytest.mark.full
 def test_second_signal_stops_all_processes_immediately(tmp_path, cluster, api):
     api.post(CONFIGMAPS, {"metadata": {"name": "slow"}, "data": {"seconds": "60"}}).ok(201)
     with running(tmp_path, cluster.kubeconfig) as group:
@@ -247,6 +248,7 @@ def test_registration_error_is_printed_once_and_exits_with_1(tmp_path, cluster):
 
 
 @pytest.mark.rule("10.12")
+@pytest.mark.full
 def test_rejected_credentials_stop_all_processes(tmp_path, cluster):
     """A restart would be rejected too."""
     config = tmp_path / "kubeconfig"
@@ -264,6 +266,7 @@ def test_rejected_credentials_stop_all_processes(tmp_path, cluster):
         (["--standalone"], "--processes shards the objects"),
     ],
 )
+@pytest.mark.full(keep=1)
 def test_options_that_conflict_with_processes_are_rejected(write, opkit_command, options, said):
     write(handlers=HANDLERS)
     result = opkit_command("run", "handlers.py", "--processes", "2", *options)

@@ -21,6 +21,7 @@ class TestReplicas(Promises):
     """Run the replica tests that also run against a real server."""
 
 
+@pytest.mark.full
 def test_standby_takes_over_when_a_killed_leaders_lease_expires(site):
     site.ask("a", "quick", 1)
     leader, standby = site.pair()
@@ -30,6 +31,7 @@ def test_standby_takes_over_when_a_killed_leaders_lease_expires(site):
 
 @pytest.mark.rule("5.11")
 @pytest.mark.parametrize("task", ["sleeps", "threads"])
+@pytest.mark.full(keep=1)
 def test_thread_that_outlives_leadership_exits_the_process(site, task):
     """The process logs the handler's name, and exits before another replica starts the work."""
     site.ask("a", task, 60)
@@ -59,6 +61,7 @@ def test_the_lease_is_not_released_while_a_function_runs_in_a_thread(site):
 
 
 @pytest.mark.rule("11.14")
+@pytest.mark.full
 def test_a_handler_that_blocks_the_loop_keeps_the_lease(site):
     """Another thread renews the Lease."""
     site.ask("a", "blocks", 4)
@@ -68,6 +71,7 @@ def test_a_handler_that_blocks_the_loop_keeps_the_lease(site):
 
 
 @pytest.mark.rule("11.14")
+@pytest.mark.full
 def test_stalled_event_loop_exits_before_the_standby_takes_over(site):
     site.ask("a", "blocks", 60)
     leader, standby = site.pair()

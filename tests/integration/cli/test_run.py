@@ -134,6 +134,7 @@ def kubeconfig_for(folder, server, token="wrong"):
         pytest.param(["handlers.py", "--no-such-flag"], "No such option", id="unknown-flag"),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_usage_errors_are_one_line_and_status_2(folder, arguments, expected):
     result = run(folder, "run", *arguments)
     assert result.returncode == 2
@@ -150,6 +151,7 @@ def test_usage_errors_are_one_line_and_status_2(folder, arguments, expected):
         pytest.param("", "no handlers in handlers.py", id="no-handlers"),
     ],
 )
+@pytest.mark.full(keep=1)
 def test_load_error_is_one_line_with_the_users_file_and_line(folder, source, expected):
     (folder / "handlers.py").write_text(source)
     result = run(folder, "run", "handlers.py")
@@ -166,6 +168,7 @@ def test_missing_credentials_suggest_setting_kubeconfig(folder):
 
 
 @pytest.mark.parametrize("content", [pytest.param(None, id="missing"), pytest.param("{not: [yaml", id="broken")])
+@pytest.mark.full(keep=1)
 def test_unreadable_kubeconfig_is_reported_with_its_path(folder, content):
     path = folder / "config"
     if content is not None:
@@ -258,6 +261,7 @@ def test_data_file_keeps_objects_between_runs(folder):
         pytest.param("full", lambda line: line.endswith("[default/w1] reconcile: hello"), id="full"),
     ],
 )
+@pytest.mark.full(keep=1)
 def test_log_formats_name_object_and_controller(folder, log_format, check):
     """This also applies to the user's own loggers."""
     result = run(
@@ -349,6 +353,7 @@ SLOW = textwrap.dedent(
         ),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_first_signal_shuts_down_gracefully(folder, grace, handler, expected):
     """Handlers get the grace period, unfinished ones are logged, and the shutdown handler runs."""
     (folder / "handlers.py").write_text(SLOW.format(grace=grace, handler=handler))
@@ -415,6 +420,7 @@ def loading(folder, does):
     return subprocess.run(**options, capture_output=True, text=True, timeout=60)
 
 
+@pytest.mark.full
 def test_listeners_open_after_the_client_is_imported(folder):
     """A probe during the import would see event loop lag and report the operator as unhealthy."""
     result = loading(folder, 'print("listeners are open:", meter.is_running, file=sys.stderr)')
@@ -422,6 +428,7 @@ def test_listeners_open_after_the_client_is_imported(folder):
     assert "listeners are open: False" in result.stderr and "listeners are open: True" not in result.stderr
 
 
+@pytest.mark.full
 def test_signal_during_an_import_is_handled(folder):
     """PID 1 of a container ignores signals that it has no handler for."""
     result = loading(folder, "os.kill(os.getpid(), signal.SIGTERM)")
@@ -563,6 +570,7 @@ HANGING = {
 
 @pytest.mark.rule("10.8")
 @pytest.mark.parametrize("what", HANGING)
+@pytest.mark.full(keep=1)
 def test_hanging_user_code_does_not_prevent_exit(folder, what):
     head = "import asyncio, threading, time\nimport opkit\n@opkit.startup()\ndef configure(settings):\n"
     code = f"{head}    settings.shutdown.grace = 1\n{HANGING[what]}"

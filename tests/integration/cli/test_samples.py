@@ -48,6 +48,7 @@ def test_sample_has_a_crd_and_an_object_for_each_resource(sample):
         assert definition["names"]["kind"] in kinds
 
 
+@pytest.mark.full(keep=1)
 def test_sample_runs_on_an_embedded_server(sample):
     command = [sys.executable, "-m", "opkit", "run", str(sample / "handlers.py"), "--embedded", "--until-idle"]
     result = subprocess.run(

@@ -96,6 +96,7 @@ def stopped(folder, source, signals=1):
 
 @pytest.mark.rule("10.9")
 @pytest.mark.parametrize("kind", BLOCKS)
+@pytest.mark.full(keep=1)
 def test_blocked_event_loop_is_reported_and_the_process_exits(tmp_path, kind):
     """A blocked loop cannot shut down gracefully, so the process exits shortly after the grace period."""
     status, lasted, said = stopped(tmp_path, BLOCKS[kind])
@@ -110,6 +111,7 @@ def test_blocked_event_loop_is_reported_and_the_process_exits(tmp_path, kind):
 @pytest.mark.rule("10.9")
 @pytest.mark.parametrize("kind", ["handler", "deaf-handler"])
 @pytest.mark.parametrize("loop", LOOPS)
+@pytest.mark.full(keep=1)
 def test_second_signal_exits_even_if_the_loop_is_blocked(tmp_path, loop, kind):
     status, lasted, said = stopped(tmp_path, LOOPS[loop] + BLOCKS[kind], signals=2)
     assert status == 128 + signal.SIGTERM
@@ -119,6 +121,7 @@ def test_second_signal_exits_even_if_the_loop_is_blocked(tmp_path, loop, kind):
 
 @pytest.mark.rule("10.9")
 @pytest.mark.parametrize("loop", LOOPS)
+@pytest.mark.full(keep=1)
 def test_user_signal_handlers_coexist_with_shutdown_signals(tmp_path, loop):
     """`loop.add_signal_handler` takes over the signal wakeup file descriptor, which the operator also needs."""
     (tmp_path / "handlers.py").write_text(
@@ -150,6 +153,7 @@ async def go(name):
 
 
 @pytest.mark.rule("10.9")
+@pytest.mark.full
 def test_second_signal_exits_even_if_stdout_is_blocked(tmp_path):
     """A full pipe blocks the writer, which holds the lock that flushing needs."""
     (tmp_path / "handlers.py").write_text(f"{HEAD}{WHERE})\nasync def go(name):\n    print('x' * 10**6)\n")
@@ -167,6 +171,7 @@ def test_second_signal_exits_even_if_stdout_is_blocked(tmp_path):
 
 
 @pytest.mark.parametrize("kind", LEFT)
+@pytest.mark.full(keep=1)
 def test_leftover_threads_tasks_and_processes_do_not_block_exit(tmp_path, kind):
     """They get the rest of the grace period plus a few seconds."""
     before, inside, expected = LEFT[kind]

@@ -158,6 +158,7 @@ def test_run_does_not_import_unused_optional_modules(loaded_by_run):
     assert sorted(loaded_by_run & OPTIONAL_MODULES) == []
 
 
+@pytest.mark.full
 def test_skipping_an_apply_does_not_import_the_simulated_server(tmp_path):
     (tmp_path / "handlers.py").write_text(APPLYING_HANDLERS)
     with EmbeddedCluster() as cluster:

@@ -70,6 +70,7 @@ def exported(output):
 @pytest.mark.parametrize(
     "setup", [RECIPE, f"@opkit.startup()\ndef start():\n    exec({RECIPE!r})"], ids=["import", "startup"]
 )
+@pytest.mark.full(keep=1)
 def test_the_recipe_exports_spans_that_match_the_logs(run, setup):
     spans, lines = run(setup, OTEL_BSP_SCHEDULE_DELAY="600000")
     roots = {one["context"]["trace_id"][2:]: one["name"] for one in spans if one["parent_id"] is None}
@@ -90,11 +91,13 @@ def test_opentelemetry_is_not_imported_without_a_provider(run):
     assert "trace_id" not in lines["created"]
 
 
+@pytest.mark.full
 def test_the_provider_can_come_from_the_environment(run):
     _, lines = run(OTEL_PYTHON_TRACER_PROVIDER="sdk_tracer_provider")
     assert len(lines["created"]["trace_id"]) == 32
 
 
+@pytest.mark.full
 def test_worker_processes_export_their_spans_after_sigterm(tmp_path, monkeypatch):
     monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "600000")
     handlers = f'{RECIPE}\nimport opkit\n@opkit.reconcile("v1", "configmaps", label_selector="x")\ndef first(): pass'
@@ -110,6 +113,7 @@ def test_worker_processes_export_their_spans_after_sigterm(tmp_path, monkeypatch
     assert group.said('"name": "reconcile first"')
 
 
+@pytest.mark.full
 def test_the_https_server_traces_its_requests(tmp_path, write_pair, monkeypatch):
     monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "50")
     write_pair(tmp_path / "certs")

@@ -58,6 +58,7 @@ def run(tmp_path):
         pytest.param("", "raise opkit.TemporaryError('not yet', delay=600)", id="much-later"),
     ],
 )
+@pytest.mark.full(keep=1)
 def test_persistent_failure_exits_with_status_1(run, options, body):
     """Three consecutive failed attempts are enough, whatever the delays."""
     result = run(HANDLER.format(options=options, body=body))
@@ -71,6 +72,7 @@ def test_success_after_two_failures_exits_with_status_0(run):
     assert result.returncode == 0 and "Failed" not in result.stdout
 
 
+@pytest.mark.full
 def test_requeue_after_a_success_is_not_awaited(run):
     assert run(HANDLER.format(options="", body="return opkit.success(requeue_after=1)")).returncode == 0
 
@@ -85,16 +87,19 @@ def test_missing_crd_is_reported_as_a_failure(run):
     )
 
 
+@pytest.mark.full
 def test_newly_applied_crd_is_awaited(run):
     assert run(MISSING, manifest=DEFINITION).returncode == 0
 
 
+@pytest.mark.full
 def test_timeout_names_the_pending_run(run):
     result = run(HANDLER.format(options="", body="raise opkit.TemporaryError('not yet', delay=4.9)"), "--timeout", "8")
     assert result.returncode == 1 and "Failed: not idle within 8 s: go of default/a is due in" in result.stdout
 
 
 @pytest.mark.rule("10.13")
+@pytest.mark.full
 def test_forbidden_list_is_reported_as_a_failure(run):
     with EmbeddedCluster() as cluster:
         cluster.call(lambda: cluster.faults.fail("list", "configmaps").times(1000, status=403))

@@ -73,6 +73,7 @@ def pid_of(replica, ca_file):
     ids=["standby", "only webhooks", "only webhooks, sharded"],
 )
 @pytest.mark.rule("23.14")
+@pytest.mark.full(keep=1)
 def test_every_replica_serves(tmp_path, server, api, mode, handlers, phase):
     (tmp_path / "handlers.py").write_text(handlers)
     options = (*AUTO, "--leader-election", mode, "--lease", "op")
@@ -112,6 +113,7 @@ def test_readiness_follows_the_listener_and_not_the_caches(tmp_path, server, ca_
             assert time.monotonic() - signalled >= 5
 
 
+@pytest.mark.full
 def test_readiness_names_a_certificate_problem(tmp_path, server, api):
     (tmp_path / "handlers.py").write_text(WEBHOOKS)
     api.post("/api/v1/namespaces/default/secrets", {"metadata": {"name": "hook"}, "data": {"a": "Yg=="}}).ok(201)
@@ -122,6 +124,7 @@ def test_readiness_names_a_certificate_problem(tmp_path, server, api):
 
 
 @pytest.mark.rule("23.14")
+@pytest.mark.full
 def test_processes_share_the_port_and_serve_while_one_restarts(tmp_path, server, api):
     (tmp_path / "handlers.py").write_text(WEBHOOKS)
     options = (*AUTO, "--processes", "2", "--lease", "op")
@@ -151,6 +154,7 @@ def test_processes_share_the_port_and_serve_while_one_restarts(tmp_path, server,
 
 
 @pytest.mark.parametrize("options", [(), ("--processes", "2", "--lease", "op")], ids=["one", "processes"])
+@pytest.mark.full(keep=1)
 def test_port_in_use_and_missing_files_are_reported_once(tmp_path, server, write_pair, options):
     (tmp_path / "handlers.py").write_text(WEBHOOKS)
     with WebhookProcess(tmp_path, server.kubeconfig, *FILES, *options) as replica:

@@ -15,10 +15,12 @@ def project(release, tmp_path):
     return shutil.copytree(release / "project", tmp_path / "shop-operator")
 
 
+@pytest.mark.full(keep=2)
 def test_released_projects_tests_pass(project):
     assert "passed" in run_module("pytest", cwd=project)
 
 
+@pytest.mark.full(keep=2)
 def test_released_project_runs(project):
     options = ["--embedded", "--apply=config/crds", "--apply=sample.yaml", "--until-idle"]
     assert "success" in run_module("opkit", "run", *options, cwd=project)

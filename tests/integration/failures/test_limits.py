@@ -39,6 +39,7 @@ def test_object_with_a_megabyte_body_and_a_thousand_labels_is_handled(registry, 
 
 
 @pytest.mark.rule("5.2")
+@pytest.mark.full
 def test_ten_thousand_events_of_one_object_are_coalesced(webapps):
     """One more run sees the final state, and other objects are not delayed."""
     seen = []
@@ -164,6 +165,7 @@ def test_jitter_spreads_a_thousand_retries_evenly(webapps):
 
 
 @pytest.mark.rule("6.3")
+@pytest.mark.full
 def test_429_retries_honor_retry_after_and_are_spread_out(webapps):
     """They do not count as attempts."""
 

@@ -83,6 +83,7 @@ def log_in(memo, param, retry, **_):
 
 
 @pytest.mark.rule("22.3")
+@pytest.mark.full
 def test_kopf_continues_with_new_credentials_after_a_401(embedded_cluster, start):
     source = f"""
 tokens = iter(["expired", {embedded_cluster.token!r}])
@@ -102,6 +103,7 @@ def log_in(**_):
         (("--processes", "2", "--lease", "shop"), "--processes"),
     ],
 )
+@pytest.mark.full(keep=1)
 def test_distributing_the_objects_is_rejected_in_one_line(start, options, cause):
     operator = start(CREATE + RECONCILE, *options)
     assert operator.exit_status() == 1
@@ -110,6 +112,7 @@ def test_distributing_the_objects_is_rejected_in_one_line(start, options, cause)
 
 
 @pytest.mark.rule("22.8")
+@pytest.mark.full
 def test_ignoring_kopf_handlers_allows_several_processes(api, start):
     operator = start(CREATE + RECONCILE, "--processes", "2", "--lease", "shop", "--ignore-kopf-handlers")
     operator.wait("<reconcile w1>")
@@ -126,6 +129,7 @@ def test_configured_peering_is_rejected_without_a_lease(start):
 
 
 @pytest.mark.rule("22.8")
+@pytest.mark.full
 def test_the_default_peering_object_is_rejected_without_a_lease(api, start):
     api.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", PEERING_CRD).ok(201)
     peering = {"apiVersion": "kopf.dev/v1", "kind": "ClusterKopfPeering", "metadata": {"name": "default"}}
@@ -138,6 +142,7 @@ def test_the_default_peering_object_is_rejected_without_a_lease(api, start):
 
 @pytest.mark.rule("22.8")
 @pytest.mark.parametrize("options", [ELECTED, ("--standalone",)], ids=["lease", "standalone"])
+@pytest.mark.full(keep=1)
 def test_peering_is_replaced_by_a_lease_or_by_standalone(start, options):
     assert "settings.kopf.peering.name has no effect" in start(PEERING + CREATE, *options).wait("<create w1>")
 
@@ -184,6 +189,7 @@ def test_status_explain_and_the_probe_show_a_failing_kopf_handler(start, tmp_pat
     assert http(probe, "/healthz")[1]["failing"] == 1
 
 
+@pytest.mark.full
 def test_until_idle_waits_for_kopfs_retries_but_not_for_timers_or_daemons(start):
     source = """
 @kopf.on.create(*WIDGETS)
@@ -212,6 +218,7 @@ def daemon(stopped, **_):
     ],
     ids=["failing", "no-crd"],
 )
+@pytest.mark.full(keep=1)
 def test_until_idle_fails_if_kopf_cannot_finish(start, source, expected):
     operator = start(source, "--until-idle")
     assert operator.exit_status() == 1

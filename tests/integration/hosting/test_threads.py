@@ -35,6 +35,7 @@ def holder(api):
 
 @pytest.mark.rule("22.5")
 @pytest.mark.parametrize("kind", BLOCKING)
+@pytest.mark.full(keep=1)
 def test_the_lease_is_kept_while_a_thread_runs_at_exit(api, start, kind):
     operator = start(TIMES + BLOCKING[kind], *ELECTED)
     operator.wait("<begun>")
@@ -44,6 +45,7 @@ def test_the_lease_is_kept_while_a_thread_runs_at_exit(api, start, kind):
 
 
 @pytest.mark.rule("22.5")
+@pytest.mark.full
 def test_the_process_exits_if_a_thread_outlives_the_lease(api, start):
     operator = start(TIMES + BLOCKING["handler"], *ELECTED)
     operator.wait("<begun>")
@@ -53,6 +55,7 @@ def test_the_process_exits_if_a_thread_outlives_the_lease(api, start):
 
 
 @pytest.mark.rule("22.4")
+@pytest.mark.full
 def test_calls_that_wait_for_a_thread_do_not_start_after_a_signal_and_none_is_repeated(api, start):
     source = """
 @kopf.on.startup()
@@ -82,6 +85,7 @@ def created(name, **_):
 
 
 @pytest.mark.rule("22.4")
+@pytest.mark.full
 def test_a_waiting_call_still_starts_if_an_earlier_handlers_progress_depends_on_it(api, start):
     source = """
 kopf.set_default_lifecycle(kopf.lifecycles.all_at_once)

@@ -128,6 +128,7 @@ UPDATES = {
 class Cases:
     @pytest.mark.parametrize("case", CREATES)
     @pytest.mark.parametrize("verb", ["create", "apply"])
+    @pytest.mark.full(keep=8)
     def test_new_object(self, api, verb, case):
         arguments, expected = CREATES[case]
         body = thing(**arguments)

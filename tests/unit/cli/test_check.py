@@ -245,6 +245,7 @@ opkit.%s
         "convert('example.com', 'shops', from_='v1', to='v2')(handler)",
     ],
 )
+@pytest.mark.full(keep=7)
 def test_annotation_with_an_undecorated_class_is_a_problem(write, opkit_command, declaration, annotation):
     write(handlers=UNDECORATED % (annotation, declaration))
     result = opkit_command("check")

@@ -56,6 +56,7 @@ def reconcile(options=""):
         ),
     ],
 )
+@pytest.mark.full(keep=4)
 def test_a_misuse_is_reported(write, opkit_command, code, status, message):
     write({}, handlers=HEAD + code)
     result = opkit_command("check")

@@ -61,6 +61,7 @@ ACCESS = ["ServiceAccount", "ClusterRole", "ClusterRoleBinding"]
         ("all", ["Namespace", *ACCESS, "Deployment"]),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_objects_are_printed_in_apply_order(generate, part, expected):
     result = generate(part, "handlers.py")
     assert (result.exit_code, kinds(result.stdout)) == (0, expected)
@@ -80,6 +81,7 @@ def test_objects_are_printed_in_apply_order(generate, part, expected):
         ["--operator-namespace", "monitoring", "--no-create-namespace"],
     ],
 )
+@pytest.mark.full(keep=2)
 def test_shared_namespace_is_not_generated(generate, options):
     """It belongs to others, and the Pod Security labels would reject other pods."""
     assert kinds(generate("operator", *options).stdout) == ["Deployment"]
@@ -94,6 +96,7 @@ def test_shared_namespace_is_not_generated(generate, options):
         ["-n", "*-system"],
     ],
 )
+@pytest.mark.full(keep=2)
 def test_a_namespace_that_others_may_use_gets_no_labels(generate, part, options):
     created = next(yaml.safe_load_all(generate(part, *options).stdout))
     assert (created["kind"], created["metadata"].get("labels")) == ("Namespace", None)
@@ -156,6 +159,7 @@ class TestScope:
         ],
         ids=["beside", "after a template", "in a list", "UTF-16", "Latin-1 comment"],
     )
+    @pytest.mark.full(keep=2)
     def test_a_crd_file_gives_the_scope(self, generate, folder, path, content):
         (folder / path).parent.mkdir(parents=True, exist_ok=True)
         (folder / path).write_bytes(content)
@@ -217,6 +221,7 @@ class TestFiles:
         ],
         ids=["missing", "different", "no text"],
     )
+    @pytest.mark.full(keep=1)
     def test_check_shows_a_diff_and_writes_nothing(self, generate, folder, change, expected_text):
         generate("--out", "config")
         change(folder / "config")
@@ -233,6 +238,7 @@ class TestFiles:
         assert generate("--check").exit_code == 0
 
     @pytest.mark.parametrize("text", ["<<<<<<< HEAD\na: [", "a: 1", "- 1"])
+    @pytest.mark.full(keep=1)
     def test_a_damaged_crd_is_replaced_only_on_request(self, generate, write, folder, text):
         text = MARK + text
         write(handlers=TYPED)
@@ -321,6 +327,7 @@ def test_dockerfile_installs_the_extras_that_the_handlers_need(generate, write):
     ],
     ids=["file", "package", "files", "module", "folder"],
 )
+@pytest.mark.full(keep=2)
 def test_dockerfile_command_uses_the_handler_paths_in_the_image(generate, write, words, command):
     write({f"shop/{name}.py": HANDLERS.replace("webapps", name.strip("_")) for name in ("__init__", "other")})
     dockerfile = generate("dockerfile", *words, "--out", "-").stdout
@@ -375,6 +382,7 @@ class TestOpkitSource:
             ),
         ],
     )
+    @pytest.mark.full(keep=2)
     def test_a_source_in_the_project_is_respected(self, generate, folder, file, text, is_listed):
         (folder / file).write_text(text)
         dockerfile = generate("dockerfile", "--out=-").stdout
@@ -453,6 +461,7 @@ def test_problems_are_reported_with_file_and_line(generate, write):
         ("example.com/shop:1.0@sha256:ab", {"name": "example.com/shop", "digest": "sha256:ab"}),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_image_is_set_in_the_kustomization(generate, folder, image, expected):
     generate("--image", image, "--out", "config")
     assert yaml.safe_load((folder / "config/kustomization.yaml").read_text())["images"] == [expected]
@@ -477,6 +486,7 @@ def test_an_invalid_lease_is_rejected(generate, options):
 @pytest.mark.parametrize(
     "omitted", ["--watch-namespace a,b", "--operator-namespace ops", "--leader-election sharded", "--image a:1"]
 )
+@pytest.mark.full(keep=2)
 def test_an_option_that_a_regeneration_omits_is_named(generate, write, omitted, is_legacy_image):
     write({"Dockerfile": "COPY _vendor/opkit_k8s-0.1.0-py3-none-any.whl /"} if is_legacy_image else {})
     words = "--out config --watch-namespace a,b --operator-namespace ops --leader-election sharded --image a:1"

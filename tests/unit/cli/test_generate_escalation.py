@@ -32,6 +32,7 @@ def generate(write, opkit_command):
         ("clusterrolebindings", rbac("clusterroles", "bind", ', names=["ROLE"]')),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_verb_is_suggested_until_it_is_declared(generate, written, fix, is_owned, part):
     declared = ([written],) if is_owned else ([], rbac(written, "create"))
     result = generate(*declared, part=part)

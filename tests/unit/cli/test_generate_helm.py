@@ -61,6 +61,7 @@ def test_check_shows_what_the_handlers_and_options_have_changed(generate, write)
         (VERSIONS + CONVERT, VERSIONS, "no longer converted by a webhook"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_a_breaking_crd_change_writes_nothing(generate, write, folder, options, old, new, expected):
     write(old=old, new=new)
     assert generate("old.py").exit_code == generate("old.py", "--check").exit_code == 0
@@ -71,12 +72,14 @@ def test_a_breaking_crd_change_writes_nothing(generate, write, folder, options, 
     assert (folder / CRD).exists() == (new != HANDLERS)
 
 
+@pytest.mark.full
 def test_a_removed_conversion_webhook_gets_its_steps(generate, write):
     write(old=VERSIONS + CONVERT, new=VERSIONS)
     generate("old.py")
     assert "kubectl patch crd shops.example.com" in generate("new.py", "--allow-breaking").stderr
 
 
+@pytest.mark.full
 def test_a_crd_that_the_handlers_still_use_outlives_its_class(generate, write, folder):
     generate()
     before = (folder / CRD).read_text()
@@ -87,6 +90,7 @@ def test_a_crd_that_the_handlers_still_use_outlives_its_class(generate, write, f
 
 
 @pytest.mark.parametrize("options", [[], ["--force"]])
+@pytest.mark.full(keep=1)
 def test_the_users_values_and_templates_are_kept(generate, write, folder, options):
     generate()
     chart = folder / "chart"
@@ -116,6 +120,7 @@ def test_a_value_that_no_template_uses_is_reported(generate, write):
     assert other_notes(generate()) == "no template uses replicas, image.tags in chart/values.yaml; check the spelling\n"
 
 
+@pytest.mark.full
 def test_values_follow_the_options_until_they_are_edited(generate, folder):
     generate()
     path = folder / "chart/values.yaml"
@@ -206,6 +211,7 @@ def test_handlers_in_a_directory_called_helm_are_still_found(opkit_command, writ
 
 
 @pytest.mark.parametrize("omitted", ["--watch-namespace a,b", "--leader-election sharded", "--image a@sha256:0a"])
+@pytest.mark.full(keep=1)
 def test_an_option_that_a_regeneration_omits_is_named(generate, omitted):
     words = "--watch-namespace a,b --leader-election sharded --image a@sha256:0a"
     assert "as before" not in generate(*words.split()).stderr
@@ -236,6 +242,7 @@ def test_edited_values_decide_what_is_reported(generate, folder):
         ((', namespace_selector="team"', ""), ("", ""), None),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_a_webhook_that_loses_namespaces_is_reported(generate, write, resource, before, after, lost):
     for number, (arguments, namespaces) in enumerate((before, after)):
         write({f"v{number}/handlers.py": TYPED + validate(resource + arguments)})
@@ -243,12 +250,14 @@ def test_a_webhook_that_loses_namespaces_is_reported(generate, write, resource, 
     assert (f"no longer enforced in {lost or ''}" in stderr) is (lost is not None)
 
 
+@pytest.mark.full
 def test_a_changed_chart_gets_a_reminder_about_its_version(generate):
     reminder = "give it a new version in chart/Chart.yaml"
     assert reminder not in generate("--image", "shop:1").stderr + generate("--image", "shop:1").stderr
     assert reminder in generate("--image", "shop:2").stderr
 
 
+@pytest.mark.full
 def test_the_users_disruption_budget_replaces_the_generated_one(generate, write, folder):
     generate()
     write({"chart/templates/pdb.yaml": "apiVersion: policy/v1\nkind: PodDisruptionBudget\n"})

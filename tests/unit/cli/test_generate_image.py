@@ -47,6 +47,7 @@ def inputs(dockerfile):
         ({"pyproject.toml": f'{PROJECT}dependencies = ["lib @ file:lib"]'}, "."),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_dependencies_are_installed_before_the_handlers_are_copied(dockerfile, files, expected):
     text = dockerfile(files)
     assert inputs(text) == set(expected.split())

@@ -88,6 +88,7 @@ def test_a_mixed_file_keeps_its_name_and_its_rules(generate):
         ("validate('example.com', 'v1', 'things')", "admission webhooks need a Service"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_what_cannot_be_derived_gets_a_note(generate, decorator, note):
     result = generate(f"{OPKIT}\nimport kopf\n@kopf.on.{decorator}\ndef handle(**_): ...")
     assert "things" not in roles(result)[None] and note in result.stderr
@@ -153,6 +154,7 @@ class TestNamedCrds:
             "'example.com', kopf.EVERYTHING",
         ],
     )
+    @pytest.mark.full(keep=2)
     def test_any_name_gives_the_plural_and_the_scope(self, generate, arguments):
         result = generate(on_create(arguments), *self.OPTIONS)
         assert roles(result)[None]["tenants"] == ["list", "patch", "watch"]

@@ -21,6 +21,7 @@ def resources(folder):
 
 
 @pytest.mark.parametrize("options", [[], ["--plain"]])
+@pytest.mark.full(keep=1)
 def test_a_new_project_keeps_its_lease_without_options(opkit_command, folder, monkeypatch, options):
     opkit_command("init", "shop", *options)
     monkeypatch.chdir(folder / "shop")
@@ -36,6 +37,7 @@ def test_an_operator_without_a_lease_gets_the_risk_and_the_fix(generate, words):
 
 
 @pytest.mark.parametrize("words", ["rbac", "--leader-election none", "--lease a", "--check", "dockerfile"])
+@pytest.mark.full(keep=2)
 def test_the_risk_is_not_reported_where_it_does_not_apply(generate, words):
     assert RISK not in generate(words).stderr
 
@@ -92,6 +94,7 @@ def test_the_budget_joins_the_other_manifests_only_on_request(generate, folder):
         ("--leader-election single", "--lease webapp-operator --image a:2", False),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_a_changed_election_gets_the_steps_that_stop_the_old_pods(generate, before, after, is_reported):
     generate(f"--out config {before}")
     stderr = generate(f"--out config {after}").stderr

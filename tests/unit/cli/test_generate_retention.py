@@ -65,6 +65,7 @@ def retained(config):
         ["-n", "*-system"],
     ],
 )
+@pytest.mark.full(keep=2)
 def test_a_new_project_applies_its_crds_and_namespace_separately(generate, folder, options):
     result = generate(*options)
     assert {one["kind"] for one in built(folder / "config")} == OPERATOR
@@ -88,6 +89,7 @@ def test_only_a_generated_namespace_file_is_deleted(generate, write, folder):
 
 
 @pytest.mark.parametrize("options", [[], ["-n", "*-system"], ["--force"]])
+@pytest.mark.full(keep=1)
 def test_an_existing_project_keeps_both_and_is_told_how_to_separate_them(generate, existing, write, options):
     write(more=TYPED + SECOND)
     for part in ("crd", "operator", "all"):

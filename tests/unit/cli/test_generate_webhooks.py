@@ -88,6 +88,7 @@ def crd_file(folder, scope="Namespaced", patch=None):
 
 
 @pytest.mark.parametrize("options", [(), CERT_MANAGER])
+@pytest.mark.full(keep=1)
 def test_every_client_configuration_leads_to_the_container(generate, options):
     result = generate(CLASSES + CONVERT + validate() + MUTATE, *options)
     *_, mutating, validating = yaml.safe_load_all(result.stdout)
@@ -140,6 +141,7 @@ def test_cert_manager_issues_the_mounted_certificate_from_a_lasting_ca(generate)
 
 
 @pytest.mark.parametrize("options", [(), ("--leader-election", "sharded"), ("--lease", "pods")])
+@pytest.mark.full(keep=1)
 def test_operator_with_only_webhooks_has_two_replicas_and_no_election(generate, options):
     result = generate(MUTATE, *options)
     (deployment,) = objects(result, "Deployment")
@@ -154,6 +156,7 @@ def test_option_has_no_effect_without_webhooks(generate):
 
 
 @pytest.mark.parametrize("name", ["shop", "s" * 63])
+@pytest.mark.full(keep=1)
 def test_installations_in_two_namespaces_have_their_own_configurations(generate, name):
     results = [generate(validate(), "--name", name, "--operator-namespace", one) for one in ("a", "b")]
     names = {objects(one, "ValidatingWebhookConfiguration")[0]["metadata"]["name"] for one in results}
@@ -176,6 +179,7 @@ def test_name_must_be_valid_for_a_service(generate):
         ('"example.com", "v3", "unknowns"', "v3", "unknowns", "*"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_rule_has_the_version_and_scope_of_the_resource(generate, folder, arguments, version, resource, scope):
     crd_file(folder, "Cluster")
     (rule,) = webhook(generate(validate(arguments)))["rules"]
@@ -208,6 +212,7 @@ def test_webhook_that_would_match_nothing_is_an_error(generate, arguments, messa
         (("-n", "a,b-*"), "NotIn", ["kube-system", "pod-operator-system"], "can't select namespaces by a pattern"),
     ],
 )
+@pytest.mark.full(keep=1)
 def test_webhooks_apply_in_the_watched_namespaces(generate, options, operator, values, note):
     result = generate(validate(), *options)
     (expression,) = webhook(result)["namespaceSelector"]["matchExpressions"]
@@ -239,6 +244,7 @@ def test_webhooks_apply_in_the_watched_namespaces(generate, options, operator, v
         (validate('"example.com", "v1", "webapp"'), (), "assumed to be a plural", True),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_notes(generate, handlers, options, note, is_printed):
     assert (note in generate(handlers, *options).stderr) == is_printed
 
@@ -249,6 +255,7 @@ def test_version_that_a_crd_file_does_not_serve_is_noted(generate, folder):
 
 
 @pytest.mark.parametrize("options", [(), CERT_MANAGER])
+@pytest.mark.full(keep=1)
 def test_conversion_settings_for_a_crd_file_are_printed_until_it_has_them(generate, folder, options):
     (generated,) = objects(generate(CLASSES + CONVERT, "crd", *options), "CustomResourceDefinition")
     crd_file(folder)
@@ -322,6 +329,7 @@ def selecting(selector, resource='"pods"', more=""):
         (("-n", "a,b"), ", all_namespaces=True", []),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_namespace_selector_narrows_the_namespaces_of_the_installation(generate, options, more, installed):
     found = webhook(generate(selecting("!skip", more=more), *options))["namespaceSelector"]["matchExpressions"]
     assert found == [*installed, {"key": "skip", "operator": "DoesNotExist"}]
@@ -351,6 +359,7 @@ WIDE = ", all_namespaces=True"
         (validate(f'"nodes"{WIDE}'), ("-n", "a"), "all_namespaces", False),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_notes_about_namespaces(generate, handlers, options, note, is_printed):
     assert (note in generate(handlers, *options).stderr) == is_printed
 
@@ -371,6 +380,7 @@ def test_notes_about_namespaces(generate, handlers, options, note, is_printed):
         (selecting("", '"nodes"', WIDE), validate('"nodes"'), ("-n", "a"), None),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_regeneration_reports_a_webhook_that_loses_namespaces(generate, before, after, options, where):
     command = ("operator", "--name", "pod-operator", "--out", "config")
     generate(before, *command)
@@ -412,6 +422,7 @@ def test_rule_for_the_certificate_does_not_hide_an_undeclared_read(generate, fol
         ('"certificates.v1.cert-manager.io"', "default", ["default", "kube-system"]),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_the_operators_namespace_is_skipped_only_for_kinds_that_it_needs(generate, resource, home, excluded):
     selector = webhook(generate(validate(resource), "--operator-namespace", home)).get("namespaceSelector", {})
     assert [name for requirement in selector.get("matchExpressions", ()) for name in requirement["values"]] == excluded

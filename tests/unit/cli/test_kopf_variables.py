@@ -52,6 +52,7 @@ def run(write, opkit_command, monkeypatch):
         ({"MODULES": "json string"}, "module", ("json", "string")),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_a_variable_sets_its_option(run, variables, option, value):
     assert run(**variables).options[option] == value
 
@@ -69,6 +70,7 @@ def test_a_variable_sets_its_option(run, variables, option, value):
         (["--metrics", ":8080"], {"LIVENESS_ENDPOINT": "http://0.0.0.0:8080/healthz"}, "liveness", None),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_opkits_own_options_win_with_a_warning(run, words, variables, option, value):
     result = run(*words, **variables)
     assert result.options[option] == value and f"KOPF_RUN_{next(iter(variables))} is ignored" in result.stderr
@@ -87,6 +89,7 @@ UNUSABLE = [
 
 
 @pytest.mark.parametrize(("name", "value", "fix"), UNUSABLE)
+@pytest.mark.full(keep=3)
 def test_with_kopf_handlers_an_unusable_variable_is_rejected(run, name, value, fix):
     result = run(**{name: value})
     (line,) = result.stderr.splitlines()
@@ -94,6 +97,7 @@ def test_with_kopf_handlers_an_unusable_variable_is_rejected(run, name, value, f
 
 
 @pytest.mark.parametrize(("name", "value", "fix"), UNUSABLE)
+@pytest.mark.full(keep=3)
 def test_without_kopf_handlers_it_gets_a_warning(run, name, value, fix):
     result = run(handlers=OPKIT, **{name: value})
     assert result.options and f"KOPF_RUN_{name} " in result.stderr and fix in result.stderr

@@ -112,6 +112,7 @@ def test_separate_installations_are_checked(write, opkit_command, files):
         ({"pyproject.toml": '[tool.poetry.dependencies]\nkopf = {version = "^1.37"}'}, None),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_generate_reports_requirements_that_exclude_every_supported_kopf(write, opkit_command, files, conflict):
     write(files)
     result = opkit_command("generate", "dockerfile")

@@ -79,6 +79,7 @@ def test_the_help_has_only_current_names(opkit_command, command):
         ("--watch-namespace shop", "Role", False),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_generate_says_that_namespace_does_not_limit_the_operator(write, opkit_command, words, role, is_explained):
     write(handlers=HANDLERS)
     result = opkit_command("generate", "rbac", *words.split())
@@ -98,6 +99,7 @@ def test_generate_says_that_namespace_does_not_limit_the_operator(write, opkit_c
         ({"requirements.txt": f"./{OLD_WHEEL}"}, "--out out --force", True),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_the_deployment_has_options_that_its_image_accepts(write, folder, opkit_command, files, words, is_legacy):
     write(files, handlers=HANDLERS)
     result = opkit_command("generate", *words.split(), "--watch-namespace=shop", "--leader-election=sharded")

@@ -87,6 +87,7 @@ def notes(write, opkit_command):
         ('convert("example.com", "policies", from_="v0", to="v1")', "has no version v0"),
     ],
 )
+@pytest.mark.full(keep=5)
 def test_declaration_without_effect_gets_a_note(notes, declaration, note):
     (found,) = notes(declaration)
     assert found.startswith("handlers.py:10: ") and note in found
@@ -119,6 +120,7 @@ def test_declaration_without_effect_gets_a_note(notes, declaration, note):
         'reconcile("unknowns", owns=["deploy", "csr.certificates.k8s.io"])',
     ],
 )
+@pytest.mark.full(keep=4)
 def test_declaration_that_may_take_effect_gets_no_note(notes, declaration):
     assert notes(declaration) == []
 

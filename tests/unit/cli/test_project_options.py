@@ -37,6 +37,7 @@ def arguments(result):
         ('module = ["handlers"]', "-m handlers"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_a_key_means_the_same_as_its_option(configure, opkit_command, text, words):
     plain = opkit_command("generate").stdout
     expected = opkit_command("generate", *words.split()).stdout
@@ -57,6 +58,7 @@ def test_a_key_means_the_same_as_its_option(configure, opkit_command, text, word
         ('out = "config"', "-o json"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_the_command_line_wins(configure, opkit_command, text, words):
     expected = opkit_command("generate", *words.split()).stdout
     configure(text)
@@ -79,6 +81,7 @@ def test_the_command_line_wins(configure, opkit_command, text, words):
         ("name = ", "not TOML"),
     ],
 )
+@pytest.mark.full(keep=7)
 def test_a_mistake_is_reported_by_every_command(configure, opkit_command, command, text, message):
     configure(text)
     result = opkit_command(command)
@@ -102,6 +105,7 @@ def test_every_long_option_is_a_key_or_applies_to_one_run(configure, opkit_comma
             assert "must be" in error or "applies to one run" in error
 
 
+@pytest.mark.full
 def test_the_table_is_found_from_the_handlers_and_its_paths_start_there(configure, opkit_command, write, folder):
     write({"shop/src/handlers.py": HANDLERS, "shop/a/b/c.json": json.dumps(crd("webapps", "Cluster"))})
     write({"shop/src/pyproject.toml": "[tool.ruff]"})

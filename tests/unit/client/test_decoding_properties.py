@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -87,6 +88,7 @@ def test_an_undamaged_response_is_cached():
 
 @settings(max_examples=cases(300))
 @given(chunks(st.fixed_dictionaries({"items": st.lists(OBJECTS, max_size=4), "metadata": VALUES}).map(compact)))
+@pytest.mark.full
 def test_any_list_is_objects_or_an_api_error(page):
     enough, listing._ENOUGH = listing._ENOUGH, 8
     try:

@@ -379,6 +379,7 @@ def test_rapid_crd_changes_are_coalesced(scenario):
 
 
 @pytest.mark.parametrize("answer", [ApiError("down", status=503), ApiError("no list", status=502), []])
+@pytest.mark.full(keep=1)
 def test_discovery_requests_are_rate_limited(scenario, answer):
     one = scenario.follow(FLOATING)
     one.server.found["example.com"] = answer

@@ -47,6 +47,7 @@ def eager(monkeypatch):
 
 @pytest.mark.parametrize("shape", [thing, lambda name, **fields: {"metadata": {"name": name}, **fields}])
 @given(data=st.data())
+@pytest.mark.full(keep=1)
 def test_any_chunking_decodes_to_the_same_list(shape, data):
     values = data.draw(st.lists(VALUES, max_size=5))
     text = compact(listed([shape(str(number), spec=value) for number, value in enumerate(values)]))

@@ -4,6 +4,7 @@ import copy
 import json
 import shutil
 
+import pytest
 import yaml
 
 from tests.compat import each_release, read_json, run_module
@@ -37,6 +38,7 @@ def test_the_state_file_opens_whole_and_its_objects_can_be_changed(release, tmp_
         eventually(lambda: not api.get(WIDGETS).ok(200)["items"])
 
 
+@pytest.mark.full(keep=1)
 def test_objects_keep_their_storage_version_when_the_state_file_is_saved_again(release, tmp_path):
     def annotations(path):
         objects = [json.loads(line)["object"]["metadata"] for line in path.read_bytes().splitlines()[1:]]
@@ -48,6 +50,7 @@ def test_objects_keep_their_storage_version_when_the_state_file_is_saved_again(r
     assert annotations(tmp_path / "state.jsonl") == annotations(release / "state.jsonl")
 
 
+@pytest.mark.full(keep=1)
 def test_the_rbac_usage_file_gives_the_same_rules(release):
     def rules(text):
         return [body["rules"] for body in yaml.safe_load_all(text) if body["kind"] == "ClusterRole"]

@@ -67,6 +67,7 @@ def sharded(request, release):
         yield stored, replicas
 
 
+@pytest.mark.full(keep=3)
 def test_objects_stay_in_their_shards(sharded):
     stored, replicas = sharded
     assert set(stored["owners"].values()) == {"pod-0", "pod-1"}
@@ -75,6 +76,7 @@ def test_objects_stay_in_their_shards(sharded):
     assert replicas.owners == dict.fromkeys(stored["owners"], "pod-0")
 
 
+@pytest.mark.full(keep=3)
 def test_shard_leases_are_written_as_the_old_replica_expects(sharded):
     stored, replicas = sharded
     for old, new in zip(stored["objects"]["leases"], replicas.group.list("leases"), strict=True):

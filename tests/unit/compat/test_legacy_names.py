@@ -213,6 +213,7 @@ def test_the_level_and_filters_of_either_logger_apply(caplog, monkeypatch, old, 
     ("named", "expected"), [("opkit.sieve", "shown"), ("opkit.filters", "shown"), ("opkit", "shown"), ("other", "")]
 )
 @pytest.mark.parametrize("order", ["{load}\n{configure}", "{configure}\n{load}"])
+@pytest.mark.full(keep=2)
 def test_dict_config_reaches_the_records_by_either_name(tmp_path, named, expected, order):
     config = {
         "version": 1,

@@ -8,6 +8,7 @@ from opkit._core.config.operator_name import lease_name, reporting_component
 
 @pytest.mark.parametrize("mode", ["single", "sharded"])
 @pytest.mark.parametrize("name", ["Shop Operator", "example.com/shop", "Shop_1", "a/b/c-", "商店", "s " * 50])
+@pytest.mark.full(keep=2)
 def test_any_name_leads_and_posts_events(replicas, name, mode):
     registry = opkit.Registry()
 

@@ -177,6 +177,7 @@ def with_strangers(type_, value):
 @pytest.mark.rule("18.5")
 @settings(max_examples=cases(500))
 @given(st.data())
+@pytest.mark.full
 def test_round_trip_patches_only_the_changed_field(data):
     type_, values = data.draw(models())
     stored = with_strangers(type_, as_json(data.draw(values)))
@@ -243,6 +244,7 @@ def test_an_assigned_status_has_its_defaults():
     assert patch == {"status": {"phase": "Pending", "message": "waiting"}}
 
 
+@pytest.mark.full
 def test_models_of_earlier_tests_are_released():
     def use_a_new_model():
         model = pydantic.create_model("Status", phase=(str, "Pending"))

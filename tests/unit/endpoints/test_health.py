@@ -222,6 +222,7 @@ def elected(mode, namespace="default"):
 
 @pytest.mark.rule("16.3")
 @pytest.mark.parametrize("mode", ["single", "sharded"])
+@pytest.mark.full(keep=1)
 def test_a_missing_lease_namespace_fails_readiness_until_it_is_created(registry, replicas, caplog, mode):
     group = replicas(registry, n=1, settings=elected(mode, "not-created"))
     for _ in range(20):

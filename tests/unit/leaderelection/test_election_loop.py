@@ -172,6 +172,7 @@ def test_lost_races_and_deleted_leases_are_not_logged(field, caplog):
     assert not caplog.records
 
 
+@pytest.mark.full
 def test_lease_is_polled_without_watch_permission(field, caplog):
     field.server.faults.fail("list", "leases").times(10, status=403)
     leader = field.enter("a")

@@ -16,5 +16,6 @@ def test_single(seed):
 
 
 @pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.full(keep=1)
 def test_ring(seed):
     assert History(seed, ring=True).run() < 60

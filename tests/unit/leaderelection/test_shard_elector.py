@@ -228,6 +228,7 @@ def test_ring_starts_when_the_single_leader_has_left():
 # Lease cleanup.
 
 
+@pytest.mark.full
 def test_leases_of_departed_members_are_deleted_after_an_hour(replica_group):
     name = replica_group.processes[0].elector.member
     replica_group.processes[0].stop()

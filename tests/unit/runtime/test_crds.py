@@ -413,6 +413,7 @@ ITEM = {"type": "object", "properties": {"text": {"type": "string"}, "state": {"
 @pytest.mark.parametrize("loses", [False, True], ids=["without", "loses-it"])
 @pytest.mark.parametrize("item", [{"text": "a"}, {"text": "a", "junk": 1}], ids=["default", "pruned"])
 @pytest.mark.parametrize("type", ["merge", "json"])
+@pytest.mark.full(keep=4)
 def test_defaulted_or_pruned_status_is_written_once(registry, event_injector, type, item, loses):
 
     @opkit.reconcile(GROUP, "widgets", registry=registry)

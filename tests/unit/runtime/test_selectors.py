@@ -297,6 +297,7 @@ def cleaning(registry, calls):
         pytest.param("keep", ["reconcile"], True, id="keep"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_on_leave_policy_applies_when_the_last_selector_stops_matching(
     event_injector, registry, strategy, policy, expected_calls, is_held
 ):
@@ -320,6 +321,7 @@ def test_on_leave_policy_applies_when_the_last_selector_stops_matching(
 @BOTH
 @pytest.mark.parametrize("policy", ["detach", "finalize"])
 @pytest.mark.parametrize("conflict", ["wait", "discard", "requeue-after-delay"])
+@pytest.mark.full(keep=4)
 def test_selector_exit_during_a_reconcile_removes_the_finalizer(event_injector, registry, strategy, policy, conflict):
     calls = []
 

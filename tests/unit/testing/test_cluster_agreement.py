@@ -45,6 +45,7 @@ def make(request):
         ({"collect_garbage": False}, "background", True),
     ],
 )
+@pytest.mark.full(keep=4)
 def test_children_are_deleted_with_their_owner(make, options, propagation, is_kept):
     op = make(parent_of(SECRET), **options)
     web = op.add("webapps", "shop")
@@ -104,6 +105,7 @@ def test_check_converges_follows_the_uids_of_owners(event_injector):
         ("servicemonitors", "monitoring.coreos.com/v1", "ServiceMonitor"),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_a_guessed_crd_takes_the_names_of_the_first_manifest(make, owns, api_version, kind):
     registry, seen = opkit.Registry(), []
     plural = owns if isinstance(owns, str) else owns[-1]

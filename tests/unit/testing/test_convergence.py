@@ -113,6 +113,7 @@ def test_uids_and_timestamps_are_ignored(event_injector, registry):
     assert stored.status["owner"] == stored["metadata"]["uid"] and stored.status["since"].startswith("2030")
 
 
+@pytest.mark.full
 def test_replays_do_not_add_calls_to_the_original_injector(event_injector, registry):
     level_triggered(registry)
     op = event_injector(registry)

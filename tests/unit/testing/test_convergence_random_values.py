@@ -59,6 +59,7 @@ CHILDREN = {
 
 
 @pytest.mark.parametrize("child", CHILDREN)
+@pytest.mark.full(keep=2)
 def test_a_child_with_random_values_converges(start, child):
     async def reconcile(name, uid, cluster):
         await cluster.sync([CHILDREN[child](name, uid)])
@@ -83,6 +84,7 @@ def test_copies_of_allocated_values_and_external_ids_converge(start):
     assert set(op.get("apps", "b").status) == {"url", "version", "token", "id"}
 
 
+@pytest.mark.full
 def test_steps_follow_generated_names(start):
     async def reconcile(name, body, cluster, secondary, patch):
         jobs = secondary("jobs") or [await cluster.create(generated_job(name), owner=body)]
@@ -105,6 +107,7 @@ def test_steps_follow_uids_inside_values(start):
     assert [child.name for child in op.list("configmaps")] == ["a"]
 
 
+@pytest.mark.full
 def test_a_password_that_is_generated_again_is_reported(start):
     async def reconcile(name, cluster):
         await cluster.sync([password(name)])
@@ -115,6 +118,7 @@ def test_a_password_that_is_generated_again_is_reported(start):
     op.check_converges(ignore=["data.password"])
 
 
+@pytest.mark.full
 def test_a_child_that_gets_a_new_name_after_each_restart_is_reported(start):
     async def reconcile(cluster, memo):
         await cluster.sync([manifest("ConfigMap", memo.setdefault("child", secrets.token_hex(8)))])
@@ -151,6 +155,7 @@ def test_a_duplicate_with_a_generated_name_is_reported(start):
 
 
 @pytest.mark.parametrize("field", ["targetPort", "nodePort"])
+@pytest.mark.full(keep=1)
 def test_a_missed_change_is_reported_beside_random_values(start, field):
     async def reconcile(name, uid, spec, status, trigger, cluster, patch):
         if not status or opkit.Trigger.MODIFIED in trigger:
@@ -187,6 +192,7 @@ def test_the_order_of_a_list_is_compared(start):
 
 
 @pytest.mark.parametrize("faulty", ["one.example.com", "two.example.com"])
+@pytest.mark.full(keep=1)
 def test_kinds_with_the_same_name_are_compared_separately(event_injector, faulty):
     registry = opkit.Registry()
     groups = ["one.example.com", "two.example.com"]

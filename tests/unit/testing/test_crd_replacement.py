@@ -59,6 +59,7 @@ def make(request, event_injector, replicas):
 
 @pytest.mark.parametrize("has_run", [False, True], ids=["at once", "later"])
 @pytest.mark.parametrize("code", [KOPF, OPKIT], ids=["kopf", "opkit"])
+@pytest.mark.full(keep=2)
 def test_an_applied_crd_brings_its_scope_and_defaults(make, handlers, code, has_run):
     op = make(handlers(code.format(EXACT)))
     if has_run:
@@ -74,6 +75,7 @@ def test_an_applied_crd_brings_its_scope_and_defaults(make, handlers, code, has_
     [(KOPF, 'kind="LabMouse"'), (KOPF, '"shop.io", "mouse"'), (KOPF, 'shortcut="ms"'), (OPKIT, '"mice"')],
     ids=["kind", "singular", "short name", "no group"],
 )
+@pytest.mark.full(keep=2)
 def test_a_guess_with_other_names_is_replaced(event_injector, handlers, code, name):
     op = event_injector(handlers(code.format(name)))
     op.settle()
@@ -82,6 +84,7 @@ def test_a_guess_with_other_names_is_replaced(event_injector, handlers, code, na
 
 
 @pytest.mark.parametrize("way", ["file", "folder", "list", "template", "add", "add by name"])
+@pytest.mark.full(keep=2)
 def test_each_way_of_creating_a_crd_replaces_the_guess(event_injector, handlers, tmp_path, way):
     op = event_injector(handlers(OPKIT.format(EXACT)))
     (tmp_path / "chart").mkdir()
@@ -120,6 +123,7 @@ def test_a_crd_can_be_applied_again_and_updated(event_injector, handlers, notes)
 
 
 @pytest.mark.parametrize("scope", ["Cluster", "Namespaced"])
+@pytest.mark.full(keep=2)
 def test_objects_that_fit_are_kept_with_their_children(make, handlers, scope):
     code = """
     import kopf, kubernetes
@@ -170,6 +174,7 @@ def test_kept_objects_may_own_each_other(event_injector, handlers):
     ],
     ids=["invalid", "pruned", "same name", "version", "invalid CRD"],
 )
+@pytest.mark.full(keep=2)
 def test_nothing_changes_if_the_crd_does_not_fit(event_injector, handlers, spec, real, message):
     op = event_injector(handlers(OPKIT.format(EXACT)))
     op.add("mice", "old", spec=spec)
@@ -187,6 +192,7 @@ def test_a_guess_stays_beside_a_crd_of_another_group(event_injector, handlers):
 
 
 @pytest.mark.parametrize("code", [KOPF, OPKIT], ids=["kopf", "opkit"])
+@pytest.mark.full(keep=1)
 def test_the_crd_outlasts_restarts_and_is_replayed(event_injector, handlers, code):
     op = event_injector(handlers(code.format('"mouse"')))
     op.apply(crd())

@@ -93,6 +93,7 @@ def test_crd_beside_the_handlers_or_in_a_subfolder_is_used(injector, name):
         ("data.json", '{"a": '),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_templates_and_unrelated_or_broken_files_are_ignored(injector, name, content):
     assert size(injector({name: content, "z_crd.yaml": DEFINITION})) == 3
 
@@ -134,6 +135,7 @@ def test_unparsable_crd_is_logged_with_its_location(injector, caplog):
 
 
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-8-sig", "latin-1"])
+@pytest.mark.full(keep=1)
 def test_a_crd_is_read_in_the_encodings_that_kubectl_reads(injector, encoding):
     assert size(injector({"crd.yaml": f"# café\n{DEFINITION}".replace("\n", "\r\n").encode(encoding)})) == 3
 

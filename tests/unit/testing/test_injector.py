@@ -444,6 +444,7 @@ def test_seed_determines_the_timeline():
 
 
 @pytest.mark.parametrize("seed", [0, 5])
+@pytest.mark.full(keep=1)
 def test_timeline_does_not_depend_on_the_hash_seed(seed):
     """A failing seed must be reproducible in another process."""
     code = textwrap.dedent(f"""
@@ -630,6 +631,7 @@ def test_exception_in_the_test_is_not_masked_by_close():
         raise KeyError("of the test")
 
 
+@pytest.mark.full
 def test_handler_sees_the_final_state_after_thousands_of_events():
     chance = random.Random(SEED + 1)
     seen = {}
@@ -686,6 +688,7 @@ def test_a_task_that_outlives_a_crashed_operator_does_not_run_in_a_later_test(ca
         "with_pykube/handlers.py",
     ],
 )
+@pytest.mark.full(keep=1)
 def test_a_closed_injector_is_released(handlers, caplog):
     caplog.set_level("CRITICAL")  # log records would keep the operator alive
     path = ROOT / "samples" / handlers

@@ -115,6 +115,7 @@ def history(op, chance, steps=25):
 
 @pytest.mark.parametrize("seed", seeds(3))
 @pytest.mark.usefixtures("either_cache")
+@pytest.mark.full(keep=2)
 def test_invariants_hold(seed):
     """The seed determines the steps, the interleaving and all jitter."""
     world, settings = World(), Settings(retry=Retry(maximum=20))

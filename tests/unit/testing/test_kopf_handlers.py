@@ -187,6 +187,7 @@ def test_a_restart_resumes_and_ends_the_daemons(start, notes, caplog, kill):
 
 
 @pytest.mark.parametrize("ending", ["kill", "restart", "close"])
+@pytest.mark.full(keep=1)
 def test_no_thread_outlives_its_process(source, notes, ending):
     stubborn = """
         @kopf.daemon(*THINGS)
@@ -253,6 +254,7 @@ def test_only_the_leader_calls_handlers(start, notes):
     ],
     ids=["500", "429", "unreachable", "reply_lost", "delay"],
 )
+@pytest.mark.full(keep=2)
 def test_kopf_meets_request_faults_and_recovers(start, verb, fault):
     op, a = start('@kopf.on.create(*THINGS)\ndef created(**_): return "done"\n')
     fault(op.fail(verb, "things"))
@@ -277,6 +279,7 @@ def test_settle_waits_for_an_outage_that_outlasts_kopfs_retries(start, verb):
     ids=["disconnect", "expire", "silence", "error"],
 )
 @pytest.mark.parametrize("resource", ["things", "*"])
+@pytest.mark.full(keep=2)
 def test_kopf_meets_watch_faults_and_recovers(start, fault, resource):
     op, a = start(LIFECYCLE)
     op.settle()
@@ -288,6 +291,7 @@ def test_kopf_meets_watch_faults_and_recovers(start, fault, resource):
 
 
 @pytest.mark.opkit_interleavings(cases(20))
+@pytest.mark.full(keep=2)
 def test_kopf_restarts_if_all_its_watches_fail_at_once(start):
     op, a = start(LIFECYCLE)
     op.settle()
@@ -383,6 +387,7 @@ def test_check_converges_finds_a_missed_event(start):
         op.check_converges()
 
 
+@pytest.mark.full
 def test_check_converges_ignores_kopfs_records_of_retries(start):
     op, a = start(RETRYING, RECONCILE, TIMER)
     op.settle()
@@ -485,6 +490,7 @@ def test_kopfs_requests_are_recorded_for_rbac(start, monkeypatch):
 
 
 @pytest.mark.parametrize("resource", ['"things"', '"shop.io", "things"', '"shop.io/v2", "things"', 'kind="Thing"'])
+@pytest.mark.full(keep=2)
 def test_a_missing_crd_is_guessed(start, resource):
     op, a = start(f"@kopf.on.create({resource})\ndef created(**_): return 1\n")
     op.settle()
@@ -492,6 +498,7 @@ def test_a_missing_crd_is_guessed(start, resource):
 
 
 @pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.full(keep=1)
 def test_a_seed_is_repeatable(event_injector, source, seed):
     def run():
         op = event_injector(source(LIFECYCLE, RECONCILE, TIMER, DAEMON), seed=seed)
@@ -509,6 +516,7 @@ def test_a_seed_is_repeatable(event_injector, source, seed):
 
 @pytest.mark.opkit_interleavings(cases(3))
 @pytest.mark.parametrize("fault", ["kill", "stop", "cut", "pause"])
+@pytest.mark.full(keep=2)
 def test_another_replica_takes_over(replicas, source, fault):
     group = replicas(source(LIFECYCLE, TIMER, DAEMON, PEERING), n=2)
     a = group.add("things", "a", spec={"n": 1})
@@ -524,6 +532,7 @@ def test_another_replica_takes_over(replicas, source, fault):
 
 
 @pytest.mark.opkit_interleavings(cases(3))
+@pytest.mark.full(keep=1)
 def test_replicas_survive_random_faults(replicas, source):
     group = replicas(source(LIFECYCLE, RECONCILE, TIMER, DAEMON), n=3)
     a = group.add("things", "a", spec={"n": 1})

@@ -64,6 +64,7 @@ def outcomes(op):
 
 
 @pytest.mark.parametrize("source", [*CREATE.values(), *ELSEWHERE.values()], ids=[*CREATE, *ELSEWHERE])
+@pytest.mark.full(keep=2)
 def test_kr8s_reaches_the_simulated_cluster(start, notes, decoy, source):
     notes.append(decoy)
     op, _ = start(source)
@@ -104,6 +105,7 @@ def test_blocking_and_async_apis_are_cached_apart(start, notes):
 
 
 @pytest.mark.parametrize("where", CREATE)
+@pytest.mark.full(keep=1)
 def test_requests_meet_faults(start, where):
     op, _ = start(CREATE[where])
     op.fail("create", "configmaps").times(4, status=403).unreachable().reply_lost()  # kr8s retries a 403 three times
@@ -145,6 +147,7 @@ def test_a_killed_process_cannot_write(start, source):
     ],
     ids=["sync", "async"],
 )
+@pytest.mark.full(keep=1)
 def test_wait_follows_virtual_time(start, source):
     op, _ = start(source)
     pod = {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}
@@ -166,6 +169,7 @@ def test_wait_follows_virtual_time(start, source):
     ],
     ids=["object", "kind", "blocking in async"],
 )
+@pytest.mark.full(keep=1)
 def test_get_gives_up_in_virtual_time(start, source, duration):
     op, _ = start(source)
     op.advance(10)
@@ -208,6 +212,7 @@ def test_replicas_use_their_own_connections(replicas, handlers):
     ],
     ids=["watch", "poll", "exec"],
 )
+@pytest.mark.full(keep=1)
 def test_an_impossible_request_says_why(start, call, message):
     op, _ = start(f"{ASYNC}    {call}\n")
     op.drain()
@@ -239,6 +244,7 @@ def test_nothing_is_kept_from_another_injector(start, notes, request):
 
 @pytest.mark.filterwarnings("ignore:Kubernetes version")
 @pytest.mark.parametrize("kind", ["def", "async def"])
+@pytest.mark.full(keep=1)
 def test_without_kopf_handlers_a_test_can_choose_the_server(start, notes, embedded_cluster, kind):
     op, _ = start(f"""
         @opkit.reconcile(*THINGS)
@@ -253,6 +259,7 @@ def test_without_kopf_handlers_a_test_can_choose_the_server(start, notes, embedd
     kr8s._async_utils.Portal().call(notes[1]._session.aclose)  # kr8s has no public way to close it
 
 
+@pytest.mark.full
 def test_an_api_from_before_the_test_does_not_reach_the_developers_cluster(tmp_path, embedded_cluster, monkeypatch):
     monkeypatch.setenv("KUBECONFIG", str(embedded_cluster.kubeconfig))
     (tmp_path / "migrated.py").write_text(

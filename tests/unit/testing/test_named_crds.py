@@ -80,6 +80,7 @@ def project(tmp_path):
     ],
     ids=["crds", "template", "shared file", "quoted label", "kustomize", "nearest", "braces of its own"],
 )
+@pytest.mark.full(keep=2)
 def test_the_crd_in_a_directory_is_used(event_injector, project, tmp_path, files):
     handlers = project({f"deploy/{name}": text for name, text in files.items()})
     assert size(event_injector(handlers, crds=tmp_path / "deploy")) == 3
@@ -123,6 +124,7 @@ def test_a_template_that_needs_helm_is_reported(event_injector, project, tmp_pat
     ],
     ids=["missing", "no CRD", "patch", "v1beta1", "not YAML", "invalid", "other version"],
 )
+@pytest.mark.full(keep=3)
 def test_an_unusable_path_is_reported(event_injector, project, tmp_path, text, message):
     handlers = project({} if text is None else {"deploy/web.yaml": text})
     with pytest.raises(ManifestError, match=message):

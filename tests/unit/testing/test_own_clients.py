@@ -128,6 +128,7 @@ def configmaps(op):
 
 @pytest.mark.parametrize("where", HANDLERS)
 @pytest.mark.parametrize("how", CONNECT)
+@pytest.mark.full(keep=7)
 def test_a_client_reaches_the_simulated_cluster(start, how, where):
     op, _ = start(connect(how), HANDLERS[where])
     op.settle()
@@ -170,6 +171,7 @@ def test_the_environment_and_the_defaults_are_restored(start, decoy):
 
 @LIBRARIES
 @pytest.mark.parametrize("where", ["sync", "async"])
+@pytest.mark.full(keep=2)
 def test_writes_meet_faults_and_wake_watches(start, how, where):
     watcher = '@opkit.reconcile("v1", "configmaps")\ndef reconcile(): pass\n'
     op, _ = start(connect(how), HANDLERS[where], watcher)
@@ -197,6 +199,7 @@ def test_a_delay_takes_virtual_time_and_meets_the_clients_timeout(start):
 
 @LIBRARIES
 @pytest.mark.parametrize("kind", ["def", "async def"])
+@pytest.mark.full(keep=2)
 def test_a_killed_process_cannot_write(start, notes, how, kind):
     source = f"""
         @kopf.on.create(*THINGS)
@@ -313,6 +316,7 @@ def test_a_client_corrects_a_guessed_kind(start):
 
 
 @pytest.mark.parametrize("setup", ["pass", "await config.load_kube_config()", "config.load_incluster_config()"])
+@pytest.mark.full(keep=1)
 def test_kubernetes_asyncio_works_in_memory(start, notes, setup):
     pytest.importorskip("kubernetes_asyncio")
     op, _ = start(f"""
@@ -393,6 +397,7 @@ def test_without_kopf_handlers_a_test_can_choose_the_server(start, embedded_clus
 
 
 @pytest.mark.parametrize("is_imported", [False, True])
+@pytest.mark.full(keep=1)
 def test_without_kopf_handlers_the_developers_cluster_is_not_used(tmp_path, decoy, is_imported):
     (tmp_path / "migrated.py").write_text(
         textwrap.dedent("""

@@ -27,6 +27,7 @@ def make(request):
 
 
 @pytest.mark.parametrize(("interval", "duration"), [(100, 0), (3600, 0), (10, 200)])
+@pytest.mark.full(keep=2)
 def test_settle_leaves_requeues_only_if_they_are_allowed(make, interval, duration):
     op = make(periodic(interval, duration=duration))
     key = op.add("keys", "a", spec={"length": 8})
@@ -52,6 +53,7 @@ def test_retries_are_not_allowed_as_requeues(make):
 
 
 @pytest.mark.parametrize("interval", [100, 3600])
+@pytest.mark.full(keep=1)
 def test_the_checks_pass(event_injector, interval):
     op = event_injector(periodic(interval))
     key = op.add("keys", "a", spec={"length": 8})

@@ -110,6 +110,7 @@ def test_a_subclass_keeps_its_own_installation_attribute():
 
 
 @pytest.mark.opkit_faults
+@pytest.mark.full
 def test_the_fault_search_uses_the_installation(event_injector):
     op = event_injector(handlers(), production_pruning=True, installation="old")
     create_children(op)
@@ -118,6 +119,7 @@ def test_the_fault_search_uses_the_installation(event_injector):
     assert not op.exists(CLAIM)
 
 
+@pytest.mark.full
 def test_the_ini_option_is_the_default_also_in_the_fault_search(pytester, monkeypatch):
     monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
     pytester.makeini("[pytest]\nopkit_production_pruning = true")

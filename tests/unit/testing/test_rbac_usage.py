@@ -72,6 +72,7 @@ def recorded(request, event_injector, replicas, handlers, monkeypatch):
     return run
 
 
+@pytest.mark.full(keep=1)
 def test_requests_are_recorded_as_rbac_authorizes_them(recorded):
     assert recorded(BLOCKING) == {
         "list nodes",
@@ -94,6 +95,7 @@ def test_requests_are_recorded_as_rbac_authorizes_them(recorded):
     }
 
 
+@pytest.mark.full(keep=1)
 def test_a_background_tasks_lease_is_recorded_but_not_that_of_leader_election(recorded):
     assert recorded(ASYNC) == {"list leases coordination.k8s.io"}
 
@@ -107,6 +109,7 @@ def test_a_reconcile_handlers_leases_are_recorded(recorded):
     assert recorded(code) == {"create leases coordination.k8s.io"}
 
 
+@pytest.mark.full(keep=1)
 def test_the_tests_own_client_is_not_recorded(recorded, embedded_cluster):
     seen = recorded(ASYNC), set(REQUESTS.seen)
     with kubernetes.config.new_client_from_config(str(embedded_cluster.kubeconfig)) as api:

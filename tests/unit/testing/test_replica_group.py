@@ -358,6 +358,7 @@ def history(seed):
         return replica_group.timeline()
 
 
+@pytest.mark.full
 def test_seed_determines_the_timeline():
     assert history(7) == history(7)
     assert len({history(seed) for seed in range(5)}) == 5

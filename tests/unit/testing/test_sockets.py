@@ -44,6 +44,7 @@ async def with_server(host, port):
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
 @pytest.mark.parametrize("use", [with_aiohttp, with_streams, with_server, with_subprocess])
+@pytest.mark.full(keep=3)
 def test_async_io_fails_the_run_and_says_what_to_mock(event_injector, listener, use, host):
     async def reconcile():
         await use(host, listener.getsockname()[1])

@@ -31,6 +31,7 @@ def conditions(body):
 
 
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
+@pytest.mark.full(keep=8)
 def test_status_matches_the_spec_and_a_second_call_changes_nothing(op, case):
     handle = op.add(case.plural, "x", spec=case.spec)
     for step in case.steps:
@@ -58,6 +59,7 @@ def test_operator_sees_its_child_become_ready(request, registry, harness):
     assert opkit.is_ready(op.get(app))
 
 
+@pytest.mark.full
 def test_check_converges_replays_the_calls(op):
     op.add("apps", "shop", spec={})
     op.drain()

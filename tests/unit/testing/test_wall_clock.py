@@ -58,6 +58,7 @@ def run(op, name="a"):
 
 
 @pytest.mark.parametrize("place", PLACES)
+@pytest.mark.full(keep=2)
 def test_handlers_see_virtual_time(start, notes, place):
     op = start(PLACES[place])
     op.advance(90)
@@ -135,6 +136,7 @@ def test_a_handler_that_writes_the_time_is_not_idempotent(start):
 
 
 @pytest.mark.opkit_faults
+@pytest.mark.full
 def test_the_fault_search_ignores_the_time_of_an_import(start):
     op = start('SINCE = time.time()\n@opkit.reconcile(*THINGS)\ndef reconcile(patch): patch.status["since"] = SINCE\n')
     run(op)
@@ -153,6 +155,7 @@ def test_the_test_and_its_threads_keep_the_real_time(start, notes):
     assert abs(notes[1] - time.time()) < 600
 
 
+@pytest.mark.full
 def test_two_injectors_have_separate_clocks(start, notes):
     first, second = start(RECONCILE), start(RECONCILE, start=EARLIER)
     first.advance(10)
@@ -170,6 +173,7 @@ def test_two_injectors_have_separate_clocks(start, notes):
     ],
     ids=["time-machine", "mock"],
 )
+@pytest.mark.full(keep=1)
 def test_a_clock_that_the_test_sets_wins_and_retries_still_run(start, notes, frozen):
     op = start("""
         @kopf.on.create(*THINGS)
@@ -198,6 +202,7 @@ def test_a_test_can_start_at_its_own_time(start, notes):
     assert notes == [now]
 
 
+@pytest.mark.full
 def test_only_a_running_injector_imports_time_machine():
     script = "import sys, opkit._cli.run, opkit.testing._injector; print('time_machine' in sys.modules)"
     assert (

@@ -59,6 +59,7 @@ def protect_config_maps(on, users):
 
 @pytest.mark.parametrize("resource", [V1, ("webapps",), ("WebApp",), ("example.com", "webapp")])
 @pytest.mark.rule("23.17")
+@pytest.mark.full(keep=3)
 def test_denied_writes_store_nothing(on, start, resource):
     limit_replicas(on, *resource)
     op = start()
@@ -221,6 +222,7 @@ def test_write_from_inside_a_handler(on, start):
 )
 @pytest.mark.parametrize("policy", ["fail", "ignore"])
 @pytest.mark.rule("23.17")
+@pytest.mark.full(keep=3)
 def test_failure_policy(on, start, fault, cause, seconds, policy):
     limit_replicas(on, on_failure=policy)
     op = start()
@@ -449,6 +451,7 @@ def test_any_replica_responds(on, replicas):
 
 
 @pytest.mark.opkit_interleavings(cases(3))
+@pytest.mark.full(keep=1)
 def test_replicas_converge_through_random_faults(on, replicas):
     rename_size(on)
     limit_replicas(on)

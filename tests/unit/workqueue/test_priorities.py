@@ -98,6 +98,7 @@ def child(resource):
 @pytest.mark.rule("4.10", "19.10")
 @pytest.mark.parametrize("seconds", [0.02, 1.0])
 @pytest.mark.parametrize("limit", [1, 4, 10])
+@pytest.mark.full(keep=2)
 def test_new_object_overtakes_the_initial_lists(app, start, limit, seconds):
     app.handle(owns=OWNED)
     app.seconds = lambda name: seconds
@@ -114,6 +115,7 @@ def test_new_object_overtakes_the_initial_lists(app, start, limit, seconds):
 
 @pytest.mark.rule("4.10")
 @pytest.mark.parametrize("what", ["spec", "child", "deleted child", "deletion", "trigger", "relist", "child's relist"])
+@pytest.mark.full(keep=2)
 def test_change_overtakes_the_initial_list(app, start, what):
     app.handle(owns=["configmaps"])
 
@@ -204,6 +206,7 @@ def condition(generation):
         ({"phase": "Ready"}, False),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_listed_object_goes_first_if_it_is_behind(app, start, status, is_first):
     app.handle()
     op = start()
@@ -234,6 +237,7 @@ def fail(name):
 
 @pytest.mark.rule("4.12")
 @pytest.mark.parametrize("result", [fail, lambda name: opkit.success(requeue_after=1)], ids=["retry", "requeue"])
+@pytest.mark.full(keep=2)
 def test_retries_and_requeues_keep_their_priority(app, start, result):
     app.handle()
     app.result = result
@@ -247,6 +251,7 @@ def test_retries_and_requeues_keep_their_priority(app, start, result):
 
 @pytest.mark.rule("4.12")
 @pytest.mark.parametrize("how", ["own requeue", "other's requeue", "write"])
+@pytest.mark.full(keep=1)
 def test_runs_that_a_low_priority_run_causes_are_low(app, event_injector, how):
     @opkit.reconcile(*WEBAPPS, registry=app.registry)
     async def reconcile(name, requeue, cluster):
@@ -404,6 +409,7 @@ def flood(app, op, count, **body):
 @pytest.mark.parametrize(("live", "low"), [(1.0, 1.0), (7.0, 0.6), (0.6, 7.0)])
 @pytest.mark.parametrize("limit", [5, 10, 23])
 @pytest.mark.parametrize("controllers", [1, 2])
+@pytest.mark.full(keep=5)
 def test_low_priority_gets_a_fifth_of_the_slots(app, start, controllers, limit, live, low):
     for label in "ab"[:controllers]:
         app.handle(id=label, label_selector=label)
@@ -422,6 +428,7 @@ def test_low_priority_gets_a_fifth_of_the_slots(app, start, controllers, limit, 
 
 @pytest.mark.rule("5.10", "19.10")
 @pytest.mark.parametrize(("live", "low"), [(1.0, 1.0), (5.0, 0.01), (0.1, 5.0)])
+@pytest.mark.full(keep=2)
 def test_low_priority_gets_every_fifth_run_of_a_single_slot(app, start, live, low):
     app.handle()
     app.seconds = lambda name: live if name.startswith("live") else low
@@ -452,6 +459,7 @@ def test_delete_handlers_do_not_starve_low_priority(app, event_injector):
 
 @pytest.mark.rule("11.4", "11.10")
 @pytest.mark.parametrize("mode", ["single", "warm shards", "cold shards"])
+@pytest.mark.full(keep=1)
 def test_failover_starts_outstanding_work_and_changes_first(app, replicas, mode):
     app.handle(owns=["configmaps"])
 

@@ -42,6 +42,7 @@ print("status", status)
         ("raise KeyboardInterrupt", 1, "KeyboardInterrupt"),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_forked_child_exits_like_a_normal_program(ending, status, stderr):
     done = subprocess.run([sys.executable, "-c", PROGRAM.format(ending=ending)], capture_output=True, text=True)
     assert done.stdout == f"half a line of the child\nstatus {status}\n"

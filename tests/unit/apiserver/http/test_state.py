@@ -161,6 +161,7 @@ while True:
 """
 
 
+@pytest.mark.full
 def test_crash_leaves_the_old_or_the_new_state(tmp_path):
     path = tmp_path / "state"
     for attempt in range(5):

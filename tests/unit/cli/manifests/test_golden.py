@@ -27,6 +27,7 @@ CASES = {
 
 
 @pytest.mark.parametrize("case", CASES)
+@pytest.mark.full(keep=2)
 def test_generated_manifests_match_the_golden_files(case, tmp_path):
     """The command runs in another directory and with an ASCII locale."""
     command = [sys.executable, "-m", "opkit", "generate", "all", *CASES[case], "--out", GOLDEN / case / "config"]

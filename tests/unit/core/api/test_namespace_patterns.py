@@ -44,6 +44,7 @@ def test_exact_names_are_distinguished_from_patterns():
         ("a,!a", ""),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_every_namespace_of_a_list_is_served(event_injector, value, served):
     registry, seen = opkit.Registry(), set()
 

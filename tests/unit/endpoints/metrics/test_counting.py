@@ -160,6 +160,7 @@ def queue(op, name):
 
 
 @pytest.mark.rule("16.9")
+@pytest.mark.full
 def test_queue_depth_excludes_scheduled_resyncs(op):
     for number in range(1000):
         op.add("widgets", f"w{number}")
@@ -252,6 +253,7 @@ def test_terminating_objects_are_counted_until_they_are_finalized(event_injector
 
 
 @pytest.mark.rule("16.8")
+@pytest.mark.full
 def test_a_thousand_objects_give_as_many_series_as_one(event_injector):
     """No label may contain an object's name, namespace or error message."""
 

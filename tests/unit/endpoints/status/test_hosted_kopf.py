@@ -91,6 +91,7 @@ def test_a_running_handler_is_shown_but_a_daemon_only_for_its_object(start):
         ("kopf.daemon(*THINGS)", "will be retried in 59 s"),
     ],
 )
+@pytest.mark.full(keep=4)
 def test_each_kind_of_handler_is_shown_when_it_fails_and_not_after_the_deletion(start, decorator, outlook):
     it = start(f"@{decorator}\ndef f(**_): raise OSError('no route')", size=1)
     assert outlook in explain(it) and "The last attempt failed: OSError: no route" in explain(it)

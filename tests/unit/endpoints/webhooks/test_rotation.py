@@ -90,6 +90,7 @@ def test_replicas_that_start_together_share_one_secret(site, caplog):
         ("Dev.test", ["dev.test"]),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_certificate_is_valid_for_the_service_and_the_host(site, host, extra):
     replica = site.start(host)
     site.wait(2)
@@ -146,6 +147,7 @@ def assert_rotated(site, old):
 
 @pytest.mark.parametrize("joins_after", [0, 15, 65])
 @pytest.mark.rule("23.15")
+@pytest.mark.full(keep=1)
 def test_ca_is_replaced_with_overlap_while_a_replica_joins(site, pair, joins_after):
     old = site.chain().ca.certificate
     site.advance(486)
@@ -158,6 +160,7 @@ def test_ca_is_replaced_with_overlap_while_a_replica_joins(site, pair, joins_aft
 
 
 @pytest.mark.rule("23.15")
+@pytest.mark.full
 def test_ca_is_not_used_until_every_bundle_has_it(site, pair, caplog):
     old = site.chain().ca.certificate
     site.advance(486)
@@ -172,6 +175,7 @@ def test_ca_is_not_used_until_every_bundle_has_it(site, pair, caplog):
 
 
 @pytest.mark.parametrize("resource", ["secrets", "mutatingwebhookconfigurations", "customresourcedefinitions"])
+@pytest.mark.full(keep=1)
 def test_slow_replica_does_not_write_an_outdated_bundle(site, pair, resource):
     old = site.chain().ca.certificate
     site.advance(486)
@@ -198,6 +202,7 @@ def test_deleted_secret_rotates_the_ca(site, pair, caplog):
     ]
 
 
+@pytest.mark.full
 def test_running_replicas_stay_trusted_if_a_new_one_recreates_the_secret(site, pair):
     old = site.chain().ca.certificate
     site.verify(5)
@@ -219,6 +224,7 @@ def test_running_replicas_stay_trusted_if_a_new_one_recreates_the_secret(site, p
     ],
 )
 @pytest.mark.rule("23.16")
+@pytest.mark.full(keep=2)
 def test_corrupt_secret_is_replaced(site, pair, caplog, key, value, reason):
     old = site.chain().ca.certificate
     site.call(site.cluster.patch(SECRETS, "hook", "default", {"data": {key: value, "other": "eA=="}}))
@@ -263,6 +269,7 @@ def test_foreign_secret_is_never_overwritten(site, caplog, annotations):
 
 
 @pytest.mark.parametrize("days", [91, 500, 3000])
+@pytest.mark.full(keep=1)
 def test_expired_certificates_are_replaced_at_start(site, pair, days):
     site.stop()
     site.now += datetime.timedelta(days=days)
@@ -273,6 +280,7 @@ def test_expired_certificates_are_replaced_at_start(site, pair, days):
 
 
 @pytest.mark.parametrize("days", [-400, -1, 1, 70, 400, 1000])
+@pytest.mark.full(keep=2)
 def test_replica_with_a_wrong_clock_breaks_nothing(site, pair, days):
     site.verify(5)
     skewed = site.start(skew=days)
@@ -331,6 +339,7 @@ def test_entries_of_others_are_not_changed(site, caplog):
         ("patch", "customresourcedefinitions"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_replica_is_not_ready_until_its_requests_succeed(site, caplog, verb, resource):
     replica = site.start()
     replica.faults.fail(verb, resource).times(8, status=403, message="no permission")
@@ -353,6 +362,7 @@ def test_lost_responses_are_harmless(site, verb):
 
 
 @pytest.mark.parametrize("status", [401, 403, 503])
+@pytest.mark.full(keep=1)
 def test_renewal_survives_failing_requests(site, caplog, status):
     replica = site.start()
     site.wait(2)

@@ -72,6 +72,7 @@ def ring(replicas, request):
 
 
 @pytest.mark.rule("11.11")
+@pytest.mark.full(keep=1)
 def test_replica_caches_only_its_own_objects(ring):
     replica_group = ring()
     for number in range(COUNT, 2 * COUNT):
@@ -85,11 +86,13 @@ def test_replica_caches_only_its_own_objects(ring):
     assert {len(found) for found in calls(replica_group).values()} == {2}
 
 
+@pytest.mark.full(keep=1)
 def test_single_replica_caches_everything(ring):
     replica_group = ring(n=1)
     assert len(kept(replica_group[0])) == COUNT
 
 
+@pytest.mark.full(keep=1)
 def test_any_replica_can_look_up_the_owner_of_an_object(ring):
     replica_group = ring(count=12)
     for one in replica_group.list("webapps"):
@@ -110,6 +113,7 @@ def test_any_replica_can_look_up_the_owner_of_an_object(ring):
 
 
 @pytest.mark.rule("11.11")
+@pytest.mark.full(keep=2)
 def test_handover_does_not_call_delete_handlers(ring):
     handlers, gone = registry(), []
 
@@ -132,6 +136,7 @@ def test_handover_does_not_call_delete_handlers(ring):
 
 
 @pytest.mark.rule("11.11")
+@pytest.mark.full(keep=1)
 def test_moved_object_is_reconciled_once(ring):
     replica_group = ring()
     before = owners(replica_group)
@@ -144,6 +149,7 @@ def test_moved_object_is_reconciled_once(ring):
     assert {len(calls(replica_group)[name]) for name in names} == {2}
 
 
+@pytest.mark.full(keep=1)
 def test_changes_during_handover_are_not_missed(ring):
     specs = {}
 
@@ -164,6 +170,7 @@ def test_changes_during_handover_are_not_missed(ring):
     }
 
 
+@pytest.mark.full(keep=1)
 def test_object_and_children_stay_cached_until_the_reconcile_ends(ring):
     ends = {}
 
@@ -194,6 +201,7 @@ def test_object_and_children_stay_cached_until_the_reconcile_ends(ring):
 # Secondary objects.
 
 
+@pytest.mark.full(keep=1)
 def test_children_are_cached_with_their_owners(ring):
     replica_group = ring(registry(owns=[CONFIGMAPS]))
     for one in replica_group.list("webapps"):
@@ -209,6 +217,7 @@ def test_children_are_cached_with_their_owners(ring):
 
 
 @pytest.mark.rule("11.11")
+@pytest.mark.full(keep=1)
 def test_new_owner_sees_children_from_its_first_reconcile(ring):
     seen = []
 
@@ -229,6 +238,7 @@ def test_new_owner_sees_children_from_its_first_reconcile(ring):
     assert len(seen) >= 24 and all(children == [f"of-{name}"] for name, children in seen)
 
 
+@pytest.mark.full(keep=2)
 def test_orphaned_child_reconciles_its_former_owner_and_is_evicted(ring):
     replica_group = ring(registry(owns=[CONFIGMAPS]), count=3)
     web = replica_group.list("webapps")[0]
@@ -242,6 +252,7 @@ def test_orphaned_child_reconciles_its_former_owner_and_is_evicted(ring):
     assert not any(kept(replica, "configmaps") for replica in replica_group)
 
 
+@pytest.mark.full(keep=1)
 def test_mapped_secondaries_are_cached_on_every_replica(ring):
     handlers = registry()
 
@@ -261,6 +272,7 @@ def test_mapped_secondaries_are_cached_on_every_replica(ring):
 # Server-side sharding.
 
 
+@pytest.mark.full(keep=1)
 def test_server_side_sharding_is_requested_and_reported(ring, request, caplog):
     with caplog.at_level(logging.INFO, "opkit.watches"):
         replica_group = ring()
@@ -313,6 +325,7 @@ def test_shard_selector_is_sent_only_when_sharding_by_uid(replicas, by):
 
 
 @pytest.mark.opkit_interleavings(cases(3))
+@pytest.mark.full(keep=1)
 def test_no_overlap_and_no_missed_change(replicas):
     """Check for no overlap and eventual convergence after two minutes of faults and changing sharding support."""
     handlers = operator()

@@ -57,12 +57,14 @@ def operator():
 
 @pytest.mark.rule("11.9")
 @pytest.mark.opkit_interleavings(cases(3))
+@pytest.mark.full(keep=1)
 def test_no_overlap_and_no_missed_change(replicas):
     """Check a single leader for no overlap and eventual convergence after two minutes of faults."""
     play(replicas, "single")
 
 
 @pytest.mark.opkit_interleavings(cases(3))
+@pytest.mark.full(keep=1)
 def test_no_overlap_with_sharding(replicas):
     """Check the same for sharded replicas."""
     play(replicas, "sharded")

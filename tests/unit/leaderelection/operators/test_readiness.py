@@ -39,6 +39,7 @@ def start(replicas):
 
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("end", ["stop", "kill"])
+@pytest.mark.full(keep=2)
 def test_a_ready_standby_takes_over_before_a_broken_one(start, broken, seed, end):
     broken.update({"pod-0", "pod-1", "pod-2"})
     group = start(5, seed=seed)
@@ -55,6 +56,7 @@ def test_a_ready_standby_takes_over_before_a_broken_one(start, broken, seed, end
 
 
 @pytest.mark.parametrize("has_lease", [True, False])
+@pytest.mark.full(keep=1)
 def test_a_broken_replica_leads_if_no_other_does(start, broken, has_lease):
     broken.update({"pod-0", "pod-1"})
     group = start(2, has_lease=has_lease)

@@ -100,6 +100,7 @@ def test_each_object_has_one_owner_and_shards_are_balanced(ring):
 
 
 @pytest.mark.rule("11.10")
+@pytest.mark.full(keep=1)
 def test_new_replica_takes_only_its_share(ring):
     replica_group = ring()
     before = owners(replica_group)
@@ -112,6 +113,7 @@ def test_new_replica_takes_only_its_share(ring):
     assert sum(map(len, calls(replica_group).values())) == COUNT + len(moved)
 
 
+@pytest.mark.full(keep=1)
 def test_stopping_replica_hands_over_its_shards_immediately(ring):
     replica_group = ring()
     leaver = replica_group[0]
@@ -122,6 +124,7 @@ def test_stopping_replica_hands_over_its_shards_immediately(ring):
 
 
 @pytest.mark.rule("11.18")
+@pytest.mark.full(keep=1)
 def test_shards_of_a_killed_replica_move_after_its_lease_expires(ring):
     replica_group = ring()
     victim, rest = replica_group[0], replica_group[1]
@@ -135,6 +138,7 @@ def test_shards_of_a_killed_replica_move_after_its_lease_expires(ring):
     replica_group.check_reconciled()
 
 
+@pytest.mark.full(keep=1)
 def test_new_replica_takes_over_after_all_are_killed(ring):
     replica_group = ring()
     for replica in list(replica_group):
@@ -143,6 +147,7 @@ def test_new_replica_takes_over_after_all_are_killed(ring):
     assert until(replica_group, lambda: is_whole(replica_group), step=0.5) < 25
 
 
+@pytest.mark.full(keep=1)
 def test_restarted_containers_resume_immediately(ring):
     replica_group = ring()
     for replica in replica_group:
@@ -154,6 +159,7 @@ def test_restarted_containers_resume_immediately(ring):
 
 
 @pytest.mark.rule("11.9")
+@pytest.mark.full(keep=1)
 def test_shard_is_not_handed_over_during_a_reconcile(ring):
     ended = asyncio.Event()
 
@@ -197,6 +203,7 @@ def test_long_reconcile_is_cancelled_and_restarted_by_the_next_owner(ring, caplo
     assert attempts[-1] == (2, 1, None)
 
 
+@pytest.mark.full(keep=1)
 def test_handover_with_a_sync_handler_reconciles_the_moved_objects(ring):
     names = []
 
@@ -211,6 +218,7 @@ def test_handover_with_a_sync_handler_reconciles_the_moved_objects(ring):
     assert 0 < len(names) - before < before
 
 
+@pytest.mark.full(keep=1)
 def test_sharding_by_namespace_keeps_a_namespace_on_one_replica(ring):
     replica_group = ring(settings=sharded(sharding=opkit.Shards(by="namespace")), count=0)
     for number in range(24):
@@ -222,6 +230,7 @@ def test_sharding_by_namespace_keeps_a_namespace_on_one_replica(ring):
     assert set(map(len, where.values())) == {1} and len(set.union(*where.values())) > 1
 
 
+@pytest.mark.full(keep=1)
 def test_sharding_by_function_keeps_equal_keys_on_one_replica(ring):
 
     def by(namespace, name, uid):
@@ -294,6 +303,7 @@ def test_every_replica_knows_the_owner_of_an_object(replicas):
     }
 
 
+@pytest.mark.full(keep=1)
 def test_child_triggers_its_primary_on_the_owning_replica(ring):
     handlers = registry(owns=[("", "v1", "configmaps")])
     replica_group = ring(handlers, count=6)
@@ -305,6 +315,7 @@ def test_child_triggers_its_primary_on_the_owning_replica(ring):
     assert all(len(found) == 2 and len(set(found)) == 1 for found in calls(replica_group).values())
 
 
+@pytest.mark.full(keep=1)
 def test_object_is_polled_only_by_its_owner(ring):
     polled = collections.Counter()
     handlers = registry()
@@ -324,6 +335,7 @@ def test_object_is_polled_only_by_its_owner(ring):
 
 
 @pytest.mark.rule("11.18")
+@pytest.mark.full(keep=1)
 def test_partitioned_replica_loses_its_shards_and_rejoins(ring):
     replica_group = ring()
     lost = replica_group[0]
@@ -342,6 +354,7 @@ def test_partitioned_replica_loses_its_shards_and_rejoins(ring):
 
 
 @pytest.mark.rule("11.18")
+@pytest.mark.full(keep=1)
 def test_api_outage_moves_no_shards(ring):
     replica_group = ring()
     before = owners(replica_group)
@@ -353,6 +366,7 @@ def test_api_outage_moves_no_shards(ring):
 
 
 @pytest.mark.rule("11.18")
+@pytest.mark.full(keep=1)
 def test_paused_replica_rejoins_with_a_new_identity(ring):
     replica_group = ring()
     name = replica_group[0].operator.leadership().identity
@@ -365,6 +379,7 @@ def test_paused_replica_rejoins_with_a_new_identity(ring):
     assert replica_group[0].operator.leadership().identity != name
 
 
+@pytest.mark.full(keep=1)
 def test_thread_resumed_after_a_pause_cannot_write(ring):
 
     def webs(name, spec, cluster):
@@ -385,6 +400,7 @@ def test_thread_resumed_after_a_pause_cannot_write(ring):
 
 @pytest.mark.rule("11.16")
 @pytest.mark.parametrize("which", ["op", "op-pod-0", "all"])
+@pytest.mark.full(keep=2)
 def test_deleted_leases_are_recreated(ring, which):
     """The replica group's overlap checker verifies exclusive ownership meanwhile."""
     replica_group = ring()
@@ -397,6 +413,7 @@ def test_deleted_leases_are_recreated(ring, which):
 
 
 @pytest.mark.rule("11.16")
+@pytest.mark.full(keep=1)
 def test_replica_rejoins_after_its_lease_holder_is_edited(ring):
     replica_group = ring()
     replica_group.lease("op-pod-0").edit(holderIdentity="somebody")
@@ -453,6 +470,7 @@ def test_new_replicas_handle_resources_unknown_to_old_replicas(replicas):
 
 
 @pytest.mark.rule("11.9")
+@pytest.mark.full(keep=1)
 def test_changes_during_handover_are_not_lost(ring):
     replica_group = ring()
     for number in range(5):

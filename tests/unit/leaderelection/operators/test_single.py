@@ -306,6 +306,7 @@ def test_lost_renewal_responses_do_not_end_leadership(led):
 
 @pytest.mark.rule("11.7")
 @pytest.mark.parametrize("seconds", [3, 8, 12, 60])
+@pytest.mark.full(keep=2)
 def test_api_outage_restarts_no_process_and_repeats_no_reconcile(led, seconds):
     replica_group = led(n=3)
     replica_group.add("webapps", "other", spec={"n": 1})
@@ -326,6 +327,7 @@ def test_api_outage_restarts_no_process_and_repeats_no_reconcile(led, seconds):
 
 
 @pytest.mark.rule("11.12")
+@pytest.mark.full
 def test_leader_is_elected_after_every_outage(led):
     replica_group = led()
     for number, seconds in enumerate([1, 14, 15, 16, 40, 300, 9, 11], 2):

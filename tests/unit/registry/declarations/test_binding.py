@@ -97,6 +97,7 @@ def test_every_handler_type_keeps_bound_arguments_and_defaults(event_injector, d
 
 @pytest.mark.rule("10.1")
 @pytest.mark.parametrize("default", [12, 1.5, "text", False, (), datetime.datetime.now, datetime.date.min])
+@pytest.mark.full(keep=3)
 def test_defaults_stay_without_a_value_of_their_type(reconciled, default):
     seen = []
     reconciled(lambda now=default, term=default, conditions=default: seen.extend((now, term, conditions)))

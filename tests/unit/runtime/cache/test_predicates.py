@@ -230,6 +230,7 @@ def test_first_rejecting_filter_ends_evaluation(webapps, refusing, asked_then):
     "event, generic, specific",
     list(itertools.product(["ADDED", "MODIFIED", "DELETED"], [None, True, False], [None, True, False])),
 )
+@pytest.mark.full(keep=4)
 def test_missing_filter_accepts_the_event(webapps, event, generic, specific):
     handled = []
 
@@ -530,6 +531,7 @@ REFUSING = {
 @pytest.mark.rule("2.16")
 @pytest.mark.parametrize("restart", [False, True], ids=["seen-living", "found-at-the-start"])
 @pytest.mark.parametrize("options", REFUSING)
+@pytest.mark.full(keep=4)
 def test_deletion_reaches_the_finalizer_regardless_of_filters(webapps, options, restart):
     cleaned = []
 

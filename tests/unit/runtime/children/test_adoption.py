@@ -90,6 +90,7 @@ WRITES = [sync, apply, apply_with_reference]
     [*itertools.product(WRITES, ["current", "lagging"]), (apply, "none"), (apply_with_reference, "none")],
 )
 @pytest.mark.parametrize("writer", ["finalizer", "run in progress"])
+@pytest.mark.full(keep=4)
 def test_an_orphan_deletion_keeps_a_child_that_is_written_meanwhile(tenants, write, watch, writer):
     async def reconcile(body, spec, cluster):
         await asyncio.sleep(5)
@@ -134,6 +135,7 @@ def test_a_child_of_another_terminating_owner_is_not_adopted_again(tenants):
 @pytest.mark.rule("7.30")
 @pytest.mark.parametrize("plural", PROTECTED)
 @pytest.mark.parametrize("write", WRITES)
+@pytest.mark.full(keep=4)
 def test_a_foreign_object_with_data_gets_the_fields_but_no_owner(tenants, caplog, plural, write):
     async def reconcile(body, spec, cluster):
         await (write(cluster, body, labeled(PROTECTED[plural])) if spec else cluster.sync([]))
@@ -253,6 +255,7 @@ GUARDED = [
 @pytest.mark.rule("7.30")
 @pytest.mark.parametrize(("plural", "manifest", "wrap", "adopt"), GUARDED)
 @pytest.mark.parametrize("history", ["new", "adopted again", "earlier release"])
+@pytest.mark.full(keep=4)
 def test_a_removed_owner_reference_stays_removed(tenants, caplog, plural, manifest, wrap, adopt, history):
     op = tenants(syncing(manifest, adopt, wrap), [plural])
     tenant = op.add("tenants", "a", spec={})

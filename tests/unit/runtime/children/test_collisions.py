@@ -56,6 +56,7 @@ def scene(registry, event_injector):
 
 
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
+@pytest.mark.full(keep=5)
 def test_a_colliding_edit_is_reverted_and_an_unrelated_one_is_kept(scene, case, caplog):
     op = scene.start(case.child)
     scene.edit(case.unrelated)
@@ -70,6 +71,7 @@ def test_a_colliding_edit_is_reverted_and_an_unrelated_one_is_kept(scene, case, 
 
 
 @pytest.mark.opkit_faults
+@pytest.mark.full
 def test_an_edit_is_reverted_whatever_fails(scene):
     case = CASES["port"]
     op = scene.start(case.child)

@@ -72,6 +72,7 @@ replaced_creators = pytest.mark.parametrize("creator", ["create_only", "OpenAPI-
 
 @creators
 @pytest.mark.parametrize("write", [Scene.sync, Scene.apply])
+@pytest.mark.full(keep=5)
 def test_a_field_that_was_applied_and_is_dropped_is_removed(scene, creator, write):
     scene.create(creator, users("ann", "bob"))
     scene.op.modify(USERS, {"data": {"manual": "1"}})
@@ -92,6 +93,7 @@ def test_the_first_sync_removes_what_it_does_not_list(scene, creator):
 @pytest.mark.parametrize(
     ("creator", "steps"), [*itertools.product(replaced_creators.args[1], [1, 2]), ("create", 2), ("opkit/old", 2)]
 )
+@pytest.mark.full(keep=4)
 def test_a_dropped_probe_and_container_go_with_their_defaults(scene, creator, steps):
     old = deployment(livenessProbe=HTTP, ports=[{"containerPort": 80}])
     old["spec"]["template"]["spec"]["containers"].append({"name": "helper", "image": "helper:1"})
@@ -115,6 +117,7 @@ def test_a_dropped_probe_and_container_go_with_their_defaults(scene, creator, st
         ("kubectl-create", "ConfigMap", Scene.sync),
     ],
 )
+@pytest.mark.full(keep=4)
 def test_a_value_that_was_never_applied_stays_if_it_may_be_wanted(scene, creator, kind, write):
     scene.create(creator, users("user", "password", kind=kind))
     write(scene, users("user", kind=kind))
@@ -146,6 +149,7 @@ def test_the_child_of_another_operator_with_the_default_name_keeps_its_data(scen
 
 @pytest.mark.parametrize("has_new_spec", [False, True])
 @pytest.mark.parametrize("is_killed", [False, True])
+@pytest.mark.full(keep=4)
 def test_initial_values_stay_in_a_later_run(scene, has_new_spec, is_killed):
     scene.run(lambda cluster, body: cluster.create(users("ann", "token"), owner=body))
     scene.call = None

@@ -98,6 +98,7 @@ def test_deleting_the_owners_namespace_deletes_the_children(event_injector, regi
 @pytest.mark.parametrize("wrap", [lambda child: child, opkit.create_only], ids=["applied", "create-only"])
 @pytest.mark.parametrize("name", ["copy", "other"])
 @pytest.mark.parametrize("end", ["prune", "delete"])
+@pytest.mark.full(keep=4)
 def test_an_unlisted_object_with_copied_marks_is_never_touched(event_injector, registry, wrap, name, end):
     op = event_injector(declare(registry, wrap))
     app = populate(op, ["one", "two"], adopt=True)

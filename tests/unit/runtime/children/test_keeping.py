@@ -22,6 +22,7 @@ pytestmark = pytest.mark.rule("7.30", "13.15")
 @each_namespace
 @each_wrapper
 @pytest.mark.parametrize("earlier", [lambda body: None, dict, opkit.create_only], ids=["new", "applied", "created"])
+@pytest.mark.full(keep=6)
 def test_a_retained_child_outlives_its_listing_and_its_owner(site, namespace, wrap, earlier):
     site.sync(earlier(config(namespace, "a")))
     site.sync(opkit.retain(wrap(config(namespace, "a"))))
@@ -48,6 +49,7 @@ def test_a_retained_child_is_repaired(site, namespace):
 @each_namespace
 @each_wrapper
 @pytest.mark.parametrize("is_restored", [False, True])
+@pytest.mark.full(keep=4)
 def test_a_child_that_is_no_longer_retained_is_deleted_with_its_owner(site, namespace, wrap, is_restored):
     site.sync(opkit.retain(wrap(config(namespace, "a"))))
     if is_restored:
@@ -65,6 +67,7 @@ def test_retain_accepts_what_create_only_does(site):
 
 
 @pytest.mark.opkit_faults
+@pytest.mark.full
 def test_retained_children_converge_without_further_writes(registry, event_injector):
     @opkit.reconcile(*APPS, owns=["configmaps", "persistentvolumeclaims"], registry=registry)
     async def reconcile(cluster):
@@ -82,6 +85,7 @@ def test_retained_children_converge_without_further_writes(registry, event_injec
     ("plural", "listed"), [("persistentvolumeclaims", CLAIM), ("configmaps", opkit.create_only(config()))]
 )
 @pytest.mark.parametrize("is_undone", [False, True])
+@pytest.mark.full(keep=4)
 def test_a_release_lasts_until_its_annotation_is_removed(site, plural, listed, is_undone):
     child = (plural, "web")
     site.sync(listed)
@@ -100,6 +104,7 @@ def test_a_release_lasts_until_its_annotation_is_removed(site, plural, listed, i
 @each_namespace
 @each_wrapper
 @pytest.mark.parametrize("is_listed", [False, True])
+@pytest.mark.full(keep=4)
 def test_an_annotation_releases_any_child(site, namespace, wrap, is_listed):
     site.sync(wrap(config(namespace, "a")))
     site.sync(*site.children)
@@ -113,6 +118,7 @@ def test_an_annotation_releases_any_child(site, namespace, wrap, is_listed):
 
 @each_namespace
 @each_wrapper
+@pytest.mark.full(keep=4)
 def test_a_child_that_the_owner_now_refers_to_is_released(site, namespace, wrap):
     site.sync(wrap(config(namespace, "a")), config(namespace, name="obsolete"))
     site.op.modify(("apps", "a"), {"spec": {"existing": [{"namespace": namespace, "name": "web"}]}})
@@ -149,6 +155,7 @@ def test_nothing_of_a_kind_is_pruned_while_the_references_are_unknown(site):
 
 @each_wrapper
 @pytest.mark.parametrize("part", ["spec", "status", "labels", "annotations"])
+@pytest.mark.full(keep=4)
 def test_an_outdated_owner_does_not_end_a_retention(registry, event_injector, wrap, part):
     is_metadata = part in ("labels", "annotations")
 

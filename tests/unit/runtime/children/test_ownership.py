@@ -35,6 +35,7 @@ def apply_as(op, manager, body, owner=None):
 @pytest.mark.rule("7.15")
 @WATCHED
 @pytest.mark.parametrize("between", ["nothing", "drain", "restart", "lag", "no get permission"])
+@pytest.mark.full(keep=4)
 def test_a_child_stays_with_its_first_owner(event_injector, registry, owns, between):
     declare(registry, owns, force=True)
     op = event_injector(registry)
@@ -108,6 +109,7 @@ def test_a_recreated_owner_keeps_the_child_from_a_late_run_of_its_predecessor(ev
 @WATCHED
 @pytest.mark.parametrize("former", [["opkit"], ["opkit/old"], ["opkit", "opkit/old", "opkit/reconcile"]])
 @pytest.mark.parametrize("data", [{"size": "2", "debug": "on"}, {"size": "1"}], ids=["changed", "dropped"])
+@pytest.mark.full(keep=4)
 def test_the_fields_of_former_managers_are_taken_over(event_injector, registry, owns, former, data):
     declare(registry, owns)
     op = event_injector(registry)

@@ -193,6 +193,7 @@ WRAPS = [pytest.param(lambda body: body, id="applied"), opkit.create_only]
 @pytest.mark.rule("13.21")
 @pytest.mark.parametrize("wrap", WRAPS)
 @pytest.mark.parametrize("installations", [(None, None), (None, "b"), ("a", None), ("a", "b")])
+@pytest.mark.full(keep=4)
 def test_running_operators_keep_each_others_children(shared, caplog, wrap, installations):
     shared.start("dashboard", installation=installations[0], wrap=wrap)
     first = shared.children()
@@ -237,6 +238,7 @@ def test_two_installations_with_the_same_child_do_not_alternate(shared, wrap, se
 @pytest.mark.parametrize("wrap", WRAPS)
 @pytest.mark.parametrize("skips", [True, False])
 @pytest.mark.parametrize("names", [("opkit", "second"), ("first", "opkit"), ("first", "second")])
+@pytest.mark.full(keep=4)
 def test_two_operators_with_the_same_child_do_not_alternate(shared, wrap, skips, names):
     shared._settings.reconcile.skip_no_op_applies = skips
     for name in names:

@@ -20,6 +20,7 @@ def config(namespace="default", *keys, name="web"):
 
 @each_namespace
 @each_restore
+@pytest.mark.full(keep=4)
 def test_a_restored_child_loses_dropped_fields_and_keeps_those_of_others(site, namespace, how):
     child = ("configmaps", "web", namespace)
     site.sync(config(namespace, "early", "late"))
@@ -77,6 +78,7 @@ def test_a_child_with_very_many_fields_gets_an_empty_record(site):
 @each_namespace
 @each_restore
 @each_wrapper
+@pytest.mark.full(keep=6)
 def test_a_restored_child_is_pruned_once_it_was_listed(site, namespace, how, wrap):
     site.sync(wrap(config(namespace, "a")))
     site.restore(("configmaps", "web", namespace), how)
@@ -163,6 +165,7 @@ def test_a_restored_anchor_keeps_nothing(site, how):
 @each_namespace
 @each_wrapper
 @pytest.mark.parametrize("is_orphaned", [False, True])
+@pytest.mark.full(keep=4)
 def test_a_namesake_in_another_namespace_does_not_get_a_child(site, namespace, wrap, is_orphaned):
     site.sync(wrap(config(namespace, "a")))
     if is_orphaned:
@@ -177,6 +180,7 @@ def test_a_namesake_in_another_namespace_does_not_get_a_child(site, namespace, w
 
 @each_namespace
 @each_wrapper
+@pytest.mark.full(keep=4)
 def test_a_new_installation_takes_over_what_it_lists_and_reports_the_rest(site, namespace, wrap, caplog):
     site.sync(wrap(config(namespace)), wrap(config(namespace, name="unlisted")))
     site.children = site.children[:1]
@@ -193,6 +197,7 @@ def test_a_new_installation_takes_over_what_it_lists_and_reports_the_rest(site, 
 @pytest.mark.rule("13.29")
 @pytest.mark.parametrize("seconds", range(5, 90, 10))
 @pytest.mark.parametrize("is_killed", [False, True])
+@pytest.mark.full(keep=9)
 def test_an_orphan_deletion_during_the_repair_of_an_anchor_keeps_the_children(site, seconds, is_killed):
     site.sync(config("other"))
     site.restore(("controllerrevisions", site.op.list("controllerrevisions")[0].name), "alone")

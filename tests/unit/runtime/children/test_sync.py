@@ -116,6 +116,7 @@ def test_manual_edits_are_reverted(event_injector, lister):
 
 @pytest.mark.rule("13.15")
 @pytest.mark.parametrize("when", ["live", "stopped", "lagging"])
+@pytest.mark.full(keep=4)
 def test_omitted_children_are_pruned(event_injector, lister, when):
     op = event_injector(lister)
     op.drain()
@@ -174,6 +175,7 @@ def test_another_operators_children_are_not_pruned(registry):
     [{"ownerReferences": None}, {"labels": {LABEL: None}}, {"labels": {LABEL: "other"}}, "recreated", "deleted"],
     ids=str,
 )
+@pytest.mark.full(keep=4)
 def test_a_stale_cache_deletes_nothing(event_injector, lister, change):
     op = event_injector(lister)
     want(op, "x")
@@ -306,6 +308,7 @@ FOREIGN = [{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "1", "control
         ({"apiVersion": "example.com/v1", "kind": "App", "metadata": {"name": "a"}}, "can't own itself"),
     ],
 )
+@pytest.mark.full(keep=6)
 def test_a_bad_child_fails_before_any_write(run, bad, message, mark):
     async def reconcile(cluster):
         await cluster.sync([config("first"), mark(bad)])
@@ -412,6 +415,7 @@ def test_controllers_do_not_prune_each_others_children(registry, event_injector,
     ("children", "group", "left"),
     [(["job"], None, ["server"]), (["job"], "backup", ["job", "server"]), (["job"], "main", ["job"]), ([], None, [])],
 )
+@pytest.mark.full(keep=4)
 def test_a_finalizer_prunes_the_reconciles_children_only_on_purpose(event_injector, lister, children, group, left):
     @opkit.finalizer(*APPS, registry=lister)
     async def cleanup(cluster):
@@ -554,6 +558,7 @@ def test_workers_prune_each_others_children(lister, role):
 
 @pytest.mark.parametrize("seed", seeds(6))
 @pytest.mark.usefixtures("either_cache")
+@pytest.mark.full(keep=3)
 def test_children_converge_through_faults_and_restarts(event_injector, lister, seed):
     op, rng = event_injector(lister), random.Random(seed)
     wanted = {}

@@ -254,6 +254,7 @@ def test_conflict_fails_the_reconcile_without_get_permission(webapps):
 
 
 @pytest.mark.rule("17.8")
+@pytest.mark.full
 def test_two_operators_never_overwrite_each_others_conditions(webapps):
 
     def say(type):

@@ -102,6 +102,7 @@ def test_return_cancels_a_pending_delete_handler(story, strategy):
 @pytest.mark.rule("9.4")
 @pytest.mark.parametrize("status", [0, 403, 404, 429, 500, 503])
 @pytest.mark.parametrize("times", [1, 3])
+@pytest.mark.full(keep=4)
 def test_existing_object_is_never_reported_as_deleted(story, status, times):
     one = story()
     web = one.add()

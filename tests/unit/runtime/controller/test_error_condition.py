@@ -110,6 +110,7 @@ def test_success_writes_nothing_and_leaves_a_foreign_false(start):
     ids=range(8),
 )
 @pytest.mark.parametrize("way", ["conditions", "patch", "model", "if-changed"])
+@pytest.mark.full(keep=4)
 def test_only_a_deliberate_false_stays_until_the_next_success(start, status, ending, expected, way):
     async def reconcile(spec, conditions, patch):
         if not spec["broken"]:
@@ -322,6 +323,7 @@ def test_pruned_condition_is_reported_once_and_not_written_again(webapps, caplog
 @pytest.mark.parametrize(("shared", "strategy"), [(False, None), (False, EVERY_CHANGE), (True, None)])
 @pytest.mark.parametrize("subresource", [True, False], ids=["subresource", "no-subresource"])
 @pytest.mark.parametrize("controllers", [1, 2])
+@pytest.mark.full(keep=2)
 def test_changing_messages_do_not_shorten_the_backoff(
     registry, event_injector, shared, subresource, strategy, controllers
 ):

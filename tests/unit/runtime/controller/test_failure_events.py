@@ -85,6 +85,7 @@ def test_event_dropped_on_leadership_loss_is_recorded_later(failing):
 
 
 @pytest.mark.rule("17.5")
+@pytest.mark.full
 def test_events_dropped_from_a_full_buffer_are_recorded_by_retries(webapps, monkeypatch):
     monkeypatch.setattr(recorder, "_WAITING", 5)
 

@@ -83,6 +83,7 @@ def kopf_complaints(caplog):
 
 @pytest.mark.parametrize("kind", REMAINING)
 @pytest.mark.rule("22.10")
+@pytest.mark.full(keep=2)
 def test_terminating_object_stays_until_the_moved_cleanup_has_succeeded(start, shared, caplog, kind):
     op = start(MOVED, remaining(REMAINING[kind]))
     shared.broken.append(True)
@@ -110,6 +111,7 @@ def test_rolled_back_finalizer_still_runs_for_the_objects_that_have_it(start, sh
 
 @pytest.mark.parametrize("kind", REMAINING)
 @pytest.mark.rule("22.10")
+@pytest.mark.full(keep=4)
 def test_live_object_is_never_without_a_finalizer(start, shared, caplog, kind):
     """Not even if a filter rejects it, so that no reconcile attaches opkit's."""
     op = start(MOVED, remaining(REMAINING[kind]))
@@ -252,6 +254,7 @@ STORAGES = {
     ("kind", "storage"), [*((kind, "default") for kind in KINDS), ("configmaps", "prefix"), ("webapps", "status")]
 )
 @pytest.mark.rule("22.11")
+@pytest.mark.full(keep=2)
 def test_kopfs_state_triggers_no_reconcile(start, shared, kind, storage):
     resource, strategy, fields = KINDS[kind]
     op = start(
@@ -264,6 +267,7 @@ def test_kopfs_state_triggers_no_reconcile(start, shared, kind, storage):
 
 @pytest.mark.parametrize("storage", ["default", "prefix"])
 @pytest.mark.rule("22.11")
+@pytest.mark.full(keep=1)
 def test_real_change_by_a_kopf_handler_triggers_a_reconcile(start, shared, storage):
     """Also if kopf's state changes in the same write, and if the annotation has kopf's custom prefix."""
     source = STAMPING.format(resource=("v1", "configmaps"), strategy=None, storage=STORAGES[storage])
@@ -276,6 +280,7 @@ def test_real_change_by_a_kopf_handler_triggers_a_reconcile(start, shared, stora
 
 @pytest.mark.rule("22.10")
 @pytest.mark.parametrize("kind", ["create", "timer", "daemon"])
+@pytest.mark.full(keep=1)
 def test_opkits_finalizer_is_attached_before_a_kopf_handler_is_called(start, shared, kind):
     """Even if a filter rejects the object, and the first attempts fail."""
     op = start(MOVED, remaining(REMAINING[kind][:-1] + ", retries=1)"))

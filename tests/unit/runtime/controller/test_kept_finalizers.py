@@ -39,6 +39,7 @@ def skipped_cleanups(op):
 @pytest.mark.parametrize("strategy", ["shared", "per-controller"])
 @pytest.mark.parametrize("selector", [{"label_selector": RED}, {"field_selector": "status.phase!=Failed"}])
 @pytest.mark.parametrize("is_observed", [True, False])
+@pytest.mark.full(keep=4)
 def test_an_unselected_object_is_cleaned_up_at_its_deletion(event_injector, registry, strategy, selector, is_observed):
     cleaned = declare(registry, "pods", **selector)
     settings = opkit.Settings()

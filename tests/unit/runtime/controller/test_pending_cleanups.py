@@ -89,6 +89,7 @@ def test_a_shared_queue_keeps_a_finalizer_that_it_cannot_finish(registry, caplog
 @pytest.mark.rule("8.12")
 @pytest.mark.parametrize("policy", ["detach", "finalize", "keep"])
 @pytest.mark.parametrize("watch", list(opkit.WatchStrategy))
+@pytest.mark.full(keep=4)
 def test_installations_leave_each_others_finalizers_alone(event_injector, policy, watch, caplog):
     def installation(tier):
         registry, settings = opkit.Registry(), opkit.Settings()

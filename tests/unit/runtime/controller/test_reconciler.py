@@ -95,6 +95,7 @@ def named(given):
 
 @pytest.mark.rule("6.1")
 @pytest.mark.parametrize("returned", [1, 0, "", "done", {}, [], True, False, object(), ValueError("x")], ids=named)
+@pytest.mark.full(keep=4)
 def test_invalid_return_value_is_a_failure(run_once, returned):
 
     async def handler():
@@ -119,6 +120,7 @@ def raising(error, is_async):
 @pytest.mark.rule("6.1")
 @pytest.mark.parametrize("error", [ValueError("x"), SystemExit(3), KeyboardInterrupt(), BaseException("x")], ids=repr)
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
+@pytest.mark.full(keep=2)
 def test_any_exception_from_a_handler_is_a_failure(run_once, error, is_async):
 
     call = run_once(raising(error, is_async))

@@ -155,6 +155,7 @@ def test_jitter_spreads_the_backoff(webapps):
     assert len(set(dues)) == 20 and all(90 <= due <= 110 for due in dues)
 
 
+@pytest.mark.full
 def test_a_huge_number_of_failures_does_not_overflow(scripted):
     op = scripted(FAILED, settings=settings(Retry(initial=1, factor=10, maximum=1, jitter=0)))
     op.advance(300)
@@ -194,6 +195,7 @@ def test_temporary_error_without_a_delay_uses_the_retry_policy(scripted):
 
 
 @pytest.mark.parametrize("delay", [-1, float("nan"), float("inf"), "5", True], ids=repr)
+@pytest.mark.full(keep=2)
 def test_invalid_delay_falls_back_to_the_retry_policy(scripted, delay):
     op = scripted(opkit.TemporaryError("later", delay=delay), None)
     op.settle()
@@ -651,6 +653,7 @@ def test_unserializable_patch_is_recorded_as_a_failed_call(event_injector, regis
 @pytest.mark.rule("6.9")
 @pytest.mark.parametrize("status", [429, 503])
 @pytest.mark.parametrize("strategy", ["by-generation", "by-resource-version"])
+@pytest.mark.full(keep=2)
 def test_events_cause_one_early_run_per_retry_after_delay(event_injector, registry, status, strategy):
 
     @opkit.reconcile("v1", "configmaps", strategy=strategy, registry=registry)

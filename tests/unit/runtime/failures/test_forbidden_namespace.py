@@ -84,6 +84,7 @@ def test_other_namespaces_work_and_the_forbidden_one_recovers(start, registry, f
 
 @pytest.mark.parametrize("is_shared", [False, True])
 @pytest.mark.parametrize("change", [{"keep": []}, {"delete": "c"}, None], ids=["prune", "delete", "finalize"])
+@pytest.mark.full(keep=4)
 def test_deletions_wait_if_the_mapper_may_cross_namespaces(start, registry, forbidden, change, is_shared):
     declare(registry, lambda: ("default", "a"))
     op = start(is_shared=is_shared)

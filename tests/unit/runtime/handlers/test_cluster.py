@@ -105,6 +105,7 @@ def test_get_reads_from_the_server_in_the_reconciled_namespace(within):
         "patch nobody",
     ],
 )
+@pytest.mark.full(keep=4)
 def test_api_errors_have_specific_classes(within, call, error):
 
     def act(cluster, body):
@@ -356,6 +357,7 @@ def test_poll_can_write_any_object_by_name(registry, event_injector):
         "detach_finalizer",
     ],
 )
+@pytest.mark.full(keep=4)
 def test_forgotten_await_fails_the_reconcile_and_the_test(registry, call):
     from opkit.testing import FakeEventInjector
 

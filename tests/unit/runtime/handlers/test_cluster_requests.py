@@ -70,6 +70,7 @@ def run(request, webapps):
         ("secrets", opkit.Forbidden),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_missing_ok_hides_only_a_missing_object(run, verb, resource, error):
     _, result = run(
         lambda cluster: getattr(cluster, verb)(resource, "absent", missing_ok=True),
@@ -253,6 +254,7 @@ def test_subresources_and_logs_work_with_replicas(registry, replicas):
         (lambda c: c.create(client.V1Container(name="a")), TypeError, "kind of a V1Container"),
     ],
 )
+@pytest.mark.full(keep=5)
 def test_a_wrong_request_gets_a_clear_error(run, call, error, text):
     _, caught = run(call)
     assert type(caught) is error and text in str(caught)
@@ -272,6 +274,7 @@ def test_a_wrong_request_gets_a_clear_error(run, call, error, text):
         ({"timestamps": True, "limit_bytes": 2}, "20"),
     ],
 )
+@pytest.mark.full(keep=4)
 def test_logs_returns_the_selected_part(run, options, expected):
     assert run(lambda cluster: cluster.logs("web", **options), lambda op: op.advance(60))[1] == expected
 

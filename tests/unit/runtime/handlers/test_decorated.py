@@ -69,6 +69,7 @@ ROLES = {
 
 @pytest.mark.parametrize("role", ROLES)
 @pytest.mark.parametrize("decorator", DECORATORS)
+@pytest.mark.full(keep=5)
 def test_a_decorated_async_handler_can_await_the_cluster(registry, webapps, decorator, role):
     async def handler(cluster):
         await cluster.delete("configmaps", (await cluster.get("configmaps", "mark", "default")).name, "default")

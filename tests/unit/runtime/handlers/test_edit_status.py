@@ -58,6 +58,7 @@ def status_after(webapps):
 
 @pytest.mark.parametrize("model", [Status, ValidatedStatus, DataStatus])
 @pytest.mark.parametrize("error", [None, RuntimeError(), opkit.Throttled(delay=5), asyncio.CancelledError()], ids=repr)
+@pytest.mark.full(keep=4)
 def test_only_the_edited_field_changes_however_the_handler_ends(status_after, model, error, caplog):
     def reconcile(patch):
         patch.edit_status(model).phase = "Migrating"

@@ -83,6 +83,7 @@ def crd(status, **version):
 
 @pytest.mark.rule("24.1", "24.3")
 @pytest.mark.opkit_faults
+@pytest.mark.full(keep=1)
 def test_one_resource_is_created_and_deleted(event_injector, declare, service):
     op = event_injector(declare())
     app = op.add("apps", "a")
@@ -137,6 +138,7 @@ def test_a_finalizer_resolves_an_unknown_outcome(event_injector, declare, servic
 
 @pytest.mark.rule("24.5")
 @pytest.mark.parametrize("repair", ["store", "retry"])
+@pytest.mark.full(keep=2)
 def test_without_find_only_a_user_resolves_an_unknown_outcome(event_injector, declare, service, repair):
     op = event_injector(declare(has_find=False))
     service.faults = [(TimeoutError(), repair == "store")]

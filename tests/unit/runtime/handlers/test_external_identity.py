@@ -96,6 +96,7 @@ def in_old_format(manifest):
 @pytest.mark.rule("24.9")
 @pytest.mark.parametrize("origin", ["created", "imported", "unknown outcome", "0.2.0"])
 @pytest.mark.parametrize("repair", ["status", "annotation"])
+@pytest.mark.full(keep=4)
 def test_an_object_without_its_status_waits_for_an_administrator(start, service, origin, repair):
     op = start(is_plain=repair == "status")
     service.faults = [(TimeoutError(), True)] if origin == "unknown outcome" else []
@@ -176,6 +177,7 @@ def test_a_copy_without_status_gets_its_own_resource(start, service, place, conv
 @pytest.mark.parametrize("annotation", ["copied", "0.2.0", "removed"])
 @pytest.mark.parametrize("is_reconciled", [False, True])
 @pytest.mark.parametrize("finalizer", ["lookup", "lookup without find", "status"])
+@pytest.mark.full(keep=5)
 def test_deleting_a_copy_keeps_the_originals_resource(start, service, annotation, is_reconciled, finalizer):
     op = start(has_find=finalizer == "lookup")
     app = create(op, readsStatus=finalizer == "status")
@@ -268,6 +270,7 @@ def test_the_old_object_can_be_deleted_after_a_handover(start, service):
 @pytest.mark.parametrize("has_status", [False, True])
 @pytest.mark.parametrize("forged", ["name", "uid", "name and uid", "nonsense"])
 @pytest.mark.parametrize("reads_status", [False, True])
+@pytest.mark.full(keep=4)
 def test_an_edited_annotation_gives_no_access(start, service, forged, has_status, reads_status):
     op = start()
     original = op.get(create(op))
@@ -360,6 +363,7 @@ def test_a_new_resource_is_forgotten_only_after_its_grace_period(event_injector,
 
 @pytest.mark.rule("24.2", "24.8")
 @pytest.mark.parametrize("fault", [(None, True), (opkit.NotCreated("no"), False), (TimeoutError(), True)])
+@pytest.mark.full(keep=2)
 def test_each_replacement_gets_a_new_token(event_injector, registry, service, fault):
     op = event_injector(declare_replacing(registry, service, grace=0))
     app = create(op)

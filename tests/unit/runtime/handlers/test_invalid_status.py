@@ -183,6 +183,7 @@ DISK = {"kind": "disk", "disk": {"name": "a", "days": 1}}
         (Rule, {"name": 7}, {"name": 7, "days": 1}),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_handler_receives_the_valid_fields_and_possible_ids(run, caplog, model, stored, received):
     seen = []
 
@@ -299,6 +300,7 @@ VALID = {"id": "first", "size": 0, "rules": RULES, "zones": ["a"], "usage": {"b"
         (Wide, {**VALID, "usage": {"a": "x", "b": 1}}, {"usage": {"c": 2}}, {**VALID, "usage": {"c": 2}}),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_writing_the_model_back_repairs_it_and_keeps_valid_data(run, model, stored, update, expected):
     async def reconcile(status: model, patch):
         patch.status = status.model_copy(update=update)

@@ -36,6 +36,7 @@ def run(webapps):
 @pytest.mark.parametrize(
     "rest", [{}, {"metadata": None}, {"metadata": {"name": ""}}, {"metadata": {"generateName": "a"}}]
 )
+@pytest.mark.full(keep=2)
 def test_a_manifest_without_a_name_is_reported(run, verb, rest):
     _, error = run(lambda cluster: getattr(cluster, verb)({**CONFIGMAP, **rest}))
     assert type(error) is ValueError
@@ -52,6 +53,7 @@ def test_a_manifest_without_a_name_is_reported(run, verb, rest):
         ({**CONFIGMAP, "metadata": "a"}, "metadata must be a dict"),
     ],
 )
+@pytest.mark.full(keep=2)
 def test_a_malformed_manifest_is_reported(run, verb, body, message):
     _, error = run(lambda cluster: getattr(cluster, verb)(body))
     assert type(error) is TypeError and message in str(error)
@@ -95,6 +97,7 @@ WRITES = {
     ],
     ids=lambda value: type(value).__name__,
 )
+@pytest.mark.full(keep=7)
 def test_bodies_are_serialized_as_for_a_real_server(webapps, verb, value, expected):
     results = []
 

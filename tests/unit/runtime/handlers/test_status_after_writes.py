@@ -52,6 +52,7 @@ CASES = {
 
 
 @pytest.mark.parametrize(("written", "model", "expected"), CASES.values(), ids=CASES)
+@pytest.mark.full(keep=2)
 def test_only_the_fields_that_the_handler_sets_replace_its_write(event_injector, registry, written, model, expected):
     @opkit.reconcile(*BUCKETS, registry=registry)
     async def reconcile(name, status: Status, cluster, patch):

@@ -70,6 +70,7 @@ def with_backup():
         (None, Status, []),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_a_default_that_erases_a_value_is_logged_once(registry, warned, stored, make, fields):
     @opkit.reconcile("dbs.v1.example.com", registry=registry)
     async def reconcile(patch):
@@ -112,6 +113,7 @@ async def only_reads(body, status: Status):
 
 @pytest.mark.parametrize("stored", [None, {"phase": "Pending"}])
 @pytest.mark.parametrize("handler", [edits_dict, edits_body, edits_model])
+@pytest.mark.full(keep=2)
 def test_a_dropped_edit_is_logged_once_for_each_controller(registry, warned, handler, stored):
     for name in ("first", "second"):
         opkit.reconcile("dbs.v1.example.com", controller=name, label_selector=f"!{name}", registry=registry)(handler)
@@ -120,6 +122,7 @@ def test_a_dropped_edit_is_logged_once_for_each_controller(registry, warned, han
 
 @pytest.mark.parametrize("stored", [None, {"phase": "Pending"}])
 @pytest.mark.parametrize("handler", [assigns_dict, assigns_copy, writes_itself, only_reads])
+@pytest.mark.full(keep=3)
 def test_an_edit_that_is_written_is_not_logged(registry, warned, handler, stored):
     opkit.reconcile("dbs.v1.example.com", registry=registry)(handler)
     assert warned(stored) == []

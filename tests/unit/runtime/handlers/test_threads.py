@@ -10,6 +10,7 @@ from opkit._runtime.handlers.invoker import call_in_thread
 from opkit._runtime.threads import Threads
 
 
+@pytest.mark.full
 def test_unawaited_failure_is_not_reported_to_the_event_loop():
     loop_errors = []
 

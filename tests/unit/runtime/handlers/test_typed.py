@@ -204,6 +204,7 @@ class NestedStatus(WebAppStatus):
         (lambda patch: patch.clear(), {"ready": 1, "counts": {}}),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_direct_edits_of_the_patch_take_precedence_over_its_model(typed, first, edit, expected):
     def reconcile(patch):
         patch.status = status = NestedStatus(ready=first)

@@ -11,6 +11,7 @@ from tests.unit.runtime.invariants.restore_scenario import RestoreScenario, Rest
 
 @pytest.mark.rule("7.30", "7.32", "13.15", "13.27", "24.9", "24.10", "24.11")
 @pytest.mark.parametrize("seed", seeds(80))
+@pytest.mark.full(keep=4)
 def test_ownership_survives_restores_and_reinstallations(seed, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
     with contextlib.closing(RestoreWorld(seed)) as world:

@@ -167,6 +167,7 @@ def test_a_handler_is_cancelled_after_the_grace_period_and_cleanup_still_runs(ev
         "unfilled-index",
     ],
 )
+@pytest.mark.full(keep=2)
 def test_shutdown_waits_only_for_work_in_progress(event_injector, write, source, seconds):
     op = event_injector(write(source))
     op.add("things", "a")
@@ -369,6 +370,7 @@ def test_indices_are_rebuilt_for_each_period_of_leadership(event_injector, write
 
 @pytest.mark.rule("22.7")
 @pytest.mark.parametrize("status", [403, 500])
+@pytest.mark.full(keep=1)
 def test_kopf_is_restarted_after_api_errors_while_opkits_handlers_continue(
     event_injector, write, notes, caplog, status
 ):

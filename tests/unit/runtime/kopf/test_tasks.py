@@ -70,6 +70,7 @@ def rounds_in_a_minute(op, notes):
 @pytest.mark.rule("22.14")
 @pytest.mark.parametrize("disturb", [lose_the_lease, fail_a_watch])
 @pytest.mark.parametrize("name", [*ONCE, *AGAIN])
+@pytest.mark.full(keep=3)
 def test_the_process_is_restarted_only_if_a_cancelled_task_does_not_return(event_injector, write, notes, name, disturb):
     op = event_injector(write(FOLLOW, (ONCE | AGAIN)[name]))
     op.add("things", "a")

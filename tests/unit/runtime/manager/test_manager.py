@@ -192,6 +192,7 @@ def test_rejected_event_does_not_fail_the_reconcile(webapps, outcomes):
 
 @pytest.mark.rule("7.12")
 @pytest.mark.parametrize("before, after", [(0.5, 0), (2, 1), (0, -0.5)], ids=["at the end", "amid a long run", "later"])
+@pytest.mark.full(keep=1)
 def test_self_triggering_handler_is_logged_once_a_minute_with_the_fields(webapps, caplog, before, after):
 
     async def reconcile(body):

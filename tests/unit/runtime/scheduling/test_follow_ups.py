@@ -41,6 +41,7 @@ WRITES = {
 
 @pytest.mark.parametrize("read", READS)
 @pytest.mark.parametrize("write", WRITES)
+@pytest.mark.full(keep=3)
 def test_each_step_is_followed_by_one_run(run, read, write):
     def reconcile(body, cluster, secondary):
         for name in ("first", "second", "third"):

@@ -25,6 +25,7 @@ USES = {
 
 
 @pytest.mark.parametrize("use", USES)
+@pytest.mark.full(keep=2)
 def test_each_installation_reconciles_only_the_objects_that_missed_the_kind(event_injector, registry, use):
     @opkit.reconcile(APPS, owns=[ROUTES], registry=registry)
     def reconcile(spec, cluster, secondary):

@@ -48,6 +48,7 @@ def add(op, numbers):
 
 
 @pytest.mark.parametrize("seed", range(60))
+@pytest.mark.full(keep=8)
 def test_objects_finish_in_time_and_with_fewer_refusals_than_plain_retries(seed):
     workload = Workload.generate(seed)
     check(simulate(workload, Pacer(), workload.deadline))
@@ -68,6 +69,7 @@ def test_the_long_delay_of_an_always_refused_object_costs_the_others_one_pause(s
 
 @pytest.mark.parametrize("in_finalizer", [False, True])
 @pytest.mark.parametrize("workload", [THREE_REQUESTS, *map(Workload.generate, [0, 2, 6])])
+@pytest.mark.full(keep=2)
 def test_an_operator_finishes_in_time(start, workload, in_finalizer):
     service = Service(workload)
     op = start(service, in_finalizer=in_finalizer)
@@ -91,6 +93,7 @@ def test_a_single_object_waits_until_its_whole_run_fits():
 
 
 @pytest.mark.parametrize("refused", [1, 20])
+@pytest.mark.full(keep=1)
 def test_always_refused_objects_do_not_delay_later_ones(start, refused):
     service = Service(Workload(always_refused=range(refused), requests=2, objects=60))
     op = start(service)
@@ -105,6 +108,7 @@ def test_always_refused_objects_do_not_delay_later_ones(start, refused):
     assert len(service.finished) == 70
 
 
+@pytest.mark.full
 def test_runs_without_requests_do_not_keep_the_others_from_finishing(start):
     service = Service(dataclasses.replace(THREE_REQUESTS, burst=5, requests=5))
     op = start(service, resync=30)
@@ -120,6 +124,7 @@ def test_refused_objects_finish_while_new_ones_keep_arriving():
     assert simulate(workload, Pacer(), 2000).finished.keys() >= set(range(50))
 
 
+@pytest.mark.full
 def test_full_speed_returns_after_a_limit_is_lifted(start):
     service = Service(dataclasses.replace(THREE_REQUESTS, burst=5, latency=0))
     op = start(service)

@@ -67,6 +67,7 @@ def settings_with(limit):
     ],
     ids=["instant", "slow", "exact delay", "long delay", "fixed window"],
 )
+@pytest.mark.full(keep=1)
 def test_calls_settle_near_the_limit_and_other_keys_do_not_wait(event_injector, registry, service, limit, latency):
     other = TokenBucket()
     declare(registry, {"a": service, "b": other}, latency, throttle_key=lambda body: body.spec["account"])
@@ -83,6 +84,7 @@ def test_calls_settle_near_the_limit_and_other_keys_do_not_wait(event_injector, 
 
 
 @pytest.mark.parametrize("mode", ["shards", "workers"])
+@pytest.mark.full(keep=1)
 def test_each_process_throttles_itself(replicas, registry, mode):
     service = TokenBucket(retry_after=1)
     declare(registry, {None: service})
@@ -223,6 +225,7 @@ def test_an_invalid_delay_is_rejected(delay, error):
 @pytest.mark.parametrize("is_async", [False, True])
 @pytest.mark.parametrize("role", ["reconcile", "finalizer", "delete"])
 @pytest.mark.parametrize(("others", "outcome"), [([], "throttled"), ([ValueError("bad tier")], "failure")])
+@pytest.mark.full(keep=4)
 def test_the_longest_delay_in_an_exception_group_applies(webapps, role, is_async, others, outcome):
     nested = ExceptionGroup("inner", [opkit.Throttled("Tue, 01 Jan 2030 00:01:00 GMT"), *others])
     errors = [ExceptionGroup("outer", [opkit.Throttled(5), nested, opkit.Throttled(7)])]

@@ -42,6 +42,7 @@ def messages(op, reason):
     return [event["message"] for event in op.list("events") if event["reason"] == reason]
 
 
+@pytest.mark.full(keep=1)
 def test_a_chain_is_cleaned_up_from_its_start_whatever_the_filters(start, registry):
     cleaned = declare(registry)
     opkit.filter.update(BUCKETS, registry=registry)(lambda new, old: False)
@@ -59,6 +60,7 @@ def test_a_chain_is_cleaned_up_from_its_start_whatever_the_filters(start, regist
 
 
 @pytest.mark.opkit_faults
+@pytest.mark.full
 def test_no_fault_starts_a_cleanup_early(event_injector, registry):
     cleaned = declare(registry)
     op = event_injector(registry)
@@ -92,6 +94,7 @@ def test_a_referrer_that_is_not_cached_yet_counts_and_is_explained(event_injecto
     assert cleaned == ["a", "b"]
 
 
+@pytest.mark.full(keep=2)
 def test_another_operator_protects_too_and_a_long_wait_is_a_warning(start, registry):
     cleaned = declare(registry)
     op = start(registry)
@@ -105,6 +108,7 @@ def test_another_operator_protects_too_and_a_long_wait_is_a_warning(start, regis
     assert cleaned == ["b"]
 
 
+@pytest.mark.full(keep=1)
 def test_a_cycle_is_reported_and_ends_with_a_reference(start, registry, caplog):
     cleaned = declare(registry)
     op = start(registry)
@@ -132,6 +136,7 @@ def test_a_cycle_is_reported_and_ends_with_a_reference(start, registry, caplog):
         ("default", "orphan", []),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_an_owner_does_not_wait_for_a_child_that_waits_for_it(start, registry, namespace, propagation, expected):
     cleaned = declare(registry)
     op = start(registry)
@@ -145,6 +150,7 @@ def test_an_owner_does_not_wait_for_a_child_that_waits_for_it(start, registry, n
 
 
 @pytest.mark.parametrize("spec", [{"bucket": "b"}, {"site": "child"}])
+@pytest.mark.full(keep=2)
 def test_an_owner_waits_for_other_users_of_itself_or_of_such_a_child(start, registry, spec):
     cleaned = declare(registry)
     op = start(registry)

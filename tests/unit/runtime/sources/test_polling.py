@@ -233,6 +233,7 @@ def test_startup_polls_each_object_and_reconciles_it_once(world, each):
 
 @pytest.mark.rule("12.5")
 @BOTH
+@pytest.mark.full(keep=1)
 def test_polls_after_reconciles_are_rate_limited(world, each):
     one = world(each, interval=100)
     web = one.op.add("webs", "a")
@@ -612,6 +613,7 @@ def test_backoff_is_never_shorter_than_the_interval(world, each, interval):
 
 @pytest.mark.rule("12.6")
 @BOTH
+@pytest.mark.full(keep=1)
 def test_poll_backoff_is_capped_at_ten_minutes(world, each):
     one = world(each, interval=10)
     one.down = {"*", "a"}

@@ -263,6 +263,7 @@ def test_shared_queue(reader, role):
 
 
 @pytest.mark.parametrize("warm", [False, True])
+@pytest.mark.full(keep=1)
 def test_shards_keep_references_and_children_through_a_handover(replicas, registry, warm):
     opkit.references("secrets", of=APPS, registry=registry)(lambda: "x")
 
@@ -284,6 +285,7 @@ def test_shards_keep_references_and_children_through_a_handover(replicas, regist
 
 @pytest.mark.parametrize("seed", seeds(5))
 @pytest.mark.usefixtures("either_cache")
+@pytest.mark.full(keep=2)
 def test_every_referrer_ends_with_the_current_state(event_injector, reader, seed):
     op, rng = event_injector(reader), random.Random(seed)
     for step in range(60):
@@ -343,6 +345,7 @@ def test_the_fix_in_a_referenced_object_does_not_wait_for_the_backoff(needs_pass
 
 
 @pytest.mark.rule("6.4")
+@pytest.mark.full
 def test_a_restless_referenced_object_causes_no_hot_loop(needs_password):
     op = needs_password
     before = op.calls()

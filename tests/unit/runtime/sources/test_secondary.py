@@ -611,6 +611,7 @@ async def search(cluster, name, owner):
 @pytest.mark.rule("13.7")
 @pytest.mark.parametrize("ensure", [apply, create, patch, look, search])
 @pytest.mark.parametrize("is_there", [True, False])
+@pytest.mark.full(keep=4)
 def test_child_deleted_before_its_watch_event_is_recreated(event_injector, registry, ensure, is_there):
 
     @opkit.reconcile(*PRIMARY, owns=[DEPLOYMENTS], registry=registry)

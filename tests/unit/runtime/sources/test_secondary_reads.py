@@ -65,6 +65,7 @@ def verbs(op):
 
 @pytest.mark.rule("13.6")
 @pytest.mark.parametrize("status", [403, 429, 500, "no response"])
+@pytest.mark.full(keep=2)
 def test_an_unlisted_kind_raises(event_injector, scaler, status):
     op = event_injector(scaler)
     op.add("apps", "a", spec={"size": 3})
@@ -79,6 +80,7 @@ def test_an_unlisted_kind_raises(event_injector, scaler, status):
 
 
 @pytest.mark.rule("13.6")
+@pytest.mark.full(keep=1)
 def test_a_cache_that_cannot_be_listed_again_raises(event_injector, scaler):
     op = event_injector(scaler)
     op.add("apps", "a", spec={"size": 1})
@@ -130,6 +132,7 @@ def test_a_missing_crd_is_empty_and_an_ambiguous_name_is_not(event_injector, reg
 
 @pytest.mark.rule("13.8")
 @pytest.mark.parametrize("lost", [None, "create", "delete"])
+@pytest.mark.full(keep=2)
 def test_own_writes_are_seen_while_the_watch_lags(event_injector, scaler, lost):
     op = event_injector(scaler)
     op.watch("configmaps").hold()
@@ -210,6 +213,7 @@ def test_an_unknown_outcome_raises_until_it_is_checked(event_injector, registry)
 
 
 @pytest.mark.rule("13.9")
+@pytest.mark.full(keep=1)
 def test_a_new_leader_sees_the_children_of_the_previous_one(replicas, scaler):
     settings = opkit.Settings()
     settings.leader_election.mode, settings.leader_election.lease_name = "single", "apps"
@@ -226,6 +230,7 @@ def test_a_new_leader_sees_the_children_of_the_previous_one(replicas, scaler):
 
 @pytest.mark.rule("13.9")
 @pytest.mark.parametrize("role", ["watch", "all"])
+@pytest.mark.full(keep=2)
 def test_workers_see_each_others_children(scaler, role):
     with Group(scaler, role=role) as group:
         group.watch("configmaps").hold()

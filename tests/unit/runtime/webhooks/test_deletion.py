@@ -67,6 +67,7 @@ def add(op, *finalizers):
 
 
 @pytest.mark.parametrize("decorator", [opkit.validate, opkit.mutate])
+@pytest.mark.full(keep=4)
 def test_another_webhook_does_not_block_the_operators_removals(event_injector, registry, other_webhook, decorator):
     deny_during_deletion(decorator)
     opkit.reconcile(*WEBAPPS)(lambda: None)
@@ -81,6 +82,7 @@ def test_another_webhook_does_not_block_the_operators_removals(event_injector, r
 
 
 @pytest.mark.parametrize(("age", "kept"), [(5, [SECOND]), (5, []), (0, [])])
+@pytest.mark.full(keep=6)
 def test_another_webhook_does_not_block_a_users_removal(event_injector, registry, other_webhook, age, kept):
     deny_during_deletion()
     op = event_injector(registry)
@@ -108,6 +110,7 @@ def clean_up(retry, **_):
 """
 
 
+@pytest.mark.full(keep=4)
 def test_another_webhook_does_not_block_kopfs_progress(event_injector, other_webhook, tmp_path):
     (tmp_path / "handlers.py").write_text(KOPF)
     op = event_injector(tmp_path / "handlers.py")
@@ -132,6 +135,7 @@ def test_another_webhook_does_not_block_kopfs_progress(event_injector, other_web
     ],
     ids=json.dumps,
 )
+@pytest.mark.full(keep=4)
 def test_a_removal_does_not_hide_the_clients_own_change(event_injector, registry, change, age):
     deny_during_deletion()
     op = event_injector(registry)

@@ -130,6 +130,7 @@ def new(like, path):
         ("=1 =1", lambda items, change: [change(items[1], readOnly=True)], "=1"),
     ],
 )
+@pytest.mark.full(keep=6)
 def test_items_that_share_a_name_keep_their_own_fields(mounts_after, change, before, edit, after):
     assert mounts_after(lambda items: edit(items, change), mounts(before)) == after
 
@@ -144,6 +145,7 @@ def test_items_that_share_a_name_keep_their_own_fields(mounts_after, change, bef
         ("=1 =2", lambda items: [edited(items[1], readOnly=True)], "=2"),
     ],
 )
+@pytest.mark.full(keep=4)
 def test_item_that_is_edited_in_place_is_recognized_whatever_changes(mounts_after, name, before, edit, after):
     assert mounts_after(edit, mounts(before, name)) == after
 
@@ -160,6 +162,7 @@ def test_item_that_is_edited_in_place_is_recognized_whatever_changes(mounts_afte
         ("a=1", lambda items: [new(items[0], "b"), copied(items[0], path="c")]),
     ],
 )
+@pytest.mark.full(keep=5)
 def test_ambiguous_item_fails_the_request(mounts_after, name, before, edit):
     with pytest.raises(WebhookFailed, match=r"spec\.containers\[1\]\.mounts .* ambiguous .* edit the items in place"):
         mounts_after(edit, mounts(before, name))

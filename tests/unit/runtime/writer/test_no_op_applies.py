@@ -153,6 +153,7 @@ def test_a_skipped_apply_returns_a_copy_of_the_cached_child(scene):
         "empty metadata",
     ],
 )
+@pytest.mark.full(keep=2)
 def test_the_servers_normal_forms_need_no_apply_after_a_restart(scene, manifest):
     assert scene.applies(scene.start(manifest).restart) == 0
 
@@ -195,6 +196,7 @@ def test_the_servers_normal_forms_need_no_apply_after_a_restart(scene, manifest)
         "dropped part of an atomic field",
     ],
 )
+@pytest.mark.full(keep=2)
 def test_new_handler_code_is_applied_once(scene, old, new):
     op = scene.start(old)
     scene.desired = new
@@ -251,6 +253,7 @@ def skip_twice(scene, manifest):
     ("old", "new"),
     [(1, 2), (1, True), (0, False), (1, "1"), (None, "1"), ([1, 2], [2, 1]), (2**70, 2.0**71), ("é", "e")],
 )
+@pytest.mark.full(keep=2)
 def test_a_manifest_that_is_edited_in_place_after_a_skip_is_applied(scene, old, new):
     op = skip_twice(scene, part(spec={"values": [old]}))
     scene.desired["spec"]["values"][0] = new
@@ -274,6 +277,7 @@ def test_a_string_that_follows_an_equal_decimal_is_applied(scene):
     ids=["value", "type", "label"],
 )
 @pytest.mark.parametrize("manager", ["other", "opkit/reconcile"])
+@pytest.mark.full(keep=2)
 def test_a_child_that_is_edited_after_a_skip_is_repaired(scene, edit, manager):
     """An apply under the operator's own name leaves `managedFields` as they are."""
     op = skip_twice(scene, part(spec={"n": 1}))
@@ -577,6 +581,7 @@ def client_write(method, path):
         client_write("DELETE", "deployments"),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_an_apply_is_sent_if_the_run_knows_that_the_cache_is_behind(scene, lag, change):
     op = scene.start(deployment({"replicas": 2}))
     op.watch("deployments").hold()

@@ -82,6 +82,7 @@ def operator(event_injector, registry, tmp_path):
 
 @pytest.mark.parametrize("has_subresource", [True, False])
 @pytest.mark.parametrize(("fields", "kept"), CASES.values(), ids=CASES)
+@pytest.mark.full(keep=3)
 def test_the_other_fields_are_stored_and_each_run_fails(operator, fields, kept, has_subresource):
     op = operator(fields, has_subresource=has_subresource)
     db = op.add("dbs", "a")

@@ -69,6 +69,7 @@ def test_lagging_standby_removes_nothing_from_the_queue():
     "error", [QueueBackendError("the database does not exist"), ValueError("no engine should do that")]
 )
 @pytest.mark.parametrize("method", ["put", "take", "done", "extend"])
+@pytest.mark.full(keep=3)
 def test_any_backend_error_is_retried(group, runs, method, error):
     worker = group.start("a")
     group.advance(1)

@@ -44,6 +44,7 @@ def fields(entry):
 
 
 @given(entries)
+@pytest.mark.full
 def test_entry_round_trips(entry):
     text = to_text(entry, 5000.0)
     assert fields(from_text(text, entry.key, 5000.0 + entry.request.due, 5000.0)) == fields(entry)

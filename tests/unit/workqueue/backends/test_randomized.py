@@ -95,5 +95,6 @@ class History:
 
 @pytest.mark.rule("19.1")
 @pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.full(keep=1)
 def test_nothing_is_lost_or_run_twice_at_once(seed):
     History(seed).run(60)
