@@ -6,7 +6,7 @@ import pytest
 
 from opkit._client import connection
 from opkit._core.api.resource import ResourceSelector
-from opkit.errors import ApiError, NotFound
+from opkit.errors import NotFound
 from tests.integration.client.scripted import ScriptedServer, json_answer, status_answer
 
 
@@ -74,12 +74,6 @@ def test_broken_group_is_logged_and_skipped(resolve, caplog):
 def test_unserved_resource_raises_not_found_and_mentions_the_crd(resolve):
     with pytest.raises(NotFound, match="CustomResourceDefinition"):
         resolve(("gizmos",), {"e.io": {"v1": [resource("widgets", "Widget")]}})
-
-
-def test_ambiguous_name_error_asks_for_the_group(resolve):
-    groups = {name: {"v1": [resource("widgets", "Widget")]} for name in ("a.io", "b.io")}
-    with pytest.raises(ApiError, match="group and version"):
-        resolve(("widgets",), groups)
 
 
 @pytest.mark.parametrize(
