@@ -34,7 +34,6 @@ def turns(monkeypatch):
 
 
 @pytest.mark.rule("16.12")
-@pytest.mark.full
 def test_listing_objects_yields_to_the_event_loop(seen, turns):
     look = seen()
     for number in range(MANY):
