@@ -68,7 +68,8 @@ def reachable(scopes: Mapping[object, Mapping[str, Any]], expected: Mapping[Path
     seen: dict[object, Any] = {}
     while waiting:
         member = waiting.popleft()
-        value, path = member.value, member.path
+        value = member.value
+        path = member.path
         if (id(value), member.repeats) in seen and type(value) is not int:
             continue
         seen[id(value), member.repeats] = value

@@ -25,7 +25,8 @@ from opkit._registry.loader.imported import imports_of
 from opkit._registry.loader.source_files import source_of
 from opkit.testing._harness import Harness
 from opkit.testing._search import assertions, summary
-from opkit.testing._search.search import NotSearched, Run, Search
+from opkit.testing._search.run import Run
+from opkit.testing._search.search import NotSearched, Search
 from opkit.testing._search.timeouts import Timeouts
 from opkit.testing._search.views import observing_output
 

@@ -221,7 +221,8 @@ class LookAheadInjector(TracedInjector):
     def __init__(self, *args: Any, stop: Position, result: Step, steps: int, **options: Any) -> None:
         """Create the injector. `result` gets the states after the step `stop`, and the test has this many `steps`."""
         super().__init__(*args, **options)
-        self.stop_at = stop
+        self.has_looked = False
+        self._stop_at = stop
         self._result = result
         self._steps = steps
 
@@ -229,8 +230,9 @@ class LookAheadInjector(TracedInjector):
         if self._count("steps") > self._steps:
             pytest.skip("the test waits for a state that has passed")
         result = call()
-        if self.position != self.stop_at:
+        if self.position != self._stop_at:
             return result
+        self.has_looked = True
         states, limit = [self._state()], len(self._recorder.calls) + _CALLS_AHEAD
         has_timers = bool(self._plan.kopf_handlers) or any(one.polls for one in self._plan.resources)
 

@@ -6,12 +6,10 @@ import collections
 import contextlib
 import copy
 import dataclasses
-import datetime
 import functools
 import re
 import traceback
 from collections.abc import Callable, Collection, Sequence
-from typing import Any
 
 import pytest
 
@@ -19,10 +17,10 @@ from opkit.testing._callers import is_user_code, location
 from opkit.testing._search.attempt import AHEAD, NEEDS_OPERATOR, AttemptInjector, name_of
 from opkit.testing._search.expectations import Expectations
 from opkit.testing._search.faults import Fault, Outage, faults_of
-from opkit.testing._search.recording import LookAheadInjector, Recording, RecordingInjector, Step
+from opkit.testing._search.recording import LookAheadInjector, RecordingInjector, Step
+from opkit.testing._search.run import Run
 from opkit.testing._search.traced import Position, TracedInjector, Tracing
-from opkit.testing._search.views import RecordingView, UsualView, View, stack_of_test
-from opkit.testing._sources import HandlerModules
+from opkit.testing._search.views import RecordingView, UsualView, View
 
 # The timeline entries that a report shows before and after the fault.
 _BEFORE, _AFTER = 30, 30
@@ -34,100 +32,12 @@ _CONFIRMATIONS = 3
 _DELAY = 61
 
 _USUAL = "of repeated calls, or of logs, counts and times that a fault changes"
-_BEHIND = "the operator was down or behind"
-_FURTHER = "the operator was further after an extra run"
 _NAMED = "repeats pass only because of these names; use opkit.testing.CallLog, or another name if they are duplicates"
 _OUTLIVING = "these fakes outlive an attempt, so they may hide bugs; create or reset them in a function-scoped fixture"
 
 
 class NotSearched(Exception):
     """Report why no fault is injected into a test."""
-
-
-class Run:
-    """Create the injectors of one run of a test, and keep its first error."""
-
-    def __init__(self, kind: Callable[[int], Callable[..., TracedInjector]], tracing: Tracing, kept: Collection[str]):
-        """Create a run. `kind` returns the class for the injector with a given number."""
-        self.injectors: list[TracedInjector] = []
-        self.error: BaseException | None = None
-        self.interruption: BaseException | None = None
-        """The error of a timeout or of Ctrl-C."""
-        self.view = tracing.view
-        self.first: Run | None = None
-        """The failed run that this one repeats, with the usual view."""
-        self.reached: set[object] = set()
-        self.failed: dict[object, str] = {}
-        """The assertions that have failed."""
-        self.raised: BaseException | None = None
-        """The error of the last assertion that has failed in both runs."""
-        self.excused: dict[str, str] = {}
-        """The reasons why other failed assertions don't count."""
-        self.repeats_finding = False
-        """Whether this run repeats an attempt that has just failed."""
-        self._kind, self._tracing, self._kept = kind, tracing, kept
-
-    def make(self, code: HandlerModules, *args: Any, **options: Any) -> TracedInjector:
-        """Create an injector for the `event_injector` fixture."""
-        code.clock.start += datetime.timedelta(seconds=self._tracing.delay)
-        if self._tracing.is_rerun and not self.injectors and (code.has_imported_modules or self._tracing.delay):
-            code.restart(self._kept)  # they still have the state of the previous run, or the time of their import
-        number = len(self.injectors)
-        self.injectors.append(self._kind(number)(code, *args, tracing=self._tracing, number=number, **options))
-        return self.injectors[-1]
-
-    def interrupt(self, error: BaseException) -> None:
-        """End the run with an error, even if the operator takes it for the failure of a handler."""
-
-        def fail() -> None:
-            raise error
-
-        self.interruption = error
-        for injector in self.injectors:
-            if injector._loop.is_running():
-                injector._loop.interrupt(fail)
-
-    def observe(self, name: str, value: Any) -> Any:
-        return value if any(injector._is_busy_with for injector in self.injectors) else self.view.observe(name, value)
-
-    def judge(self, text: str, error: BaseException | None) -> bool:
-        """Note the result of an assertion, and return whether the test continues after it."""
-        if any(injector._is_busy_with for injector in self.injectors):
-            return False  # a fake has made it, for a handler
-        attempt = self.attempt
-        if attempt is None or not attempt.has_injected:
-            return any(isinstance(one, LookAheadInjector) and one.position > one.stop_at for one in self.injectors)
-        stack = stack_of_test()
-        self.reached.add(key := (stack, text))
-        if error is None:
-            return True
-        assertion = f"{location(*stack[0])}: {text}" if stack else text
-        if attempt.is_behind or attempt.comparison.is_ahead:
-            self.excused[assertion] = _BEHIND if attempt.is_behind else _FURTHER
-            return True
-        view = self.view
-        # Released versions accept repeats in anything that the test calls `calls`, such as a filtered copy of a list.
-        if isinstance(view, UsualView) and re.search(r"\bcalls\b", text) and view.differs_only_by_repeats():
-            view.repeated["calls"] = "named"
-            return True
-        self.failed[key] = assertion
-        # An assertion that has passed with the real values can't be a finding.
-        if self.first is None or key in self.first.reached - self.first.failed.keys():
-            return True
-        self.raised = error
-        return False
-
-    def end_tracing(self) -> None:
-        for injector in self.injectors:
-            injector.end_tracing()
-
-    @property
-    def recordings(self) -> list[Recording]:
-        return [one.recording for one in self.injectors if isinstance(one, RecordingInjector)]
-
-    @property
-    def attempt(self) -> AttemptInjector | None:
-        return next((one for one in self.injectors if isinstance(one, AttemptInjector)), None)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -275,25 +185,28 @@ class Search:
     def _attempt(self, number: int, fault: Fault, repeats_finding: bool = False) -> Finding | str | None:
         """Run the test with a fault. Return a finding, the reason why it can't be judged, or `None` if it passes."""
         kind = functools.partial(AttemptInjector, fault=fault, expectations=self._expectations[number], kept=self._kept)
-        run = self._new_run(number, kind, View())
-        self._execute(run)
-        outcome = _outcome(run)
-        if run.failed or isinstance(outcome, Finding):
-            first = run
-            view = UsualView(
-                self._usual, (number, fault.first) if isinstance(fault, Outage) and fault.first < fault.last else None
-            )
-            run = self._new_run(number, kind, view)
+        first = run = self._new_run(number, kind, View())
+        self._execute(first)
+        if first.failed or isinstance(_outcome(first), Finding):
+            missed = (number, fault.first) if isinstance(fault, Outage) and fault.first < fault.last else None
+            run = self._new_run(number, kind, UsualView(self._usual, missed))
             run.first = first
             run.repeats_finding = repeats_finding
             self._execute(run)
-            if (outcome := _outcome(run)) is None:
-                passing = [assertion for key, assertion in first.failed.items() if key not in run.failed]
-                passing += [_failure(first.error)[0]] if first.error is not None and run.raised is None else []
-                run.excused = dict.fromkeys(passing, _USUAL) | run.excused
-                self._result.warnings |= {_NAMED: names} if passing and (names := view.repeating("named")) else {}
-        self._result.excused |= run.excused if outcome is None else {}
+        if (outcome := _outcome(run)) is None:
+            self._note_excused(run)
         return outcome
+
+    def _note_excused(self, run: Run) -> None:
+        """Add to the result what has failed in an attempt that has passed in the end."""
+        if run.first is not None and isinstance(run.view, UsualView):
+            assertions = [assertion for key, assertion in run.first.failed.items() if key not in run.failed]
+            if run.first.error is not None and run.raised is None:
+                assertions.append(_failure(run.first.error)[0])
+            self._result.excused |= dict.fromkeys(assertions, _USUAL)
+            if assertions and (names := run.view.repeating("named")):
+                self._result.warnings[_NAMED] = names
+        self._result.excused |= run.excused
 
 
 def _outcome(run: Run) -> Finding | str | None:

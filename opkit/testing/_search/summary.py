@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from opkit.testing._search.search import Result
 
-# The tests that are named for one reason, and the further problems and causes in a report, unless pytest is verbose.
-_NAMED, _LISTED = 3, 8
+# The tests or attempts that are named for one reason, and the causes in a report, unless pytest is verbose.
+_NAMED = 3
+_LISTED = 8
 
 
 def report(result: Result, replay: Callable[[str], str], is_verbose: bool) -> str:

@@ -17,7 +17,7 @@ import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from types import FrameType, ModuleType
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 from unittest import mock
 
 import pytest
@@ -25,6 +25,9 @@ import pytest
 from opkit.testing._callers import is_user_code
 from opkit.testing._search.calls import FakeCall, fields_of, without_repeats
 from opkit.testing._search.fakes import Member, Path, members_of, reachable
+
+if TYPE_CHECKING:
+    from opkit.testing._search.traced import TracedInjector
 
 T = TypeVar("T")
 
@@ -38,7 +41,8 @@ _BOOKKEEPING = re.compile(r"\.metadata\.(generation|resourceVersion)|.*\w(Timest
 
 def frames_of_test() -> list[FrameType]:
     """Return the running frames of the test, its fixtures and its helpers, the innermost first."""
-    frames, frame = [], sys._getframe(1)
+    frames = []
+    frame = sys._getframe(1)
     while frame.f_back is not None and frame.f_code.co_name != "runtestprotocol":
         frames += [frame] if is_user_code(frame.f_code.co_filename) else []
         frame = frame.f_back
@@ -57,8 +61,8 @@ class View:
         """Return what the test gets for a value that it has read."""
         return value
 
-    def step(self, injector: Any) -> contextlib.AbstractContextManager[None]:
-        """Wrap a block in which the operator of a `TracedInjector` runs."""
+    def step(self, injector: TracedInjector) -> contextlib.AbstractContextManager[None]:
+        """Wrap a block in which the operator runs."""
         return contextlib.nullcontext()
 
 
@@ -89,7 +93,7 @@ class RecordingView(View):
         return value
 
     @contextlib.contextmanager
-    def step(self, injector: Any) -> Iterator[None]:
+    def step(self, injector: TracedInjector) -> Iterator[None]:
         position: Step = (injector.number, *injector.position)
         first_call = len(injector._recorder.calls)
         members = self._members(injector)
@@ -112,7 +116,7 @@ class RecordingView(View):
             self.calls[position] |= {member.path: list(log.calls)} if log.calls else {}
             log.shown = self._show(member, log, items, position)
 
-    def _members(self, injector: Any) -> list[Member]:
+    def _members(self, injector: TracedInjector) -> list[Member]:
         scopes: dict[object, Mapping[str, Any]] = {}
         for depth, frame in enumerate(frames_of_test()):
             scopes |= {depth: dict(frame.f_locals), frame.f_code.co_filename: frame.f_globals}
@@ -219,7 +223,8 @@ def _contents(value: Any) -> object:
 
 
 def _copy_bookkeeping(usual: Any, body: Any, path: str) -> None:
-    ours, theirs = members_of(body), members_of(usual)
+    ours = members_of(body)
+    theirs = members_of(usual)
     for name in ours.keys() & theirs.keys():
         if _BOOKKEEPING.fullmatch(f"{path}.{name}"):
             body[name] = theirs[name]
@@ -238,8 +243,10 @@ def observing_output(observe: Callable[[str, Any], Any]) -> Iterator[None]:
 
     sources: list[tuple[type, str]] = [(pytest.CaptureFixture, "readouterr")]
     sources += itertools.product([pytest.LogCaptureFixture], ["records", "text", "get_records"])
-    if "prometheus_client" in sys.modules:
-        sources.append((sys.modules["prometheus_client"].CollectorRegistry, "get_sample_value"))
+    with contextlib.suppress(ImportError):  # it is not installed, or the test has replaced it with a mock
+        from prometheus_client.registry import CollectorRegistry
+
+        sources += [(CollectorRegistry, "get_sample_value")] if isinstance(CollectorRegistry, type) else []
     with contextlib.ExitStack() as stack:
         for kind, name in sources:
             stack.enter_context(mock.patch.object(kind, name, observed(name, vars(kind)[name])))

@@ -48,7 +48,7 @@ def test_documented_handlers_compile(source):
         exec(compile(source, "<document>", "exec"), {"opkit": opkit, "kopf": kopf})
         if any("of=" in line for line in source.splitlines()) and "@opkit.reconcile" not in source:
             opkit.reconcile("example.com", "v1", "webapps")(lambda webapp: None)
-        if "@opkit.filter" in source or "@opkit.reconcile" in source:
+        if ("@opkit.filter" in source or "@opkit.reconcile" in source) and "opkit.Registry()" not in source:
             registry.compile()
 
 
