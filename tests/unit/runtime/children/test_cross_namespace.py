@@ -236,3 +236,110 @@ def test_a_cluster_scoped_owner_adopts_nothing_and_needs_no_finalizer(event_inje
     op.delete(owner)
     op.settle()
     assert places(op) == ["kube-public"]
+
+
+@pytest.mark.rule("13.29")
+def test_an_owned_kind_whose_crd_is_missing_does_not_block_the_deletion(event_injector, registry):
+    @opkit.reconcile(*APPS, owns=["gadgets.v1.example.com", "secrets"], cross_namespace=True, registry=registry)
+    async def reconcile(spec, cluster):
+        await cluster.sync(map(secret, spec["targets"]))
+
+    op = event_injector(registry)
+    app = populate(op, ["one"])
+    op.settle()
+    op.delete(("customresourcedefinitions", "gadgets.example.com"))
+    op.restart()
+    op.delete(app)
+    op.advance(60)
+    assert (places(op), op.list("apps")) == ([], [])
+
+
+@pytest.mark.rule("13.29")
+def test_a_child_that_someone_else_deletes_first_does_not_fail_the_finalizer(event_injector, registry):
+    op = event_injector(declare(registry))
+    app = populate(op, ["one", "two"])
+    op.settle()
+    op.fail("delete", "secrets").delay(10)
+    op.delete(app)
+    op.advance(5)
+    op.delete(("secrets", "copy", "one"))
+    op.settle()
+    assert (places(op), op.list("apps")) == ([], [])
+    assert not any(call.error for call in op.calls())
+
+
+@pytest.mark.rule("13.29")
+def test_the_deletion_waits_while_a_namespace_with_a_child_cannot_be_listed(event_injector, registry, mocker):
+    def list_unless_forbidden(endpoint, selection, *arguments, **options):
+        if selection.namespace == "one":
+            raise opkit.Forbidden("the Role is gone")
+        return list_objects(endpoint, selection, *arguments, **options)
+
+    op = event_injector(declare(registry), namespaces=["default", "one", "two"])
+    app = populate(op, ["one", "two"])
+    op.settle()
+    list_objects = op.store.list
+    mocker.patch.object(op.store, "list", list_unless_forbidden)
+    op.delete(app)
+    op.advance(60)
+    assert (places(op), op.exists(app)) == (["one"], True)
+    mocker.stopall()
+    op.settle()
+    assert (places(op), op.exists(app)) == ([], False)
+
+
+@pytest.mark.rule("13.29")
+def test_an_anchor_that_cannot_be_read_does_not_count_as_missing(event_injector, registry, mocker):
+    def get_unless_anchor(endpoint, *arguments, **options):
+        if endpoint.kind.plural == "controllerrevisions":
+            raise opkit.NotFound("the server could not find the requested resource")
+        return get_object(endpoint, *arguments, **options)
+
+    op = event_injector(declare(registry))
+    app = populate(op, ["one"])
+    op.settle()
+    get_object = op.store.get
+    mocker.patch.object(op.store, "get", get_unless_anchor)
+    op.delete(app, propagation="orphan")
+    op.advance(60)
+    assert (places(op), op.exists(app)) == (["one"], True)
+    mocker.stopall()
+    op.settle()
+    assert (places(op), op.exists(app)) == (["one"], False)
+
+
+@pytest.mark.rule("13.27", "13.29")
+def test_a_child_that_a_finalizer_writes_is_deleted_too(event_injector, registry):
+    seen = []
+
+    @opkit.finalizer(*APPS, name="example.com/x", registry=declare(registry))
+    async def cleanup(cluster):
+        await cluster.sync([secret("two", "farewell")], group="cleanup")
+        seen.append((await cluster.get("secrets", "farewell", "two")).name)
+
+    op = event_injector(registry)
+    app = populate(op, ["one"])
+    op.settle()
+    op.delete(app)
+    op.settle()
+    assert (seen, places(op), op.list("apps"), op.list("controllerrevisions")) == (["farewell"], [], [], [])
+
+
+@pytest.mark.rule("7.30", "13.29")
+def test_a_finalizer_does_not_adopt_the_child_that_an_earlier_owner_orphaned(event_injector, registry):
+    @opkit.finalizer(*APPS, name="example.com/x", registry=declare(registry))
+    async def cleanup(spec, cluster):
+        if spec.get("syncsAtDeletion"):
+            with pytest.raises(opkit.AlreadyOwned, match="can't be adopted, because App default/a is being deleted"):
+                await cluster.sync([secret("one")], group="cleanup")
+
+    op = event_injector(registry)
+    first = populate(op, ["one"])
+    op.settle()
+    op.delete(first, propagation="orphan")
+    op.settle()
+    second = op.add("apps", "a", spec={"targets": ["two"], "syncsAtDeletion": True})
+    op.settle()
+    op.delete(second)
+    op.settle()
+    assert (places(op), op.list("apps")) == (["one"], [])

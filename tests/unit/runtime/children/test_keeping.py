@@ -238,3 +238,43 @@ def test_a_test_is_warned_if_it_prunes_a_claim_that_production_keeps(registry, e
     op.settle()
     assert not op.list("persistentvolumeclaims")
     assert "pass production_pruning=True" in caplog.text
+
+
+def test_an_annotation_releases_a_child_without_a_recorded_origin(site):
+    child = ("configmaps", "web")
+    site.sync(config())
+    site.children = ()
+    site.op.modify(child, {"metadata": {"annotations": {"opkit/origin": None, "opkit/keep": "true"}}})
+    site.sync()
+    assert not site.op.get(child).metadata.get("ownerReferences")
+    site.delete_owner()
+    assert site.op.exists(child)
+
+
+def test_an_unlisted_retained_child_stays_if_its_annotation_is_removed(site):
+    child = ("configmaps", "web")
+    site.sync(opkit.retain(config()))
+    site.sync()
+    site.op.modify(child, {"metadata": {"annotations": {"opkit/keep": None}}})
+    site.sync()
+    site.delete_owner()
+    assert site.op.exists(child)
+
+
+def test_a_foreign_object_with_the_annotation_is_not_adopted(site, caplog):
+    child = site.op.add("configmaps", "web", annotations={"opkit/keep": "true"})
+    site.sync(config("default", "a"))
+    assert site.op.get(child)["data"] == {"a": "1"}
+    assert "remove its annotation opkit/keep, and use cluster.sync(..., adopt=True)" in caplog.text
+    site.delete_owner()
+    assert site.op.exists(child)
+
+
+def test_another_owner_does_not_get_a_retained_child(site):
+    site.sync(opkit.retain(config()))
+    before = site.op.get("configmaps", "web")
+    site.op.add("apps", "b", spec={})
+    site.op.drain()
+    error = site.op.calls()[-1].error
+    assert isinstance(error, opkit.AlreadyOwned) and "if that owner is gone, remove the label opkit/owner" in str(error)
+    assert site.op.get("configmaps", "web") == before

@@ -139,6 +139,26 @@ def test_a_child_with_a_second_owner_is_left_to_that_one(webapps):
     assert op.get("configmaps", "store").metadata["ownerReferences"] == [reference]
 
 
+@pytest.mark.rule("13.15")
+def test_nothing_is_pruned_if_the_owner_is_gone_when_it_is_read(webapps):
+    op, web, child = with_child(webapps, pause)
+    op.fail("get", "webapps").delay(10)
+    op.advance(6)
+    op.delete(web, propagation="orphan")
+    op.settle()
+    assert op.get("configmaps", "store").uid == child.uid
+    assert "delete" not in [write.verb for write in op.writes()]
+
+
+@pytest.mark.rule("13.15")
+def test_a_child_that_keeps_changing_fails_the_run_and_is_pruned_by_the_retry(webapps):
+    op, _, _ = with_child(webapps, pause)
+    op.fail("delete", "configmaps").times(4, status=409)
+    op.settle()
+    assert isinstance(op.calls()[1].error, opkit.Conflict)
+    assert not op.list("configmaps")
+
+
 class SharedCluster(FakeEventInjector):
     """Run several operators with the default name, as in production. The injector's own operator does nothing."""
 

@@ -182,3 +182,82 @@ def test_a_restored_finalizer_is_called_after_the_object_has_left(event_injector
     op.delete(bucket)
     op.settle()
     assert cleaned == ["a"]
+
+
+def unselected(event_injector, registry):
+    """Return an injector, and a bucket that has left the selector with its finalizer."""
+    op = event_injector(registry)
+    bucket = op.add("buckets", "a", labels=RED)
+    op.settle()
+    op.modify(bucket, TO_BLUE)
+    op.settle()
+    return op, bucket
+
+
+@pytest.mark.rule("8.12")
+def test_the_cleanup_waits_while_an_unselected_object_cannot_be_read(event_injector, registry):
+    cleaned = declare(registry)
+    op, bucket = unselected(event_injector, registry)
+    op.fail("get", "buckets").times(2, status=403)
+    op.delete(bucket)
+    op.drain()
+    assert (cleaned, op.exists(bucket)) == ([], True)
+    op.settle()
+    assert (cleaned, op.exists(bucket)) == (["a"], False)
+
+
+@pytest.mark.rule("8.12")
+def test_an_unselected_object_that_is_gone_when_it_is_read_gets_no_cleanup(event_injector, registry):
+    cleaned = declare(registry)
+    op, bucket = unselected(event_injector, registry)
+    op.fail("get", "buckets").delay(10)
+    op.delete(bucket)
+    op.advance(5)
+    op.modify(bucket, {"metadata": {"finalizers": None}})
+    op.settle()
+    assert (cleaned, op.exists(bucket)) == ([], False)
+
+
+@pytest.mark.rule("8.12")
+def test_a_finalizer_that_another_installation_has_taken_over_is_left_to_it(event_injector, registry):
+    cleaned = declare(registry)
+    opkit.finalizer(BUCKETS, name="example.com/other", registry=registry)(lambda: cleaned.append("other"))
+    op, bucket = unselected(event_injector, registry)
+    entries = copy.deepcopy(list(op.get(bucket).metadata["managedFields"]))
+    (ours,) = (entry for entry in entries if entry["manager"] == finalizer_manager("opkit", "", "team=red", None))
+    key = 'v:"example.com/other"'
+    moved = {key: ours["fieldsV1"]["f:metadata"]["f:finalizers"].pop(key)}
+    theirs = {
+        **ours,
+        "manager": finalizer_manager("opkit", "", "team=blue", None),
+        "fieldsV1": {"f:metadata": {"f:finalizers": moved}},
+    }
+    op.modify(bucket, {"metadata": {"managedFields": [*entries, theirs]}})
+    op.delete(bucket)
+    op.settle()
+    assert (cleaned, op.get(bucket).metadata["finalizers"]) == (["a"], ["example.com/other"])
+
+
+@pytest.mark.rule("8.12")
+def test_a_failed_takeover_of_a_restored_finalizer_is_repeated(event_injector, registry):
+    cleaned = declare(registry)
+    op = event_injector(registry)
+    op.fail("get", "buckets").once(status=500)
+    bucket = op.add("buckets", "a", labels=RED, finalizers=[CLEANUP])
+    op.settle()
+    op.modify(bucket, TO_BLUE)
+    op.restart()
+    op.delete(bucket)
+    op.settle()
+    assert (cleaned, op.exists(bucket)) == (["a"], False)
+
+
+@pytest.mark.rule("8.12")
+def test_a_forbidden_takeover_is_logged_and_does_not_stop_the_reconcile(event_injector, registry, outcomes, caplog):
+    declare(registry)
+    op = event_injector(registry)
+    op.fail("get", "buckets").times(100, status=403)
+    op.add("buckets", "a", labels=RED, finalizers=[CLEANUP])
+    op.settle()
+    assert outcomes(op) == ["success"]
+    assert "Failed to take over the finalizers of default/a" in caplog.text

@@ -376,3 +376,45 @@ def test_each_replacement_gets_a_new_token(event_injector, registry, service, fa
         op.restart(kill=True)
         op.drain()
     assert (len(tokens), list(service.tokens)) == (3, ["r4"])
+
+
+@pytest.mark.rule("24.10")
+def test_create_once_in_the_finalizer_of_a_copy_does_not_return_the_originals_id(event_injector, registry, service):
+    @opkit.reconcile(*APPS, registry=registry)
+    async def reconcile(external):
+        await external.create_once("id", service.create, find=service.find)
+
+    @opkit.finalizer(*APPS, registry=registry)
+    async def cleanup(external):
+        service.tokens.pop(await external.create_once("id", service.create, find=service.find))
+
+    op = event_injector(registry)
+    op.add("namespaces", "trial")
+    duplicate = op.add(export(op, create(op), namespace="trial"))
+    op.modify_status(duplicate, {"id": "r1"})
+    op.delete(duplicate)
+    op.advance(100)
+    assert list(service.tokens) == ["r1"]
+    assert "names another object's resource; use lookup() in a finalizer" in str(op.calls("cleanup")[-1].error)
+
+
+@pytest.mark.rule("24.10")
+@pytest.mark.parametrize("is_own_gone", [False, True])
+def test_an_object_whose_id_was_overwritten_deletes_only_its_own_resource(start, service, is_own_gone):
+    op = start()
+    create(op, "original")
+    app = create(op)
+    op.modify_status(app, {"id": "r1"})
+    if is_own_gone:
+        del service.tokens["r2"]
+    delete(op, app)
+    assert list(service.tokens) == ["r1"]
+
+
+@pytest.mark.rule("24.10")
+def test_an_id_that_an_administrator_has_replaced_is_deleted_with_the_object(start, service):
+    op = start()
+    app = create(op)
+    op.modify_status(app, {"id": service.create("by an administrator")})
+    delete(op, app)
+    assert list(service.tokens) == ["r1"]
