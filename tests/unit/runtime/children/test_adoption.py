@@ -132,6 +132,21 @@ def test_a_child_of_another_terminating_owner_is_not_adopted_again(tenants):
     assert owners(op, ("configmaps", "data")) == []
 
 
+@pytest.mark.rule("7.29")
+def test_a_child_is_adopted_for_an_owner_that_the_operator_may_not_read(tenants):
+    async def reconcile(cluster):
+        await cluster.apply(config("2"), owner=owner, force=True)
+
+    op = tenants(reconcile)
+    op.add("secrets", "owner")
+    owner = op.get("secrets", "owner")
+    child = provide(op, "configmaps", config())
+    op.fail("get", "secrets").times(100, status=403)
+    op.add("tenants", "a", spec={})
+    op.settle()
+    assert owners(op, child) == [owner.uid]
+
+
 @pytest.mark.rule("7.30")
 @pytest.mark.parametrize("plural", PROTECTED)
 @pytest.mark.parametrize("write", WRITES)

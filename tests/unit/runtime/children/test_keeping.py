@@ -261,8 +261,9 @@ def test_an_unlisted_retained_child_stays_if_its_annotation_is_removed(site):
     assert site.op.exists(child)
 
 
-def test_a_foreign_object_with_the_annotation_is_not_adopted(site, caplog):
-    child = site.op.add("configmaps", "web", annotations={"opkit/keep": "true"})
+@pytest.mark.parametrize("value", ["true", "retained"])
+def test_a_foreign_object_with_the_annotation_is_not_adopted(site, caplog, value):
+    child = site.op.add("configmaps", "web", annotations={"opkit/keep": value})
     site.sync(config("default", "a"))
     assert site.op.get(child)["data"] == {"a": "1"}
     assert "remove its annotation opkit/keep, and use cluster.sync(..., adopt=True)" in caplog.text

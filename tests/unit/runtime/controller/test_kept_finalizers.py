@@ -210,9 +210,9 @@ def test_the_cleanup_waits_while_an_unselected_object_cannot_be_read(event_injec
 def test_an_unselected_object_that_is_gone_when_it_is_read_gets_no_cleanup(event_injector, registry):
     cleaned = declare(registry)
     op, bucket = unselected(event_injector, registry)
-    op.fail("get", "buckets").delay(10)
+    op.fail("get", "buckets").delay(10, n=2)  # the second request reads the field managers
     op.delete(bucket)
-    op.advance(5)
+    op.advance(15)
     op.modify(bucket, {"metadata": {"finalizers": None}})
     op.settle()
     assert (cleaned, op.exists(bucket)) == ([], False)

@@ -258,3 +258,23 @@ def test_a_copy_of_a_child_protects_the_owner_like_any_referrer(event_injector, 
     op.delete(duplicate)
     op.advance(100)
     assert cleaned == ["copy", "b", "child"]
+
+
+def test_a_cleanup_waits_while_the_references_of_a_possible_user_cannot_be_read(event_injector, registry):
+    cleaned = []
+    opkit.reconcile(BUCKETS, registry=registry)(lambda: None)
+    opkit.reconcile(SITES, label_selector="!other", registry=registry)(lambda: None)
+    opkit.references(BUCKETS, of=SITES, protect=True, registry=registry)(lambda spec: spec["bucket"])
+    opkit.finalizer(BUCKETS, name="example.com/cleanup", registry=registry)(lambda name: cleaned.append(name))
+    op = event_injector(registry)
+    bucket = op.add("buckets", "a")
+    user = op.add(site({"name": "user"}, bucket="a"))
+    op.settle()
+    unreadable = op.add(site({"name": "unreadable", "labels": {"other": "x"}, "finalizers": ["example.org/x"]}))
+    op.delete(bucket)
+    op.delete(user)
+    op.advance(60)
+    assert cleaned == []
+    op.modify(unreadable, {"spec": {"bucket": "b"}})
+    op.advance(600)
+    assert (cleaned, op.exists(bucket)) == (["a"], False)

@@ -229,3 +229,28 @@ def test_the_removal_of_the_referring_crd_releases(event_injector, registry):
     op.delete(("customresourcedefinitions", "apps.example.com"))
     op.settle()
     assert not op.get(secret).metadata.get("finalizers")
+
+
+@pytest.mark.rule("13.25")
+def test_a_referrer_that_arrives_during_the_list_keeps_the_protection(event_injector, registry, mocker):
+    def list_without_the_new_app(endpoint, *arguments, **options):
+        page = list_objects(endpoint, *arguments, **options)
+        page.records[:] = [record for record in page.records if record.name != "new"]
+        return page
+
+    declare(registry)
+    op = event_injector(registry)
+    app = populate(op)
+    op.settle()
+    config = op.get("configs", "c")
+    op.delete(("configs", "c"))
+    op.settle()
+    # The server has read the apps, but its response takes ten seconds.
+    list_objects = op.store.list
+    mocker.patch.object(op.store, "list", list_without_the_new_app)
+    op.fail("list", "apps").delay(10)
+    op.modify(app, {"spec": {"config": "d"}})
+    op.advance(5)
+    op.add("apps", "new", spec={"config": "c"})
+    op.advance(60)
+    assert op.get("configs", "c").uid == config.uid
