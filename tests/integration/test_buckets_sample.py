@@ -6,6 +6,7 @@ import subprocess
 import sys
 import time
 
+import pytest
 import yaml
 
 from tests.support import ROOT
@@ -14,6 +15,7 @@ from tests.support.client import Api
 SAMPLE = ROOT / "samples/buckets"
 
 
+@pytest.mark.full
 def test_a_burst_beyond_the_rate_limit_causes_no_failure_or_duplicate(tmp_path):
     head = {"apiVersion": "example.com/v1", "kind": "Bucket", "spec": {"provider": "default"}}
     burst = tmp_path / "burst.yaml"

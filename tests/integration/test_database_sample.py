@@ -86,7 +86,7 @@ class Scenario:
 
 @pytest.mark.parametrize("seed", [SEED + 1])
 @pytest.mark.parametrize("fault", FAULTS)
-@pytest.mark.full(keep=2)
+@pytest.mark.full(keep=1)
 def test_no_failed_request_loses_or_duplicates_anything(fault, seed, monkeypatch):
     send = ProcessConnection._request
 

@@ -21,6 +21,7 @@ def render(project, name):
 
 @pytest.mark.parametrize("variant", OPTIONS)
 @pytest.mark.parametrize("edit", ["", "# edited\n"], ids=["new values", "kept values"])
+@pytest.mark.full(keep=2)
 def test_a_regenerated_chart_can_replace_the_installed_one(release, tmp_path, variant, edit):
     project = shutil.copytree(release / "generated" / variant, tmp_path / variant)
     # A release with the chart's name has shorter object names.

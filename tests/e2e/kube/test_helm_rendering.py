@@ -162,6 +162,7 @@ def test_default_values_render_the_generated_manifests(helm, tmp_path, words):
     assert without_helms_marks(helm("template", "shop", tmp_path / "chart", "-n", "shop-system")) == generated(*words)
 
 
+@pytest.mark.full
 def test_values_and_the_release_mean_the_same_as_the_options(helm, project):
     """The handlers' texts include template syntax, and their roles overlap with those for Leases and certificates."""
     releases = [

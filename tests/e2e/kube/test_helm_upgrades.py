@@ -65,6 +65,7 @@ def test_only_a_change_of_the_election_stops_the_old_pods_first(release):
     assert strategy(mode="single", leaseNamespace="default") == "RollingUpdate"
 
 
+@pytest.mark.full
 def test_a_lease_that_the_operator_has_created_is_left_to_it(release):
     release.upgrade(replicaCount=0, leaderElection={"mode": "none"})
     lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": NAME}}

@@ -33,6 +33,7 @@ class TestReplicas(Promises):
 
 
 @pytest.mark.smoke
+@pytest.mark.full
 def test_leader_recreates_a_deleted_lease_without_repeating_runs(site):
     site.ask("a", "quick", 1)
     leader, _ = site.pair()
@@ -47,7 +48,7 @@ def test_leader_recreates_a_deleted_lease_without_repeating_runs(site):
 
 @pytest.mark.rule("11.6")
 @pytest.mark.parametrize("way", ["requests", "replies"])
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_partitioned_leader_is_replaced_and_writes_nothing_afterwards(kube, site, tmp_path, way):
     """Requests that it sent during the partition must not arrive after the network recovers."""
     with FaultProxy(kube.port) as proxy:

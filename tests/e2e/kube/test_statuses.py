@@ -14,6 +14,7 @@ async def reconcile():
 
 
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
+@pytest.mark.full(keep=8)
 def test_real_server_stores_the_same_status(api, namespace, event_injector, registry, case):
     opkit.reconcile("example.com", "v1", "things", registry=registry)(reconcile)
     op = event_injector(registry)

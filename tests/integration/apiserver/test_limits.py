@@ -109,7 +109,7 @@ def test_a_file_above_a_limit_is_rejected_in_one_line(tmp_path, case):
 
 
 @pytest.mark.parametrize("case", BELOW)
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_a_file_at_a_limit_is_applied_reconciled_saved_and_reloaded(tmp_path, case):
     make, count = BELOW[case]
     (tmp_path / "crd.json").write_text(json.dumps(CRD))

@@ -37,6 +37,7 @@ def test_an_async_handler_may_use_a_blocking_client(tmp_path, request, name):
     assert process.returncode == 0 and '"blocking"' in (tmp_path / "state").read_text()
 
 
+@pytest.mark.full
 def test_until_idle_lists_what_a_blocking_client_created(tmp_path):
     (tmp_path / "handlers.py").write_text(HANDLERS)
     arguments = command("run", "--embedded", "--until-idle", "--timeout", "30")

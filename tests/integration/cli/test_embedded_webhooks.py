@@ -118,7 +118,7 @@ def test_objects_wait_for_a_namespace_that_needs_a_webhook(tmp_path):
 @pytest.mark.parametrize(
     ("handlers", "mode"), [(WEBHOOKS, []), (HANDLERS, PROCESSES)], ids=["only webhooks", "two processes"]
 )
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_other_clients_pass_through_the_webhooks(tmp_path, handlers, mode):
     kubeconfig = tmp_path / "kubeconfig"
     arguments = command(tmp_path, handlers, APP.format(2), "--write-kubeconfig", str(kubeconfig), *mode)

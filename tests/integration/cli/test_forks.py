@@ -121,7 +121,7 @@ def go(name):
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_signal_right_after_a_fork_affects_only_the_child(tmp_path, number):
     """A pool that is closed right after its creation sends such a signal."""
     head, at, decorator = HEAD.rpartition("@")

@@ -129,6 +129,7 @@ def test_an_invalid_source_leaves_no_project(folder, opkit_command):
     assert not Path("cake").exists()
 
 
+@pytest.mark.full
 def test_an_installed_opkit_needs_only_itself_to_pack_the_wheel(tmp_path):
     """The original wheel is deleted, and nothing is downloaded."""
     wheel, site = tmp_path / wheel_name(), tmp_path / "site"

@@ -77,7 +77,7 @@ def said(tmp_path):
         pytest.param({"at_import": "logging.basicConfig(force=True, level='INFO')"}, id="basic"),
     ],
 )
-@pytest.mark.full(keep=2)
+@pytest.mark.full(keep=1)
 def test_each_line_is_logged_once_however_logging_is_configured(said, where):
     text = said(**where)
     assert text.count("WORDS") == 1 and text.count("go failed (attempt 1): ValueError: boom") == 1
@@ -93,6 +93,7 @@ def test_handler_and_opkit_lines_share_the_run_fields(said):
     assert own["controller"] == "go" and own["attempt"] == 1 and re.fullmatch("[0-9a-f]{12}", own["run"])
 
 
+@pytest.mark.full
 def test_cache_sync_is_logged_with_the_resources(said):
     assert "Caches synced: configmaps (1)." in said()
 
@@ -102,11 +103,13 @@ def test_user_log_level_is_respected(said):
     assert "WORDS" not in text and "boom" in text
 
 
+@pytest.mark.full
 def test_level_of_the_opkit_logger_can_silence_it(said):
     text = said(at_start="logging.getLogger('opkit').setLevel(logging.CRITICAL)")
     assert "WORDS" not in text and "boom" not in text
 
 
+@pytest.mark.full
 def test_list_of_opkit_loggers_is_complete():
     """The list protects loggers from being disabled, including those that are created later."""
     names = set()

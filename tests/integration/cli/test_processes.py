@@ -240,6 +240,7 @@ def _is_running(pid):
 
 
 @pytest.mark.rule("10.12")
+@pytest.mark.full
 def test_registration_error_is_printed_once_and_exits_with_1(tmp_path, cluster):
     handlers = "import opkit\n@opkit.reconcile('pods')\ndef f(old): pass\n"
     with running(tmp_path, cluster.kubeconfig, handlers=handlers) as group:

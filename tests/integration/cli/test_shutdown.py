@@ -121,7 +121,7 @@ def test_second_signal_exits_even_if_the_loop_is_blocked(tmp_path, loop, kind):
 
 @pytest.mark.rule("10.9")
 @pytest.mark.parametrize("loop", LOOPS)
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_user_signal_handlers_coexist_with_shutdown_signals(tmp_path, loop):
     """`loop.add_signal_handler` takes over the signal wakeup file descriptor, which the operator also needs."""
     (tmp_path / "handlers.py").write_text(

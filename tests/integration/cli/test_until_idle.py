@@ -78,6 +78,7 @@ def test_requeue_after_a_success_is_not_awaited(run):
 
 
 @pytest.mark.rule("10.13")
+@pytest.mark.full
 def test_missing_crd_is_reported_as_a_failure(run):
     result = run(MISSING)
     assert result.returncode == 1

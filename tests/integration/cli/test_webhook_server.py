@@ -154,7 +154,7 @@ def test_processes_share_the_port_and_serve_while_one_restarts(tmp_path, server,
 
 
 @pytest.mark.parametrize("options", [(), ("--processes", "2", "--lease", "op")], ids=["one", "processes"])
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_port_in_use_and_missing_files_are_reported_once(tmp_path, server, write_pair, options):
     (tmp_path / "handlers.py").write_text(WEBHOOKS)
     with WebhookProcess(tmp_path, server.kubeconfig, *FILES, *options) as replica:

@@ -218,7 +218,7 @@ def daemon(stopped, **_):
     ],
     ids=["failing", "no-crd"],
 )
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_until_idle_fails_if_kopf_cannot_finish(start, source, expected):
     operator = start(source, "--until-idle")
     assert operator.exit_status() == 1

@@ -142,6 +142,7 @@ def test_each_injector_gets_fresh_globals_if_the_test_does_not_import(passes):
     )
 
 
+@pytest.mark.full
 def test_path_is_relative_to_the_test_file_and_then_to_the_cwd(passes):
     other = HANDLERS.replace("len(CACHE)", "'other'")
     passes(
@@ -165,6 +166,7 @@ def test_path_is_relative_to_the_test_file_and_then_to_the_cwd(passes):
 
 
 @pytest.mark.parametrize("imported", [True, False], ids=["imported", "by-name-only"])
+@pytest.mark.full(keep=1)
 def test_package_can_be_loaded_by_module_or_name_and_mocked(passes, imported):
     by_module = """
         import sys
@@ -237,6 +239,7 @@ def test_sibling_modules_with_equal_names_are_isolated(passes):
 
 
 @pytest.mark.parametrize("imported", [True, False], ids=["imported", "loaded"])
+@pytest.mark.full(keep=1)
 def test_restart_resets_module_globals_and_keeps_mocks(passes, imported):
     passes(
         {"handlers.py": HANDLERS},
@@ -341,6 +344,7 @@ def go(patch):
 
 
 @pytest.mark.parametrize("when", ["loaded", "imported", "before"])
+@pytest.mark.full(keep=1)
 def test_patches_outlive_restarts(passes, when):
     passes(
         {"handlers.py": PATCHED},
@@ -446,6 +450,7 @@ def test_two_operators_in_one_folder_are_independent(passes):
     )
 
 
+@pytest.mark.full
 def test_restart_reloads_an_imported_package_in_another_folder(passes):
     passes(
         {
@@ -469,6 +474,7 @@ def test_restart_reloads_an_imported_package_in_another_folder(passes):
     )
 
 
+@pytest.mark.full
 def test_imports_inside_handlers_are_isolated_and_reloaded(passes):
     late = "calls = []\ndef call():\n    calls.append(1)\n    return {!r} + str(len(calls))\n"
     handlers = """
@@ -502,6 +508,7 @@ def test_imports_inside_handlers_are_isolated_and_reloaded(passes):
     )
 
 
+@pytest.mark.full
 def test_equally_named_siblings_in_one_injector_survive_restarts(passes):
     files = {
         f"{which}/{name}.py": text

@@ -145,6 +145,7 @@ def test_each_parametrized_case_runs_with_each_seed(session):
 
 
 @pytest.mark.parametrize("options", [(), ("-n2",)], ids=["alone", "with xdist"])
+@pytest.mark.full(keep=1)
 def test_rbac_option_records_the_operator_requests_of_all_tests(session, pytester, options):
     pytester.makepyfile(
         others="""
@@ -203,6 +204,7 @@ def test_rbac_option_rejects_an_unrelated_file_or_missing_folder(session, pytest
         pytest.param(TEST, ["--collect-only"], id="collected"),
     ],
 )
+@pytest.mark.full(keep=1)
 def test_rbac_option_keeps_the_previous_file_after_an_incomplete_run(session, pytester, test, options):
     previous = '{"rules": [{"apiGroups": [""], "resources": ["secrets"], "verbs": ["create"]}]}'
     (file := pytester.path / "used.json").write_text(previous)
@@ -279,6 +281,7 @@ ASYNC_TEST = """
 
 
 @pytest.mark.parametrize("mark", ["asyncio", "anyio"])
+@pytest.mark.full(keep=1)
 def test_injector_works_with_pytest_asyncio_and_anyio(session, pytester, mark):
     pytester.makeconftest("""
         import pytest
@@ -290,6 +293,7 @@ def test_injector_works_with_pytest_asyncio_and_anyio(session, pytester, mark):
     session(ASYNC_TEST.replace("MARK", mark), apart=True).assert_outcomes(passed=1)
 
 
+@pytest.mark.full
 def test_interleavings_and_failure_reports_work_with_xdist(session):
     several = TEST + TEST.replace("test_it", "test_that").replace("== 1", "== 2")
     result = session(several, "-n", "2", "--opkit-interleavings", "3", apart=True)
@@ -371,6 +375,7 @@ def test_crds_of_the_ini_file_serve_all_tests_and_the_fault_search(session, pyte
 
 
 @pytest.mark.parametrize("step", ["pass", "op.settle()"])
+@pytest.mark.full(keep=1)
 def test_the_fault_search_follows_a_crd_that_replaces_a_guess(session, step):
     crd = permissive_crd("webapps", "WebApp", "example.com")
     crd["spec"]["scope"] = "Cluster"

@@ -61,7 +61,7 @@ def test_check_shows_what_the_handlers_and_options_have_changed(generate, write)
         (VERSIONS + CONVERT, VERSIONS, "no longer converted by a webhook"),
     ],
 )
-@pytest.mark.full(keep=2)
+@pytest.mark.full(keep=1)
 def test_a_breaking_crd_change_writes_nothing(generate, write, folder, options, old, new, expected):
     write(old=old, new=new)
     assert generate("old.py").exit_code == generate("old.py", "--check").exit_code == 0
@@ -242,7 +242,7 @@ def test_edited_values_decide_what_is_reported(generate, folder):
         ((', namespace_selector="team"', ""), ("", ""), None),
     ],
 )
-@pytest.mark.full(keep=2)
+@pytest.mark.full(keep=1)
 def test_a_webhook_that_loses_namespaces_is_reported(generate, write, resource, before, after, lost):
     for number, (arguments, namespaces) in enumerate((before, after)):
         write({f"v{number}/handlers.py": TYPED + validate(resource + arguments)})

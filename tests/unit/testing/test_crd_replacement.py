@@ -192,7 +192,7 @@ def test_a_guess_stays_beside_a_crd_of_another_group(event_injector, handlers):
 
 
 @pytest.mark.parametrize("code", [KOPF, OPKIT], ids=["kopf", "opkit"])
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_the_crd_outlasts_restarts_and_is_replayed(event_injector, handlers, code):
     op = event_injector(handlers(code.format('"mouse"')))
     op.apply(crd())

@@ -444,7 +444,7 @@ def test_seed_determines_the_timeline():
 
 
 @pytest.mark.parametrize("seed", [0, 5])
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_timeline_does_not_depend_on_the_hash_seed(seed):
     """A failing seed must be reproducible in another process."""
     code = textwrap.dedent(f"""

@@ -498,7 +498,7 @@ def test_a_missing_crd_is_guessed(start, resource):
 
 
 @pytest.mark.parametrize("seed", seeds(3))
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_a_seed_is_repeatable(event_injector, source, seed):
     def run():
         op = event_injector(source(LIFECYCLE, RECONCILE, TIMER, DAEMON), seed=seed)

@@ -27,7 +27,7 @@ def make(request):
 
 
 @pytest.mark.parametrize(("interval", "duration"), [(100, 0), (3600, 0), (10, 200)])
-@pytest.mark.full(keep=2)
+@pytest.mark.full(keep=1)
 def test_settle_leaves_requeues_only_if_they_are_allowed(make, interval, duration):
     op = make(periodic(interval, duration=duration))
     key = op.add("keys", "a", spec={"length": 8})
@@ -45,6 +45,7 @@ def test_not_settled_names_the_option(event_injector):
         op.settle()
 
 
+@pytest.mark.full(keep=1)
 def test_retries_are_not_allowed_as_requeues(make):
     op = make(periodic(100, lambda patch: 1 / 0))
     op.add("keys", "a", spec={"length": 8})

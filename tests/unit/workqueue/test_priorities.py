@@ -98,7 +98,7 @@ def child(resource):
 @pytest.mark.rule("4.10", "19.10")
 @pytest.mark.parametrize("seconds", [0.02, 1.0])
 @pytest.mark.parametrize("limit", [1, 4, 10])
-@pytest.mark.full(keep=2)
+@pytest.mark.full(keep=1)
 def test_new_object_overtakes_the_initial_lists(app, start, limit, seconds):
     app.handle(owns=OWNED)
     app.seconds = lambda name: seconds
@@ -409,7 +409,7 @@ def flood(app, op, count, **body):
 @pytest.mark.parametrize(("live", "low"), [(1.0, 1.0), (7.0, 0.6), (0.6, 7.0)])
 @pytest.mark.parametrize("limit", [5, 10, 23])
 @pytest.mark.parametrize("controllers", [1, 2])
-@pytest.mark.full(keep=5)
+@pytest.mark.full(keep=2)
 def test_low_priority_gets_a_fifth_of_the_slots(app, start, controllers, limit, live, low):
     for label in "ab"[:controllers]:
         app.handle(id=label, label_selector=label)

@@ -325,7 +325,7 @@ def test_shard_selector_is_sent_only_when_sharding_by_uid(replicas, by):
 
 
 @pytest.mark.opkit_interleavings(cases(3))
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_no_overlap_and_no_missed_change(replicas):
     """Check for no overlap and eventual convergence after two minutes of faults and changing sharding support."""
     handlers = operator()

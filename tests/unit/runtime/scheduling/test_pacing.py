@@ -69,7 +69,7 @@ def test_the_long_delay_of_an_always_refused_object_costs_the_others_one_pause(s
 
 @pytest.mark.parametrize("in_finalizer", [False, True])
 @pytest.mark.parametrize("workload", [THREE_REQUESTS, *map(Workload.generate, [0, 2, 6])])
-@pytest.mark.full(keep=2)
+@pytest.mark.full(keep=1)
 def test_an_operator_finishes_in_time(start, workload, in_finalizer):
     service = Service(workload)
     op = start(service, in_finalizer=in_finalizer)

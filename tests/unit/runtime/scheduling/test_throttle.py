@@ -67,7 +67,7 @@ def settings_with(limit):
     ],
     ids=["instant", "slow", "exact delay", "long delay", "fixed window"],
 )
-@pytest.mark.full(keep=1)
+@pytest.mark.full
 def test_calls_settle_near_the_limit_and_other_keys_do_not_wait(event_injector, registry, service, limit, latency):
     other = TokenBucket()
     declare(registry, {"a": service, "b": other}, latency, throttle_key=lambda body: body.spec["account"])
