@@ -1,10 +1,12 @@
 """Test the delete handler for objects that are deleted, leave the selector or return to it."""
 
 import asyncio
+import contextlib
 
 import pytest
 
 import opkit
+from tests.unit.leaderelection.operators.test_ring import sharded
 
 PRIMARY = ("example.com", "v1", "webs")
 BOTH = pytest.mark.parametrize("strategy", ["per-controller", "shared"])
@@ -399,3 +401,50 @@ def test_failure_after_a_return_is_neither_retried_nor_counted(racing):
         op.advance(seconds)
     calls = [(call.at, call.attempt) for call in op.calls("fail_slowly")]
     assert calls == [(0, 1), (20, 1), (21, 1), (32, 2), (43, 3)]
+
+
+def test_delete_handler_is_not_retried_after_its_shard_has_moved(replicas, registry):
+    opkit.reconcile(*PRIMARY, label_selector="on", registry=registry)(nothing)
+
+    @opkit.delete(*PRIMARY, registry=registry)
+    async def bye():
+        raise OSError("down")
+
+    settings = sharded()
+    settings.retry = opkit.Retry(initial=60, factor=1, jitter=0)
+    group = replicas(registry, n=1, settings=settings, seed=0)
+    webs = [group.add("webs", name, labels={"on": ""}) for name in "abcdef"]
+    group.settle()
+    for web in webs:
+        select(group, web, False)
+    group.advance(1)
+    newcomer = group.join()
+    group.advance(70)
+    retried = {call.name for call in group.calls("bye") if call.attempt > 1}
+    # The reconciles show which objects have moved.
+    for web in webs:
+        select(group, web, True)
+    group.advance(1)
+    moved = {call.name for call in newcomer.calls("nothing")}
+    assert moved and retried
+    assert retried == {web.name for web in webs} - moved
+
+
+@pytest.mark.rule("11.3")
+def test_result_of_a_delete_handler_that_outlasts_the_leadership_is_discarded(racing, caplog):
+    async def bye(patch):
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(60)
+        patch.status["left"] = True
+
+    op, web = racing(bye)
+    select(op, web, False)
+    op.drain()
+    caplog.clear()
+    op.lose_leadership()
+    op.advance(5)
+    op.gain_leadership()
+    op.settle()
+    assert len(op.calls("bye")) == 1
+    assert not op.get(web).status
+    assert not [record.message for record in caplog.records if record.levelname in ("WARNING", "ERROR")]

@@ -1,6 +1,7 @@
 """Test opkit's finalizers and default filters on objects that hosted kopf handlers serve too."""
 
 import collections
+import json
 import sys
 import textwrap
 import types
@@ -320,3 +321,55 @@ def test_kopfs_state_on_a_child_does_not_trigger_its_owner(start, shared):
     op.modify(("configmaps", "shop"), {"data": {"run": "edited"}})
     op.settle()
     assert shared.calls["reconcile"] == 2
+
+
+@pytest.fixture
+def with_beta_handler(start, tmp_path):
+    """Return an operator whose kopf create handler watches another API version than opkit's handlers."""
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    versions = [{"name": name, "served": True, "storage": name == "v1", "schema": schema} for name in ("v1", "v1beta1")]
+    names = {"plural": "webapps", "kind": "WebApp"}
+    crd = {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": "webapps.example.com"},
+        "spec": {"group": "example.com", "scope": "Namespaced", "names": names, "versions": versions},
+    }
+    (tmp_path / "crd.json").write_text(json.dumps(crd))
+    only_for_v1 = MOVED.replace('"no-cleanup" not in body.labels', 'body["apiVersion"] == "example.com/v1"')
+    return start(only_for_v1, remaining('kopf.on.create("example.com", "v1beta1", "webapps")'))
+
+
+@pytest.mark.rule("22.10")
+def test_finalizers_filter_gets_its_own_version_if_kopf_watches_another(with_beta_handler, shared):
+    op = with_beta_handler
+    web = op.add("webapps", "shop", labels={"paused": ""})
+    op.settle()
+    assert shared.calls == {"kopf": 1}
+    assert op.get(web).metadata["finalizers"] == [OURS]
+
+
+@pytest.mark.rule("22.10")
+def test_create_handler_is_not_called_if_the_object_is_gone_in_opkits_version(with_beta_handler, shared, caplog):
+    op = with_beta_handler
+    op.fail("get", "webapps").delay(5)
+    web = op.add("webapps", "shop", labels={"paused": ""})
+    op.advance(1)
+    op.delete(web)
+    op.advance(60)
+    assert not shared.calls
+    assert not kopf_complaints(caplog)
+
+
+@pytest.mark.rule("22.10")
+def test_kopf_handler_waits_for_opkits_api_discovery(replicas, tmp_path, shared):
+    (tmp_path / "handlers.py").write_text(PRELUDE + MOVED + remaining(REMAINING["create"]))
+    group = replicas(tmp_path / "handlers.py", n=0)
+    web = group.add("webapps", "shop", labels={"paused": ""})
+    group.fail("discover").once(status=429, retry_after=50)
+    group.join()
+    group.advance(45)
+    assert not shared.calls
+    group.advance(30)
+    assert shared.calls == {"kopf": 1}
+    assert group.get(web).metadata["finalizers"] == [OURS]

@@ -418,3 +418,79 @@ def test_an_id_that_an_administrator_has_replaced_is_deleted_with_the_object(sta
     op.modify_status(app, {"id": service.create("by an administrator")})
     delete(op, app)
     assert list(service.tokens) == ["r1"]
+
+
+@pytest.mark.rule("24.11")
+def test_a_delete_handler_gets_no_id_that_only_an_edited_annotation_claims(event_injector, registry, service):
+    """The object is gone, so its `managedFields` can't show who stored the ID."""
+
+    @opkit.reconcile(*APPS, external_fields="id", registry=registry)
+    async def reconcile(external):
+        await external.create_once("id", service.create, find=service.find)
+
+    @opkit.delete(*APPS, registry=registry)
+    async def cleanup(status):
+        service.tokens.pop(status.get("id"), None)
+
+    op = event_injector(registry)
+    original = op.get(create(op))
+    duplicate = op.add("apps", "b", status={"id": "r1"})
+    op.drain()
+    claim = original.annotations[KEY].replace("default/a", "default/b").replace(original.uid, duplicate.uid)
+    annotate(op, duplicate, claim)
+    delete(op, duplicate)
+    assert [call.outcome for call in op.calls("cleanup")] == ["success"]
+    assert list(service.tokens) == ["r1"]
+
+
+@pytest.mark.rule("24.10")
+def test_an_object_whose_imported_id_is_removed_gets_a_new_resource(start, service):
+    op = start()
+    app = op.add("apps", "a", status={"id": service.create("manual")})
+    op.drain()
+    op.modify_status(app, {"id": None})
+    op.trigger(app)
+    op.drain()
+    assert op.get(app).status["id"] == "r2"
+
+
+@pytest.mark.rule("24.9")
+def test_a_restored_object_that_loses_its_id_creates_nothing(start, service):
+    op = start()
+    original = create(op)
+    backup = export(op, original)
+    lose(op, original)
+    restored = op.add(backup)
+    op.modify_status(restored, {"id": "r1"})
+    op.advance(5)
+    op.modify_status(restored, {"id": None})
+    op.trigger(restored)
+    op.advance(300)
+    assert service.created == 1
+    assert isinstance(op.calls()[-1].error, opkit.OutcomeUnknown)
+
+
+@pytest.mark.rule("24.10")
+def test_a_copy_imports_an_id_that_is_set_after_a_rejected_creation(start, service):
+    op = start()
+    backup = export(op, create(op), name="b")
+    service.faults = [(opkit.NotCreated("over quota"), False)]
+    duplicate = op.add(backup)
+    op.drain()
+    op.modify_status(duplicate, {"id": service.create("by an administrator")})
+    op.advance(60)
+    assert "ExternalResourceImported" in [event["reason"] for event in op.list("events")]
+    delete(op, duplicate)
+    assert (service.created, list(service.tokens)) == (2, ["r1"])
+
+
+@pytest.mark.rule("24.11")
+def test_a_shared_copy_does_not_keep_the_original_from_deleting_its_resource(start, service):
+    op = start()
+    original = create(op)
+    duplicate = op.add(export(op, original, name="b"))
+    op.modify_status(duplicate, {"id": "r1"})
+    op.drain()
+    assert "ExternalResourceShared" in warnings(op)
+    delete(op, original)
+    assert service.tokens == {}

@@ -324,3 +324,12 @@ def test_sharded_replicas_clean_up_and_report_each_object_once(registry, replica
     group.advance(120)
     group.settle()
     assert sorted(cleaned) == names
+
+
+def test_attached_finalizer_with_a_recorded_cleanup_is_removed_without_a_new_record(webapps):
+    op = webapps(finalizers=[cleanup])
+    record = '{ "example.com/cleanup": true }'  # a new record would lack the spaces
+    web = deleted_while_down(op, finalizers=[KOPF, "example.com/cleanup"], annotations={RECORD: record})
+    op.settle()
+    assert op.get(web).metadata["finalizers"] == [KOPF]
+    assert op.get(web).annotations[RECORD] == record

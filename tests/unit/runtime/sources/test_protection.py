@@ -254,3 +254,45 @@ def test_a_referrer_that_arrives_during_the_list_keeps_the_protection(event_inje
     op.add("apps", "new", spec={"config": "c"})
     op.advance(60)
     assert op.get("configs", "c").uid == config.uid
+
+
+@pytest.mark.rule("13.24")
+def test_a_new_referrer_restores_a_finalizer_whose_removal_got_no_response(event_injector, registry):
+    finalizers_at_call = {}
+    opkit.references("secrets", of=APPS, protect=True, registry=registry)(lambda: "s")
+
+    @opkit.reconcile(*APPS, registry=registry)
+    async def reconcile(name):
+        finalizers_at_call[name] = op.get(secret).metadata.get("finalizers")
+
+    op = event_injector(registry)
+    secret = op.add("secrets", "s")
+    app = op.add("apps", "old")
+    op.settle()
+    op.watch("secrets").hold()  # the cache keeps showing the finalizer
+    op.fail("patch", "secrets").reply_lost()
+    op.delete(app)
+    op.drain()
+    assert not op.get(secret).metadata.get("finalizers")
+    op.add("apps", "new")
+    op.drain()
+    assert finalizers_at_call["new"] == [BY_APPS]
+
+
+@pytest.mark.rule("13.25")
+def test_a_slow_list_postpones_the_next_release(event_injector, registry):
+    opkit.references("secrets", of=APPS, protect=True, registry=registry)(lambda name: name)
+    opkit.reconcile(*APPS, registry=registry)(lambda: None)
+    op = event_injector(registry)
+    for name in "ab":
+        op.add("secrets", name)
+        op.add("apps", name)
+    op.settle()
+    op.fail("list", "apps").delay(2)
+    op.delete(("apps", "a"))
+    op.advance(3)
+    op.delete(("apps", "b"))
+    op.advance(8)
+    assert op.get("secrets", "b").metadata["finalizers"] == [BY_APPS]
+    op.advance(2)
+    assert not op.get("secrets", "b").metadata.get("finalizers")

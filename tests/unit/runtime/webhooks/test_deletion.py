@@ -195,3 +195,36 @@ def test_defaults_do_not_block_a_removal(event_injector, tmp_path, case):
     op.modify(web, {"metadata": {"finalizers": [SECOND]}})
     op.modify(web, {"metadata": {"finalizers": []}})
     assert not op.exists(web)
+
+
+def terminating_webapp(event_injector, tmp_path, webhook_version):
+    """Return an operator that denies all changes during a deletion, and a terminating object."""
+    (tmp_path / "crd.json").write_text(json.dumps(crd_with_defaults()))
+    handlers = KOPF.partition("@kopf")[0].replace("kopf, ", "")
+    (tmp_path / "handlers.py").write_text(handlers.replace('"v1"', f'"{webhook_version}"'))
+    op = event_injector(tmp_path / "handlers.py")
+    op.add(WEBAPPS, "a", spec={"hosts": [{"name": "a"}]}, finalizers=[FIRST, SECOND])
+    web = (WEBAPPS, "a")
+    op.delete(web)
+    return op, web
+
+
+@pytest.mark.parametrize(
+    ("webhook_version", "crd_status"), [("v1", 403), ("v1alpha1", None)], ids=["forbidden CRD", "another version"]
+)
+def test_only_new_fields_pass_as_defaults_if_those_are_unknown(event_injector, tmp_path, webhook_version, crd_status):
+    op, web = terminating_webapp(event_injector, tmp_path, webhook_version)
+    if crd_status:
+        op.fail("get", "customresourcedefinitions").times(9, crd_status)
+    removal = {"metadata": {"finalizers": [SECOND]}}
+    with pytest.raises(opkit.ApiError, match="denied"):
+        op.modify(web, {**removal, "spec": {"hosts": [{"name": "b"}]}})
+    op.modify(web, {**removal, "spec": {"size": 9}})
+    assert op.get(web).metadata["finalizers"] == [SECOND]
+
+
+def test_no_new_field_passes_as_a_default_without_a_crd(event_injector, tmp_path):
+    op, web = terminating_webapp(event_injector, tmp_path, "v1")
+    op.fail("get", "customresourcedefinitions").times(9, 404)
+    with pytest.raises(opkit.ApiError, match="denied"):
+        op.modify(web, {"metadata": {"finalizers": [SECOND]}, "spec": {"size": 9}})
