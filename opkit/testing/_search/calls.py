@@ -13,10 +13,15 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 from unittest.mock import NonCallableMock
 
+from _pytest._io.saferepr import saferepr
+
+from opkit._crd.library_objects import is_library_object, library_json
+from opkit._crd.objects import Object
 from opkit.testing._search.fakes import Path, members_of
 
 _ADDRESS = re.compile(r" at 0x[0-9a-f]+| id='\d+'")
 _MAX_FIELDS = 2000
+_MAX_DEPTH = 20
 
 
 @dataclasses.dataclass(slots=True, eq=False)
@@ -39,40 +44,59 @@ class FakeCall:
         return self.differences(usual) <= usual.random | usual.timed
 
     def identity(self, usual: Sequence[FakeCall]) -> object:
-        """Return what a repeat of this call has in common with it: all but the time."""
-        times = next((call.timed - call.random for call in usual if self.resembles(call)), ())
-        return frozenset(field for field in self.fields.items() if field[0] not in times)
+        """Return what a repeat of this call has in common with it: all but times and random headers."""
+        model = next((call for call in usual if self.resembles(call)), self)
+        headers = {path for path in model.random if path[-2:-1] == ("headers",) and "idempot" not in str(path).lower()}
+        ignored = (model.timed - model.random) | headers
+        return frozenset(field for field in self.fields.items() if field[0] not in ignored)
 
 
 def fields_of(item: object) -> dict[Path, str]:
     """Return the values in a recorded call, in a form that can be compared between runs."""
-    try:
-        return dict(itertools.islice(_leaves(item, (), ()), _MAX_FIELDS))
-    except Exception:  # the `repr` of an argument may raise anything
-        return {(): type(item).__name__}
+    return dict(itertools.islice(_leaves(item, (), ()), _MAX_FIELDS))
 
 
 def _leaves(original: Any, path: Path, parents: tuple[int, ...]) -> Iterator[tuple[Path, str]]:
-    value = _essence(original)
-    members = {} if callable(value) or id(original) in parents else members_of(value)
+    value = original
+    members = {}
+    is_code = (callable(value) or isinstance(value, NonCallableMock)) and not isinstance(value, tuple)
+    if not is_code and id(value) not in parents and len(parents) < _MAX_DEPTH:
+        with contextlib.suppress(Exception):  # the attributes of an argument may raise anything
+            value = _plain(original)
+        members = dict(members_of(value))
+    # The operator's own writes change a stored object's metadata and status between two runs.
+    if _is_stored(members):
+        members = {name: members.get(name) for name in ("namespace", "name", "uid")}
+    elif _is_stored(members_of(members.get("metadata"))):
+        members.pop("status", None)
     for name, member in members.items():
         yield from _leaves(member, (*path, name), (*parents, id(original)))
     if not members:
-        yield path, "" if isinstance(value, datetime.datetime) else _ADDRESS.sub("", repr(value))
+        yield path, "" if isinstance(value, datetime.datetime) else _ADDRESS.sub("", saferepr(value, maxsize=None))
 
 
-def _essence(value: Any) -> Any:
-    """Return a value without what differs in a repeat: an HTTP response, and a stored object's status and metadata."""
+def _is_stored(metadata: Mapping[Any, Any]) -> bool:
+    return bool(metadata.get("resourceVersion") or metadata.get("resource_version"))
+
+
+def _plain(value: Any) -> Any:
+    """Return a typed object, JSON or an HTTP request as plain data. A recorded response is left out."""
     if isinstance(value, tuple):
         value = value[0] if getattr(type(value), "_fields", ())[:1] == ("request",) else list(value)
-    if isinstance(value, Mapping):
-        uid = value["metadata"].get("uid") if "apiVersion" in value and "metadata" in value else None
-        return {**value, "metadata": uid, "status": None} if uid else dict(value)
-    if not isinstance(value, NonCallableMock) and hasattr(value, "method") and hasattr(value, "url"):
+    if isinstance(value, Mapping | Object):
+        items = (value.body if isinstance(value, Object) else value).items()
+        return {key: dict(item) if isinstance(item, Mapping) else item for key, item in items}
+    if is_library_object(value):
+        return library_json(value)
+    if isinstance(value, str | bytes) and value[:1] in ("{", b"{"):
+        with contextlib.suppress(ValueError):
+            return json.loads(value)
+    if hasattr(value, "method") and hasattr(value, "url"):
+        headers = {name.lower(): text for name, text in getattr(value, "headers", {}).items()}
         body = getattr(value, "body", None) or getattr(value, "_content", None)
-        with contextlib.suppress(TypeError, ValueError):
-            body = json.loads(body or "")
-        return [value.method, str(value.url), dict(getattr(value, "headers", {})), body]
+        if isinstance(body, bytes) and (boundary := headers.get("content-type", "").partition("boundary=")[2]):
+            body = body.replace(boundary.encode(), b"")
+        return {"method": value.method, "url": str(value.url), "headers": headers, "body": body}
     return value
 
 

@@ -88,7 +88,8 @@ def reachable(scopes: Mapping[object, Mapping[str, Any]], expected: Mapping[Path
 
 
 def _repeats(owner: Member, name: object, value: object) -> Repeats:
-    if issubclass(type(value), CallLog) or str(type(owner.value).__module__).partition(".")[0] in _LIBRARIES:
+    module = owner.value.__name__ if type(owner.value) is ModuleType else type(owner.value).__module__
+    if issubclass(type(value), CallLog) or str(module).partition(".")[0] in _LIBRARIES or name == "spy_return_list":
         return "declared"
     if name in _NAMES:
         return "declared" if _is_mock(owner.value) and name != "calls" else "named"
@@ -107,16 +108,18 @@ def members_of(value: Any) -> Mapping[Any, Any]:
         return {**own.pop("children"), **own}
     if kind is FunctionType:
         return {**dict(zip(value.__code__.co_freevars, value.__closure__ or (), strict=True)), **vars(value)}
+    if kind is MethodType:
+        return {"self": value.__self__}
     if issubclass(kind, ModuleType | type):
         if _is_searched(value if issubclass(kind, ModuleType) else sys.modules.get(value.__module__)):
             return members_of(dict(vars(value)))
         return {name: item for name, item in vars(value).items() if _is_mock(item)}  # the test has patched them
     found = {}
-    if kind in (CellType, MethodType, SimpleNamespace) or _is_searched(sys.modules.get(kind.__module__)):
-        for name in ("cell_contents", "__self__", "__dict__", *getattr(kind, "__slots__", ())):
+    if kind in (CellType, SimpleNamespace) or _is_searched(sys.modules.get(kind.__module__)):
+        for name in ("cell_contents", "__dict__", *getattr(kind, "__slots__", ())):
             with contextlib.suppress(AttributeError, ValueError):
                 found[name] = object.__getattribute__(value, name)
-    return {**found.pop("__dict__", {}), **found}
+    return members_of({**found.pop("__dict__", {}), **found})
 
 
 def _is_searched(module: object) -> bool:

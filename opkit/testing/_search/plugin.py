@@ -11,9 +11,10 @@ import ast
 import contextlib
 import dataclasses
 import functools
+import inspect
 import re
 import zlib
-from collections.abc import Collection, Generator, Iterator
+from collections.abc import Collection, Generator, Iterator, Sized
 from types import ModuleType, SimpleNamespace
 from typing import Any
 
@@ -22,18 +23,20 @@ from _pytest.runner import runtestprotocol
 
 from opkit._crd.type_caches import clear_type_caches
 from opkit._registry.loader.imported import imports_of
-from opkit._registry.loader.source_files import source_of
+from opkit._registry.loader.source_files import file_of, source_of
+from opkit.testing._callers import is_user_code
 from opkit.testing._harness import Harness
 from opkit.testing._search import assertions, summary
+from opkit.testing._search.fakes import members_of
 from opkit.testing._search.run import Run
-from opkit.testing._search.search import NotSearched, Search
+from opkit.testing._search.search import OUTLIVING, NotSearched, Search
 from opkit.testing._search.timeouts import Timeouts
 from opkit.testing._search.views import observing_output
 
 DEFAULT_LIMIT = 1000
 
 _HAS_RUN = pytest.StashKey[bool]()
-_NO_FIXTURE = "it does not use the event_injector fixture"
+_NO_FIXTURE = "neither it nor its fixtures take event_injector as an argument"
 
 _PATH = re.compile(r"[^.*\[][^*\[]*")
 
@@ -128,7 +131,7 @@ class FaultSearchPlugin:
         self, item: pytest.Function, search: Search, options: Options, report: pytest.TestReport
     ) -> pytest.TestReport:
         """Search a test that has passed, and return the new report of its call."""
-        outcome: dict[str, Any] = {"warnings": {}}
+        outcome: dict[str, Any] = {"warnings": {"not searched to the end, because of an error or a timeout": ""}}
 
         def call() -> None:
             try:
@@ -139,6 +142,8 @@ class FaultSearchPlugin:
             except NotSearched as reason:
                 outcome["warnings"] = {f"not searched, because {reason}": ""}
                 return
+            if fixtures := _opaque_fixtures(item):
+                result.warnings[OUTLIVING] = ", ".join(filter(None, [result.warnings.get(OUTLIVING), *fixtures]))
             outcome["totals"] = {"tests": 1, "attempts": result.attempts, "failed": len(result.findings)}
             outcome.update(skipped=dict(result.skipped), excused=result.excused, warnings=result.warnings)
             if result.findings:
@@ -243,6 +248,17 @@ class FaultSearchPlugin:
 
 def _uses_injector(item: pytest.Item) -> bool:
     return "event_injector" in getattr(item, "fixturenames", ())
+
+
+def _opaque_fixtures(item: pytest.Function) -> list[str]:
+    """Return the user's wider fixtures whose state can't be inspected, such as a directory or a connection."""
+    return [
+        name
+        for name, (*_, fixture) in item._fixtureinfo.name2fixturedefs.items()
+        if fixture.scope != "function" and is_user_code(file_of(inspect.getmodule(fixture.func)) or "")
+        if fixture.cached_result and not isinstance(value := fixture.cached_result[0], Sized | float | int | None)
+        if not inspect.isroutine(value) and not members_of(value)
+    ]
 
 
 def _names_used_by(item: pytest.Function) -> Iterator[str]:

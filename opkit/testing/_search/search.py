@@ -19,8 +19,8 @@ from opkit.testing._search.expectations import Expectations
 from opkit.testing._search.faults import Fault, Outage, faults_of
 from opkit.testing._search.recording import LookAheadInjector, RecordingInjector, Step
 from opkit.testing._search.run import Run
-from opkit.testing._search.traced import Position, TracedInjector, Tracing
-from opkit.testing._search.views import RecordingView, UsualView, View
+from opkit.testing._search.traced import Position, TracedInjector, Tracing, View
+from opkit.testing._search.views import RecordingView, UsualView
 
 # The timeline entries that a report shows before and after the fault.
 _BEFORE, _AFTER = 30, 30
@@ -32,8 +32,8 @@ _CONFIRMATIONS = 3
 _DELAY = 61
 
 _USUAL = "of repeated calls, or of logs, counts and times that a fault changes"
-_NAMED = "repeats pass only because of these names; use opkit.testing.CallLog, or another name if they are duplicates"
-_OUTLIVING = "these fakes outlive an attempt, so they may hide bugs; create or reset them in a function-scoped fixture"
+_NAMED = "these lists may repeat because of their names; use opkit.testing.CallLog, or another name to find duplicates"
+OUTLIVING = "these fakes outlive an attempt, so they may hide bugs; create or reset them in a function-scoped fixture"
 
 
 class NotSearched(Exception):
@@ -100,6 +100,8 @@ class Search:
         if named := [one for one in faults if name_of(*one) == only]:
             faults, limit = named, 1
         result = self._result
+        if only is not None and not named:
+            result.warnings["searched in full, because the attempt to replay does not exist"] = ""
         if len(faults) > limit:
             left_out = f"the limit left out {len(faults) - limit} of {len(faults)} attempts"
             result.warnings["searched in part"] = f"{left_out}; use opkit_faults(limit={len(faults)})"
@@ -163,7 +165,7 @@ class Search:
                 raise NotSearched("it takes another course each time, even without a fault")
         self._usual.learn(view, is_delayed=bool(delay))
         if fakes := self._usual.outliving(view):
-            self._result.warnings[_OUTLIVING] = ", ".join(fakes)
+            self._result.warnings[OUTLIVING] = ", ".join(fakes)
 
     def _look_ahead(self, number: int, position: Position, step: Step) -> None:
         expectations = self._expectations[number]
@@ -224,8 +226,7 @@ def _outcome(run: Run) -> Finding | str | None:
     details = ""
     if error is not None:
         summary, details = _failure(error)
-        if isinstance(run.view, UsualView) and (names := run.view.repeating("reported")):
-            details += f"Items repeat or change places in {names}. If that is harmless, use opkit.testing.CallLog.\n"
+        details += run.view.explain() if isinstance(run.view, UsualView) else ""
         # A missing or extra object says more than the assertion, and that says more than a field.
         problems = [*problems, summary] if attempt.unrecovered else [summary, *problems]
     elif not attempt.unrecovered and problems:

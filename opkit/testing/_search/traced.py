@@ -8,6 +8,7 @@ lets the operator run, such as `drain()`.
 from __future__ import annotations
 
 import collections
+import contextlib
 import dataclasses
 import datetime
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -23,7 +24,6 @@ from opkit.testing._injector import FakeEventInjector
 from opkit.testing._process import RESYNCS
 from opkit.testing._references import Reference, ResourceName
 from opkit.testing._search.requests import InterceptedConnection, Interference, Request
-from opkit.testing._search.views import View
 
 T = TypeVar("T")
 
@@ -34,6 +34,18 @@ RECOVERY_TIME = 600.0
 """The virtual seconds that an operator gets to recover from a fault, unless it has scheduled a run for later."""
 
 _STEPS = frozenset({"drain", "advance", "settle", "trigger", "restart", "lose_leadership", "gain_leadership"})
+
+
+class View:
+    """Show a test everything as it is."""
+
+    def observe(self, name: str, value: T) -> T:
+        """Return what the test gets for a value that it has read."""
+        return value
+
+    def step(self, injector: TracedInjector) -> contextlib.AbstractContextManager[None]:
+        """Wrap a block in which the operator runs."""
+        return contextlib.nullcontext()
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

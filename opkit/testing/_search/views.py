@@ -15,9 +15,10 @@ import itertools
 import operator
 import re
 import sys
+import textwrap
 from collections.abc import Callable, Iterator, Mapping
 from types import FrameType, ModuleType
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 from unittest import mock
 
 import pytest
@@ -25,9 +26,7 @@ import pytest
 from opkit.testing._callers import is_user_code
 from opkit.testing._search.calls import FakeCall, fields_of, without_repeats
 from opkit.testing._search.fakes import Member, Path, members_of, reachable
-
-if TYPE_CHECKING:
-    from opkit.testing._search.traced import TracedInjector
+from opkit.testing._search.traced import TracedInjector, View
 
 T = TypeVar("T")
 
@@ -52,18 +51,6 @@ def frames_of_test() -> list[FrameType]:
 def stack_of_test() -> Stack:
     """Return the lines that the test is executing, which identify this place in each of its runs."""
     return tuple((frame.f_code.co_filename, frame.f_lineno) for frame in frames_of_test())
-
-
-class View:
-    """Show a test everything as it is."""
-
-    def observe(self, name: str, value: T) -> T:
-        """Return what the test gets for a value that it has read."""
-        return value
-
-    def step(self, injector: TracedInjector) -> contextlib.AbstractContextManager[None]:
-        """Wrap a block in which the operator runs."""
-        return contextlib.nullcontext()
 
 
 @dataclasses.dataclass(slots=True)
@@ -154,7 +141,8 @@ class UsualView(RecordingView):
         """The `Member.repeats` of each list that has had repeats."""
         self._usual = usual
         self._history: dict[object, tuple[Member, set[FakeCall]]] = {}
-        self._has_other_calls = False
+        self.differences: dict[str, str] = {}
+        """A lost or different call of each list that has one."""
         # An operator that misses a state for which it would have made calls needs other calls afterwards.
         self._missed = missed if any(logs for step, logs in usual.calls.items() if step[:2] == missed) else None
         self._incomparable: set[Path] = set()
@@ -176,10 +164,18 @@ class UsualView(RecordingView):
         """Return the names of the lists that have had repeats of this kind."""
         return ", ".join(name for name, kind in self.repeated.items() if kind == repeats)
 
+    def explain(self) -> str:
+        """Describe how the fakes differ from the run without faults."""
+        # A mock records each call in several lists.
+        lines = list({text: f"{name} {text}.\n" for name, text in reversed(self.differences.items())}.values())[-3:]
+        if names := self.repeating("reported"):
+            lines.append(f"Items repeat or change places in {names}. If that is harmless, use opkit.testing.CallLog.\n")
+        return "".join(lines)
+
     def differs_only_by_repeats(self) -> bool:
         """Return whether only plain lists differ from the run without faults, and in ways that a fault explains."""
         differs = self.repeating("reported") or self._incomparable
-        return bool(differs) and not self._has_other_calls and self.repeating("named") in ("", "calls")
+        return bool(differs) and not self.differences and self.repeating("named") in ("", "calls")
 
     def _show(self, member: Member, log: _Log, items: list[Any], position: Step) -> list[Any]:
         recorded = {step: logs.get(member.path, []) for step, logs in self._usual.calls.items()}
@@ -195,7 +191,8 @@ class UsualView(RecordingView):
             self._incomparable.add(member.path)
         if member.path in self._incomparable:
             matched, added = wanted, []
-        self._has_other_calls |= bool(added) or len(matched) < len(wanted)
+        if added or len(matched) < len(wanted):
+            self.differences[str(member)] = _difference(added, wanted)
         shown = [*log.before, *(call.item for call in (*matched, *added))]
         if _is_same(shown, items) or (member.repeats == "reported" and member.path in self._incomparable):
             return items
@@ -211,6 +208,16 @@ class UsualView(RecordingView):
         _, history = self._history.setdefault(key, (member, set()))
         history.update(log.calls)
         return history - set(log.calls)
+
+
+def _difference(added: list[FakeCall], wanted: list[FakeCall]) -> str:
+    if not added:
+        return "lacks a call of the run without faults"
+    known = {field for call in wanted for field in call.fields.items()}
+    values = [
+        text for path, text in added[0].fields.items() if (path, text) not in known and text not in ("''", "{}", "[]")
+    ]
+    return f"has a call that is no repeat, with {textwrap.shorten(', '.join(values), 200) or 'other arguments'}"
 
 
 def _is_same(items: list[Any], others: list[Any]) -> bool:

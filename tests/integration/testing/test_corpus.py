@@ -114,7 +114,7 @@ def test_repeats_pass_and_lost_or_different_calls_are_found_in_any_style(tmp_pat
     failures, output = search(tmp_path, CORPUS / "styles.py", "-k", selection)
     found = {test for test, failure in failures.items() if failure and "--opkit-replay" in failure}
     assert found and "not searched" not in output and "outlive" not in output, output
-    assert found == {test for test in failures if "[correct]" not in test}, output
+    assert found == {test for test in failures if "correct" not in test}, output
     assert found == {test for test, failure in failures.items() if failure}, output
 
 

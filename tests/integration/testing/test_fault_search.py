@@ -83,7 +83,7 @@ def test_the_report_names_the_fault_and_shows_the_timeline(session, test, option
     )
 
 
-@pytest.mark.parametrize("options", [(), ("--opkit-interleavings", "2")])
+@pytest.mark.parametrize("options", [(), pytest.param(("--opkit-interleavings", "2"), marks=pytest.mark.full)])
 def test_the_replay_option_repeats_one_attempt_of_one_test(session, options):
     tests = PLAIN + f"\n    def test_other(event_injector):{BODY}"
     replay = re.search(r"pytest (--opkit-replay.*)", session(tests, "--opkit-faults", *options).stdout.str())[1].split()
@@ -91,7 +91,9 @@ def test_the_replay_option_repeats_one_attempt_of_one_test(session, options):
     result.assert_outcomes(failed=1, deselected=1)
     result.stdout.fnmatch_lines(["killed after creating Secret db*", "1 attempt in 1 test: 1 failed, 0 skipped"])
     session(tests, *replay, fixed=True).assert_outcomes(passed=1, deselected=1)
-    session(tests, replay[0] + "0", *replay[1:]).stdout.fnmatch_lines(["11 attempts in 1 test: 4 failed*"])
+    session(tests, replay[0] + "0", *replay[1:]).stdout.fnmatch_lines(
+        ["11 attempts in 1 test: 4 failed*", "searched in full*"]
+    )
     session(tests, "--opkit-replay=other").stderr.fnmatch_lines(["*belongs to none of the collected tests*"])
 
 
@@ -233,6 +235,7 @@ def test_a_mock_that_is_never_called_is_a_finding(session):
     session(tests, "--opkit-faults").stdout.fnmatch_lines(["down while the test deletes Thing a (test_it.py:14)*"])
 
 
+@pytest.mark.full
 def test_the_second_injector_of_a_test_is_searched_too(session):
     result = session(f"{marked()}{BODY}", fixed=True)
     result.stdout.fnmatch_lines(["20 attempts in 1 test: 0 failed*"])
@@ -351,7 +354,7 @@ def test_excused_assertions_are_counted_and_listed(session):
     ("name", "outcome", "line"),
     [
         ("buckets", "failed", "Items repeat or change places in buckets. *opkit.testing.CallLog."),
-        ("calls", "passed", "repeats pass only because of these names*"),
+        ("calls", "passed", "these lists may repeat because of their names*"),
     ],
 )
 def test_repeats_in_a_plain_list_are_reported_or_warned_about(session, name, outcome, line):
@@ -380,6 +383,7 @@ def test_each_cause_has_a_replay_option(session):
     )
 
 
+@pytest.mark.full
 def test_an_operator_that_stays_busy_is_reported_with_its_last_error(session, pytester):
     pytester.makepyfile(
         busy="""
@@ -412,6 +416,22 @@ def test_a_fake_that_outlives_an_attempt_is_named(session, reset, is_named):
     )
     result.assert_outcomes(passed=1)
     assert ("  test_it.py::test_it: hosts" in result.outlines) == is_named
+
+
+def test_a_wider_fixture_that_can_not_be_inspected_is_named(session):
+    fixture = """
+    @pytest.fixture(scope="module")
+    def folder(tmp_path_factory):
+        return tmp_path_factory.mktemp("hosts")
+    """
+    result = session(operator("(folder / name).touch()", "", arguments="folder") + fixture, "--opkit-faults")
+    result.stdout.fnmatch_lines(["these fakes outlive an attempt*", "  test_it.py::test_it: folder"])
+
+
+def test_the_report_says_which_call_is_no_repeat(session):
+    handler = "patch.status['id'] = name; cloud.create(name, attempt=cloud.create.call_count)"
+    result = session(operator(handler, "cloud.create.assert_called_once()", "cloud = mock.Mock()"), "--opkit-faults")
+    result.stdout.fnmatch_lines(["cloud.* has a call that is no repeat, with 1."])
 
 
 def test_tests_that_run_an_operator_without_the_fixture_are_named(session):
@@ -475,3 +495,4 @@ def test_a_timeout_in_a_handler_fails_the_test(pytester, option):
     result.stdout.fnmatch_lines(
         ["E*Timeout*", "*in the attempt: error 500 when creating Secret a*", "*--opkit-replay=*"]
     )
+    result.stdout.fnmatch_lines(["not searched to the end*", "  test_it.py::test_it"])

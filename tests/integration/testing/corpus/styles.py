@@ -6,6 +6,7 @@ The file is not named `test_*`, because it runs in a pytest session of its own.
 
 import collections
 import dataclasses
+import json
 import time
 import types
 import unittest
@@ -14,6 +15,7 @@ from unittest import mock
 
 import httpx
 import prometheus_client
+import pydantic
 import pytest
 import requests
 import responses
@@ -384,3 +386,43 @@ def test_order_of_one_handlers_calls(event_injector, bug):
     op.add("sites", "a")
     op.settle()
     assert database.mock_calls == [mock.call.back_up(), mock.call.upgrade()]
+
+
+@bugs()
+@pytest.mark.parametrize("part", ["typed", "metadata", "json"])
+def test_a_stored_object_as_an_argument(event_injector, bug, part):
+    registry, publish = opkit.Registry(), mock.Mock()
+
+    class Spec(pydantic.BaseModel):
+        size: int = 0
+
+    @opkit.resource(SITES, registry=registry)
+    class Site(opkit.Object):
+        spec: Spec
+
+    @opkit.reconcile(Site, registry=registry)
+    def reconcile(site, body, cluster):
+        publish({"typed": site, "metadata": body.metadata, "json": json.dumps(body)}[part])
+        cluster.patch(SITES, body.name, "default", {"metadata": {"annotations": {"seen": "true"}}})
+
+    op = event_injector(registry)
+    op.add("sites", "a", spec={})
+    op.settle()
+    publish.assert_called_once()
+
+
+@bugs("key")
+@responses.activate
+def test_random_headers_and_boundaries(run, bug):
+    responses.post(URL)
+    header = "Idempotency-Key" if bug == "key" else "X-Request-ID"
+    run(client(lambda name: requests.post(URL, files={"zone": name}, headers={header: uuid.uuid4().hex})))
+    assert len(responses.calls) == 1
+
+
+@bugs("skipped")
+def test_spy(run, mocker):
+    dns = Dns("history")
+    spy = mocker.spy(dns, "create")
+    run(dns, deletes=False)
+    assert spy.call_count == len(spy.spy_return_list) == 1
