@@ -25,6 +25,7 @@ def test_unknown_name_raises_attribute_error():
         _ = opkit.reconcil
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("10.10")
 @pytest.mark.parametrize("module", ["opkit", "opkit._registry.plan.compiler", "opkit._registry.plan.printing"])
 def test_import_loads_no_event_loop_client_or_test_tool(module):

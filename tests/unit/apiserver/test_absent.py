@@ -187,6 +187,7 @@ ABSENT = [
 ]
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("check", ABSENT, ids=lambda check: check.__name__)
 def test_documented_limitation_holds(cluster, check):
     check(cluster)

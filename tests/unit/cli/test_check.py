@@ -118,6 +118,7 @@ def test_module_option_checks_a_module(write, opkit_command):
     assert opkit_command("check", "-m", "pkg.handlers").exit_code == 0
 
 
+@pytest.mark.full
 @pytest.mark.rule("10.1")
 def test_check_opens_no_socket_and_imports_no_client(write, folder):
     write(handlers=GOOD)

@@ -102,6 +102,7 @@ def test_a_namespace_that_others_may_use_gets_no_labels(generate, part, options)
     assert (created["kind"], created["metadata"].get("labels")) == ("Namespace", None)
 
 
+@pytest.mark.full
 def test_two_installations_share_no_object(generate, write):
     """This includes Roles that both need in a third namespace, or that one needs in the other's."""
     nodes = 'opkit.reconcile("v1", "nodes")(lambda body: None)\n'
@@ -286,6 +287,7 @@ def test_a_dockerfile_is_replaced_only_by_force(generate, folder):
     assert (folder / "Dockerfile").read_text() == generate("dockerfile", "--out", "-").stdout
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("file", "line"),
     [
@@ -340,6 +342,7 @@ class TestOpkitSource:
     WHEEL = f"_vendor/{wheel_name()}"
     URL = "git+https://example.com/team/opkit.git@v1"
 
+    @pytest.mark.full(keep=2)
     @pytest.mark.parametrize(
         "words", [["dockerfile"], ["dockerfile", "--out=-"], ["dockerfile", "--out=a"], ["--out=b"]]
     )
@@ -390,6 +393,7 @@ class TestOpkitSource:
         result = generate("dockerfile", "--out=-", "--opkit-source", self.URL)
         assert (f"{file} already says where to install opkit from" in result.stderr) is is_listed
 
+    @pytest.mark.full(keep=2)
     @pytest.mark.parametrize(
         ("text", "is_hidden"),
         [("**/*.whl", True), ("_*", True), ("*\n!*.py", True), ("*\n!_vendor/", False), ("*.whl\n# _vendor", False)],
@@ -497,6 +501,7 @@ def test_an_option_that_a_regeneration_omits_is_named(generate, write, omitted, 
     assert f"generate again with {omitted}, as before" in result.stderr
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("values", [("team-*", "!*-test"), ("!*-test", "team-*"), ("shop", "!*-test"), ("!a", "!b")])
 def test_an_exclusion_that_would_widen_the_namespaces_is_rejected(generate, values):
     result = generate(*(f"--watch-namespace={value}" for value in values))

@@ -44,6 +44,7 @@ def test_a_chart_is_written_once_and_checked(generate, folder):
         assert (result.exit_code, result.output) == (0, "")
 
 
+@pytest.mark.full
 def test_check_shows_what_the_handlers_and_options_have_changed(generate, write):
     generate()
     write(changed=TYPED + 'opkit.rbac("secrets", verbs=["get"])')
@@ -167,6 +168,7 @@ def test_a_crd_file_needs_the_annotation_that_keeps_it(generate, write, folder):
     assert generate("plain.py").stderr.startswith("`helm uninstall` would delete the Namespace in")
 
 
+@pytest.mark.full
 def test_the_charts_crds_can_be_named_for_tests(generate, write, event_injector, folder):
     write(typed=BRACES, plain=HANDLERS.replace("webapps", "shops"))
     generate("typed.py")
@@ -174,6 +176,7 @@ def test_the_charts_crds_can_be_named_for_tests(generate, write, event_injector,
     assert op.get(op.add(("example.com", "v1", "shops"), "a", spec={"size": 2})).spec == {"size": 2, "text": "{{ a }}"}
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("options", "expected"),
     [
@@ -191,6 +194,7 @@ def test_the_chart_needs_its_own_directory(opkit_command, write, options, expect
     assert result.exit_code == 2 and expected in result.stderr
 
 
+@pytest.mark.full
 def test_other_manifests_are_not_written_into_a_generated_chart(generate, opkit_command, folder):
     generate()
     before = contents(folder)
@@ -220,6 +224,7 @@ def test_an_option_that_a_regeneration_omits_is_named(generate, omitted):
     assert f"generate again with {omitted}, as before" in stderr
 
 
+@pytest.mark.full
 def test_edited_values_decide_what_is_reported(generate, folder):
     generate("-n", "a", "--lease", "a", "--image", "shop:1")
     values = folder / "chart/values.yaml"

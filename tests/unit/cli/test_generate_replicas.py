@@ -29,6 +29,7 @@ def test_a_new_project_keeps_its_lease_without_options(opkit_command, folder, mo
     assert opkit_command("generate", "--out", "config").output == ""
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("words", ["", "operator", "--out config", "helm --out chart"])
 def test_an_operator_without_a_lease_gets_the_risk_and_the_fix(generate, words):
     stderr = generate(words).stderr
@@ -72,6 +73,7 @@ def test_neither_the_budget_nor_the_affinity_can_block_a_drain(generate):
     ]
 
 
+@pytest.mark.full
 def test_the_budget_joins_the_other_manifests_only_on_request(generate, folder):
     """Older versions of Kubernetes reject it, which would fail `kubectl apply`."""
     assert "PodDisruptionBudget" not in kinds(generate("--lease a").stdout)

@@ -101,6 +101,7 @@ def test_an_existing_project_keeps_both_and_is_told_how_to_separate_them(generat
     assert generate("more.py", *options, "--check").stdout == ""
 
 
+@pytest.mark.full
 def test_the_steps_in_the_note_separate_them(generate, existing):
     generate()
     kustomization, operator = existing / "kustomization.yaml", existing / "operator.yaml"

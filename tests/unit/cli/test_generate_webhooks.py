@@ -296,6 +296,7 @@ def test_removing_conversion_is_a_breaking_change(generate):
 REMOVAL = """kubectl patch crd shops.example.com --type merge -p '{"spec": {"conversion": {"strategy": "None", """
 
 
+@pytest.mark.full
 def test_removal_of_a_generated_conversion_webhook_is_explained_once(generate):
     assert REMOVAL not in generate(CLASSES + CONVERT, "--out", "config").stderr
     assert REMOVAL not in generate(CLASSES + CONVERT, "--check").stderr

@@ -44,6 +44,7 @@ def test_pip_installs_only_the_tested_versions():
     assert kopf_version.REQUIREMENT in setup["options"]["install_requires"].split()
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("10.14")
 @pytest.mark.parametrize("command", ["check", "run", "dev", "generate", "rbac-check", "lease", "adopt-from-kopf"])
 def test_a_command_names_the_version_and_the_fix(opkit_command, wrong_kopf, command):

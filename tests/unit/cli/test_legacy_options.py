@@ -48,6 +48,7 @@ def test_values_that_look_like_legacy_names_are_unchanged():
     assert found == [("page",), "scoped", ("namespace",), "--page"]
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("command", ["run", "dev"])
 @pytest.mark.parametrize(("old", "new"), names.VARIABLES.items())
 def test_a_legacy_variable_sets_the_option_unless_the_current_one_does(monkeypatch, command, old, new):
@@ -62,6 +63,7 @@ def test_a_legacy_variable_sets_the_option_unless_the_current_one_does(monkeypat
     assert parsed(command) == expected[1]
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("command", main.list_commands(None))
 def test_the_help_has_only_current_names(opkit_command, command):
     text = opkit_command(command, "--help").stdout + opkit_command("--help").stdout

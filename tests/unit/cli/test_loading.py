@@ -80,6 +80,7 @@ def test_module_is_found_in_the_current_folder(write):
     assert loaded([], ["pkg.handlers"]) == ["apples"]
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     "files, path",
     [

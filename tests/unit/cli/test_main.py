@@ -44,6 +44,7 @@ def test_options_can_be_set_by_environment_variables(write, opkit_command, monke
     assert opkit_command("check", "handlers.py").stdout.startswith("{")
 
 
+@pytest.mark.full
 def test_python_m_opkit_version_imports_no_client(folder):
     command = [sys.executable, "-X", "importtime", "-m", "opkit", "version"]
     result = subprocess.run(command, check=True, capture_output=True, text=True)

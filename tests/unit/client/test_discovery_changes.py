@@ -350,6 +350,7 @@ def test_crd_watch_starts_when_permission_is_granted_later(scenario):
     assert one.last == {"webs.example.com": "webs.v2.example.com"}
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("1.8")
 @pytest.mark.parametrize("plural", ["customresourcedefinitions", "namespaces"])
 @pytest.mark.parametrize("how", ["ends", "shows", "bookmarks", "odd", "refuses", "fails", "too_old"])

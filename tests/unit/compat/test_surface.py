@@ -1,25 +1,12 @@
-"""Check that a program written against a release keeps working."""
+"""Test the comparison of a release's public surface with the current one."""
 
 import functools
 import operator
 
 import pytest
 
-from tests.compat import RELEASES, each_release, read_json
-from tests.compat.surface import breaks, snapshot
-
-# Defaults that gave wrong results. The changelog explains each.
-CORRECTED = {"settings > settings.watch.cached_first_list: was True, is False"}
-
-
-@each_release
-def test_nothing_public_was_removed_or_narrowed(release):
-    released = read_json(release / "surface.json")
-    installed = snapshot(released["documents"], released["surface"]["commands"])
-    if found := [line for line in breaks(released, installed) if line not in CORRECTED]:
-        heading = f"These changes break programs written for {release.name}. Keep the old forms working:"
-        pytest.fail("\n".join([heading, *found, 'See "Two promises" in docs/versioning.md.']), pytrace=False)
-
+from tests.compat import RELEASES, read_json
+from tests.compat.surface import breaks
 
 SUCCESS = "surface|imports|opkit.success|parameters"
 

@@ -105,6 +105,7 @@ def test_quantities_compare_with_floats(millis):
     assert (millis - 1) / 1000 < quantity < (millis + 1) / 1000
 
 
+@pytest.mark.full
 @given(
     made_of(
         *(".a", ".b", ".", "..", ".*", "[", "]", "[0]", "[-1]", "[*]", "[1:]", "[::0]", "[0,1]", "['a']", "[?(", ")]"),

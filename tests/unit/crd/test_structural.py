@@ -98,6 +98,7 @@ def field(type_, default=...):
     return StructuralSchema(json_schema(model), "Spec")
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("type_", "expected"),
     [

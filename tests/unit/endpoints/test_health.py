@@ -175,6 +175,7 @@ CYCLE = []
 CYCLE.append(CYCLE)
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("result", "shown"),
     [

@@ -119,6 +119,7 @@ def test_nesting_limit(file, nested):
             read_documents(file(nested(depth)))
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("anchor", "use", "allowed", "limit"),
     [

@@ -212,6 +212,7 @@ def test_deleting_the_leases_of_a_live_ring_does_not_admit_a_single_leader(repli
     assert replica_group.parts()[:3] == before
 
 
+@pytest.mark.full
 def test_ring_starts_when_the_single_leader_has_left():
     replica_group = World(slow=0)
     single = replica_group.join(lease_locks(TIMES))

@@ -301,6 +301,7 @@ def test_manual_attach_uses_the_served_version(registry, event_injector):
     assert op.get(a).metadata["finalizers"] == ["example.com/clean"] and len(op.calls()) == 1
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("14.5")
 @pytest.mark.parametrize("when", ["before", "during", "after-a-change"])
 @pytest.mark.parametrize("gains", [True, False], ids=["gains", "loses"])

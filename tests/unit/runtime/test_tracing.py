@@ -83,6 +83,7 @@ def test_the_queue_time_is_the_wait_for_a_free_slot(spans, webapps):
     assert [(one.end_time - one.start_time) / 1e9 for one in spans.roots] == pytest.approx([7, 7])
 
 
+@pytest.mark.full(keep=2)
 def test_every_deployment_traces_each_attempt(spans, registry, start):
     @opkit.reconcile(*WEBAPPS, registry=registry)
     async def serve(attempt, cluster):

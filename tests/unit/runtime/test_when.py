@@ -278,6 +278,7 @@ def test_the_end_of_a_pause_passes_the_update_filter(event_injector, registry, d
     assert seen == [1, 2]
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("2.9", "2.19")
 @pytest.mark.parametrize("error", [RuntimeError, opkit.PermanentError])
 @pytest.mark.parametrize("during_a_run", [False, True])

@@ -87,6 +87,7 @@ def test_children_are_deleted_with_the_crd_of_their_owner(event_injector):
     assert not op.exists("secrets", "child")
 
 
+@pytest.mark.full
 def test_check_converges_follows_the_uids_of_owners(event_injector):
     op = event_injector(parent_of(SECRET))
     op.add("webapps", "shop")

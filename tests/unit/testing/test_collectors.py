@@ -57,6 +57,7 @@ def test_two_loads_can_be_open_at_once(file, event_injector, replicas):
     assert [runs(event_injector(file)), runs(replicas(file, n=2))] == [1, 1]
 
 
+@pytest.mark.full
 def test_a_restart_resets_metrics_and_a_replay_does_not(file, event_injector):
     op = event_injector(file)
     runs(op)

@@ -93,6 +93,7 @@ def test_paths_can_be_ignored(event_injector, registry):
         op.check_converges(ignore=["status.other"])
 
 
+@pytest.mark.full
 def test_uids_and_timestamps_are_ignored(event_injector, registry):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)

@@ -69,6 +69,7 @@ def test_a_child_with_random_values_converges(start, child):
     assert {call.outcome for call in op.calls()} == {"success"}
 
 
+@pytest.mark.full
 def test_copies_of_allocated_values_and_external_ids_converge(start):
     numbers = itertools.count(1)
 
@@ -146,6 +147,7 @@ def test_a_counter_outside_the_cluster_is_reported(start):
         op.check_converges()
 
 
+@pytest.mark.full
 def test_a_duplicate_with_a_generated_name_is_reported(start):
     async def reconcile(name, cluster):
         await cluster.create(generated_job(name))

@@ -99,6 +99,7 @@ def test_each_way_of_creating_a_crd_replaces_the_guess(event_injector, handlers,
     assert greeting(op) == GREETED
 
 
+@pytest.mark.full
 def test_a_startup_handler_can_install_the_crd(event_injector, handlers):
     install = f"""
     import kubernetes

@@ -60,6 +60,7 @@ def size(op):
     return op.get(web)["spec"].get("size")
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     "name", ["crd.yaml", "crd.yml", "crds/web.yaml", "crd.json"], ids=["yaml", "yml", "folder", "json"]
 )
@@ -117,6 +118,7 @@ def test_huge_files_are_ignored(injector, tmp_path):
     assert size(injector({"z_crd.yaml": DEFINITION})) == 3
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("parts", [("{{ x", DEFINITION), (DEFINITION, "{{ x"), ("a: *b", DEFINITION, "c: !x y")])
 def test_crd_is_used_even_if_another_document_in_the_file_is_invalid(injector, parts):
     assert size(injector({"all.yaml": "\n---\n".join(parts)})) == 3

@@ -182,6 +182,7 @@ def test_settle_names_a_handler_that_hangs(event_injector):
         op.settle()
 
 
+@pytest.mark.full
 def test_an_endless_reconcile_loop_is_named(event_injector):
     async def spins(name, requeue):
         requeue(name="b" if name == "a" else "a")
@@ -438,6 +439,7 @@ def story(seed):
         return op.timeline()
 
 
+@pytest.mark.full
 def test_seed_determines_the_timeline():
     assert story(3) == story(3)
     assert len({story(seed) for seed in range(6)}) > 1
@@ -469,6 +471,7 @@ def test_timeline_does_not_depend_on_the_hash_seed(seed):
     assert len(timelines) == 1 and "call reconcile" in timelines.pop()
 
 
+@pytest.mark.full
 def test_interleavings_catch_a_race():
     totals = set()
     for seed in range(20):
@@ -651,6 +654,7 @@ def test_handler_sees_the_final_state_after_thousands_of_events():
         assert seen == {f"w{number}": op.get("webapps", f"w{number}")["spec"]["n"] for number in range(100)}
 
 
+@pytest.mark.full
 def test_a_task_that_outlives_a_crashed_operator_does_not_run_in_a_later_test(caplog):
     ended = []
 

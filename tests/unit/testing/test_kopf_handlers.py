@@ -169,6 +169,7 @@ def test_time_sleep_in_an_async_handler_fails_the_test(start):
         op.drain()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("kill", [False, True])
 def test_a_restart_resumes_and_ends_the_daemons(start, notes, caplog, kill):
     cleanup = """
@@ -336,6 +337,7 @@ def test_hold_and_calls_take_the_function_name_of_a_field_handler(start, notes):
     assert notes == [1] and len(op.calls("resized")) == 1
 
 
+@pytest.mark.full
 def test_loads_and_restarts_leave_kopfs_registry_alone(event_injector, source):
     late = """
         @kopf.on.startup()
@@ -358,6 +360,7 @@ def test_loads_and_restarts_leave_kopfs_registry_alone(event_injector, source):
     assert registered() == []
 
 
+@pytest.mark.full
 def test_a_module_that_the_test_imported_is_used(event_injector, source, monkeypatch, request):
     monkeypatch.syspath_prepend(source(LIFECYCLE, name="imported_by_test").parent)
     module = importlib.import_module("imported_by_test")
@@ -374,6 +377,7 @@ def test_a_module_that_the_test_imported_is_used(event_injector, source, monkeyp
     assert registered() == before
 
 
+@pytest.mark.full
 def test_check_converges_finds_a_missed_event(start):
     op, a = start("""
         @kopf.on.event(*THINGS)
@@ -413,6 +417,7 @@ def test_check_idempotent_does_not_count_a_timers_writes(start):
     assert op.get(a)["status"]["ticks"] > before
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("method", ["scheduled", "explain", "trigger", "check_idempotent"])
 def test_methods_for_reconciles_reject_an_object_that_only_kopf_handles(start, method):
     op, a = start(RETRYING, '@opkit.reconcile("v1", "configmaps")\ndef reconcile(): pass\n')
@@ -463,6 +468,7 @@ def test_an_operator_with_webhooks_runs_without_them(start):
     assert op.get(a)["status"]["created"] == "done"
 
 
+@pytest.mark.full
 def test_each_process_gets_a_copy_of_kopfs_settings(start):
     settings = opkit.Settings()
     settings.kopf.persistence.finalizer = "example.com/mine"

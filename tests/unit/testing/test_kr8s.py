@@ -77,6 +77,7 @@ def test_kr8s_reaches_the_simulated_cluster(start, notes, decoy, source):
     assert [write.verb for write in op.writes(("configmaps", "b"))] == ["create"]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("handler", [SYNC, ASYNC], ids=["sync", "async"])
 def test_blocking_calls_read_and_write(start, notes, handler):
     source = """

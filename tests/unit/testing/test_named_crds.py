@@ -92,6 +92,7 @@ def test_a_template_keeps_its_plain_labels_and_escaped_braces(event_injector, pr
     assert op.get(op.add("webs", "a", spec={}))["spec"]["text"] == "{{ name }}"
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("old", "new"),
     [

@@ -235,6 +235,7 @@ def test_a_partition_blocks_a_replicas_client(replicas, handlers, notes, where):
     assert before and configmaps(group) == before and len(notes) > tries
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     "events",
     [
@@ -397,6 +398,7 @@ def test_without_kopf_handlers_a_test_can_choose_the_server(start, embedded_clus
 
 
 @pytest.mark.parametrize("is_imported", [False, True])
+@pytest.mark.full(keep=1)
 @pytest.mark.full(keep=1)
 def test_without_kopf_handlers_the_developers_cluster_is_not_used(tmp_path, decoy, is_imported):
     (tmp_path / "migrated.py").write_text(

@@ -65,6 +65,7 @@ def test_the_checks_pass(event_injector, interval):
     assert op.get(key).status == {"length": 16}
 
 
+@pytest.mark.full
 def test_check_served_passes(replicas):
     group = replicas(periodic(100), n=2)
     key = group.add("keys", "a", spec={"length": 8})

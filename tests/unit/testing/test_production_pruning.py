@@ -51,6 +51,7 @@ def start(request, event_injector, replicas):
     return start_injector if request.param == "injector" else start_group
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(("options", "is_kept"), OPTIONS)
 def test_options_decide_on_a_claim_dropped_across_a_restart(start, options, is_kept, monkeypatch):
     monkeypatch.setenv("OPKIT_INSTALLATION", "ignored")
@@ -89,6 +90,7 @@ def test_replays_use_production_pruning(event_injector):
         op.check_converges()
 
 
+@pytest.mark.full
 def test_replays_repeat_a_reinstallation(event_injector):
     op = event_injector(handlers(), installation="old")
     create_children(op)

@@ -133,6 +133,7 @@ def test_load_balancers_get_an_address_unless_they_have_one(op, case):
     assert a["loadBalancer"]["ingress"][0]["ip"] != b["loadBalancer"]["ingress"][0]["ip"] and c == named
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("plural", "spec", "steps", "message"),
     [

@@ -66,6 +66,7 @@ def test_handlers_see_virtual_time(start, notes, place):
     assert notes[0] == after(90)
 
 
+@pytest.mark.full
 def test_a_new_object_is_not_from_the_future_and_expires(start):
     op = start("""
         @kopf.timer(*THINGS, interval=60)
@@ -120,6 +121,7 @@ def test_each_replica_has_its_own_clock(replicas, handlers, notes):
         group.advance(30)
 
 
+@pytest.mark.full
 def test_readings_differ_but_are_repeatable(start, notes, caplog):
     for level in (logging.DEBUG, logging.ERROR):
         with caplog.at_level(level):

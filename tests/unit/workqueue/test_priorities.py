@@ -155,6 +155,7 @@ def test_list_of_a_new_namespace_has_low_priority(app, event_injector):
     assert app.ahead_of("new", op) == 0
 
 
+@pytest.mark.full
 @pytest.mark.rule("4.10")
 def test_change_overtakes_resyncs(app, start):
     app.handle(resync=20)
@@ -270,6 +271,7 @@ def test_runs_that_a_low_priority_run_causes_are_low(app, event_injector, how):
     assert app.ahead_of("new", op) == 0
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("4.12")
 @pytest.mark.parametrize("how", ["retry meets a low requeue", "requeue after the run"])
 def test_follow_up_of_a_new_object_stays_high(app, start, how):
@@ -518,6 +520,7 @@ def test_subclass_of_the_default_queue_inherits_the_priorities(app, event_inject
     assert taken == [True, False, True]
 
 
+@pytest.mark.full
 @pytest.mark.rule("19.10")
 def test_backend_without_low_limit_serves_both_priorities(app, event_injector):
     class Custom(MemoryBackend):

@@ -83,6 +83,7 @@ def test_lost_or_missing_field_is_reported(old, new, expected):
     assert changes(old, new) == [f"v1: spec.a{line}" for line in expected]
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("old", "new", "expected_text"),
     [
@@ -182,6 +183,7 @@ def test_change_that_a_rule_does_not_see_is_not_reported(rule, old, new):
     assert changes(ruled(old, rule), ruled(new, rule)) == []
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("old", "new"),
     [

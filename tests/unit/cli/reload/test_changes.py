@@ -32,6 +32,7 @@ async def _changed(watched):
         return None
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("change", "expected"),
     [

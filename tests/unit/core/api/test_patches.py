@@ -145,6 +145,7 @@ def test_write_explains_only_changes_to_the_fields_that_it_sets(write, new, expe
     assert accounts_for_changes(write, OLD, {**OLD, **new}) is expected
 
 
+@pytest.mark.full
 @given(BODIES, MAPS)
 def test_merge_patch_explains_its_own_result(body, patch):
     assert accounts_for_changes(patch, body, apply(body, patch))
@@ -176,6 +177,7 @@ def twin(value):
     return int(value) if isinstance(value, bool) else value
 
 
+@pytest.mark.full
 @given(BODIES, MAPS, MAPS, st.booleans())
 def test_equality_shortcut_hides_no_difference(old, write, others, is_twin):
     """In Python, `True` equals 1; in JSON it does not."""

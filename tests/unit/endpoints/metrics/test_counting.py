@@ -180,6 +180,7 @@ def test_resync_counts_as_an_add_when_due_and_not_as_a_retry(event_injector):
     assert (queue(op, "adds_total"), queue(op, "retries_total")) == (2, 0)
 
 
+@pytest.mark.full
 def test_merged_changes_count_as_one_add(event_injector):
     """The queue duration is measured from the first change."""
     release = asyncio.Event()

@@ -25,6 +25,7 @@ def test_spec_labels_and_annotations_are_not_shown(seen):
     assert "s3cret" not in str(look.ask("explain", "widgets", "default", "a"))
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("name", ["widgets", "widget", "Widget", "widgets.example.com", "widgets.v1.example.com"])
 def test_resource_can_be_named_by_plural_singular_or_kind(seen, name):
     look = seen()

@@ -80,6 +80,7 @@ def test_a_broken_leader_leaves_the_lease_to_a_ready_replica_that_starts_later(s
     assert "This replica is not ready, so it leaves the Lease to pod-1_" in caplog.text
 
 
+@pytest.mark.full
 def test_a_broken_leader_continues_if_its_successor_dies(start, broken):
     broken.add("pod-0")
     group = start(1)

@@ -284,6 +284,7 @@ def test_custom_scope_decides_which_objects_are_reconciled(event_injector):
 # Triggers, secondaries and polls.
 
 
+@pytest.mark.full
 def test_trigger_is_rejected_by_a_replica_that_does_not_own_the_object(ring):
     replica_group = ring()
     name = web_of(replica_group, replica_group[0])
@@ -422,6 +423,7 @@ def test_replica_rejoins_after_its_lease_holder_is_edited(ring):
     assert is_whole(replica_group) and len(parts(replica_group)) == 3
 
 
+@pytest.mark.full
 @pytest.mark.rule("11.16")
 def test_edited_shard_map_is_rewritten(ring):
     replica_group = ring()

@@ -248,6 +248,7 @@ def test_only_the_pod_of_the_last_leader_resumes_at_once_after_all_are_killed(le
     assert until(replica_group, lambda: replica_group.leader) < 0.5 and replica_group.leader is leader
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("duration", "deadline", "period"), [(3, 2, 0.5), (60, 40, 5)])
 def test_lease_timings_are_configurable(led, duration, deadline, period):
     replica_group = led(settings=single(lease_duration=duration, renew_deadline=deadline, retry_period=period))
@@ -641,6 +642,7 @@ def test_manually_set_holder_is_respected(led):
     assert until(replica_group, lambda: replica_group.leader) == pytest.approx(DURATION, abs=0.7)
 
 
+@pytest.mark.full
 def test_edited_lease_duration_ends_leadership_and_is_respected(led):
     replica_group = led()
     leader = replica_group.leader

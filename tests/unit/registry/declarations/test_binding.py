@@ -112,6 +112,7 @@ def test_placeholders_and_defaults_of_the_same_type_are_replaced(reconciled, def
     assert seen == [(datetime.UTC, opkit.Conditions, "one")]
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(("default", "is_kept"), [(None, False), (-1, False), ("fall", True), (False, True)])
 def test_the_term_of_a_leader_replaces_only_none_or_an_integer(replicas, default, is_kept):
     registry, seen = opkit.Registry(), []

@@ -70,6 +70,7 @@ def test_handlers_run_with_the_in_memory_queue(event_injector, registry, seen):
     check_lifecycle(event_injector(registry), seen)
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("role", ["watch", "all"])
 def test_handlers_run_with_a_shared_queue_and_a_worker(registry, seen, role):
     with Group(registry, role=role) as group:

@@ -61,6 +61,7 @@ def test_plan_lists_webhooks_as_text_and_as_json(registry):
     assert [(one["from"], one["to"]) for one in data["conversions"]] == [("v1", "v2"), ("v2", "v1")]
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("decorator", [opkit.validate, opkit.mutate])
 @pytest.mark.parametrize(
     ("options", "message"),

@@ -22,6 +22,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("2.5", "2.8")
 @pytest.mark.parametrize(
     "strategy, change, runs",

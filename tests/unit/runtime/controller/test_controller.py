@@ -280,6 +280,7 @@ def test_requeue_returns_false_for_a_deleted_object(webapps, outcomes):
     assert answers == [False] and outcomes(op) == ["success"]
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("6.13")
 @pytest.mark.parametrize("after", [-1, float("nan"), float("inf"), "5", True], ids=repr)
 def test_invalid_delay_fails_only_that_reconcile(webapps, after):

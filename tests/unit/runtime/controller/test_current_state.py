@@ -82,6 +82,7 @@ def test_a_new_leader_does_not_clean_up_what_the_old_one_deleted(event_injector,
     assert deleted == ["b"]
 
 
+@pytest.mark.full
 @pytest.mark.rule("11.4")
 @pytest.mark.parametrize("warm", [True, False])
 def test_a_new_shard_owner_sees_what_the_old_one_stored(replicas, registry, made, warm):

@@ -137,6 +137,7 @@ def test_only_a_deliberate_false_stays_until_the_next_success(start, status, end
     assert op.get(web).status["conditions"] == [OTHER]
 
 
+@pytest.mark.full(keep=2)
 @setting
 @pytest.mark.parametrize("part", ["metadata", "status", "json", "both-ways"])
 def test_rejected_patch_is_reported_and_the_object_is_never_ready(start, part):
@@ -161,6 +162,7 @@ def test_rejected_patch_is_reported_and_the_object_is_never_ready(start, part):
         assert op.get(web).metadata["resourceVersion"] == version
 
 
+@pytest.mark.full(keep=2)
 @setting
 @clearing
 @pytest.mark.parametrize("fallback", [None, "silent", "sets"])
@@ -221,6 +223,7 @@ def test_free_retries_and_cancelled_runs_are_not_reported(start):
     assert op.writes() == []
 
 
+@pytest.mark.full(keep=2)
 @clearing
 @pytest.mark.parametrize("way", ["copy", "model", "if-absent", "if-absent-in-status", "sets"])
 def test_success_does_not_bring_the_error_back(start, way):
@@ -364,6 +367,7 @@ def test_generation_that_the_error_caused_does_not_reset_the_attempts(webapps):
     assert [call.attempt for call in op.calls()] == [1, 2, 2, 3, 4]
 
 
+@pytest.mark.full(keep=2)
 @clearing
 @pytest.mark.parametrize("option", ["Ready", None])
 @pytest.mark.parametrize("deliberate", [False, True])

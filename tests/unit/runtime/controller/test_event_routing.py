@@ -55,6 +55,7 @@ def relabel(op, ref, **labels):
 # Watch selection.
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("3.1", "3.2", "3.3", "3.4")
 @pytest.mark.parametrize(
     ("controllers", "options", "expected"),

@@ -431,6 +431,7 @@ def test_without_status_subresource_the_status_goes_to_the_object(webapps):
     assert write.subresource is None
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("7.20")
 @pytest.mark.parametrize("value", [0, False, "", [], {}], ids=repr)
 def test_falsy_values_are_stored(webapps, value):
@@ -723,6 +724,7 @@ def test_the_metadata_of_a_patch_acts_as_a_dict():
     assert yaml.safe_load(yaml.safe_dump(patch.metadata)) == {"labels": {"a": "b"}, "annotations": {"c": "d"}}
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("6.6")
 @pytest.mark.parametrize("error_condition", [None, "Ready"])
 @pytest.mark.parametrize("status", [429, 500])

@@ -62,6 +62,7 @@ def test_wall_clock_jumps_do_not_affect_due_times(webapps, monkeypatch):
     assert len(op.calls()) == 3
 
 
+@pytest.mark.full
 def test_only_the_clock_module_reads_the_wall_clock():
     files = PACKAGE.rglob("*.py")
     found = [path.name for path in files if re.search(r"\btime\.time\(|datetime\.now\(|utcnow\(", path.read_text())]

@@ -279,6 +279,7 @@ def test_logs_returns_the_selected_part(run, options, expected):
     assert run(lambda cluster: cluster.logs("web", **options), lambda op: op.advance(60))[1] == expected
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("7.24")
 @pytest.mark.parametrize("verb", ["create", "apply"])
 @pytest.mark.parametrize(

@@ -154,6 +154,7 @@ def test_a_forgotten_await_fails_a_decorated_handler(webapps):
         op.drain()
 
 
+@pytest.mark.full
 def test_a_decorated_async_mapper_is_reported(registry, webapps, caplog, recwarn):
     @opkit.secondary("v1", "secrets", of=WEBAPPS, registry=registry)
     @traced

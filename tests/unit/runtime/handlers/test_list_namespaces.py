@@ -8,6 +8,7 @@ APPS = "apps.v1.example.com"
 FIX = "or all_namespaces=True"
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("primary", "listed", "options", "count", "warnings"),
     [

@@ -173,6 +173,7 @@ def test_model_is_written_as_a_diff(typed):
     assert op.get("webapps", "shop")["metadata"]["resourceVersion"] == version
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("18.5")
 @pytest.mark.parametrize("fails", [False, True])
 @pytest.mark.parametrize("first, last", [(1, 2), (2, 3), (2, 1)])

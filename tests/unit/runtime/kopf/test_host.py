@@ -257,6 +257,7 @@ def test_an_object_that_was_deleted_while_the_watch_was_down_is_forgotten(event_
     assert sorted(notes()[before:]) == ["b sees ['b', 'c']", "c sees ['b', 'c']"]
 
 
+@pytest.mark.full
 @pytest.mark.rule("22.15")
 def test_daemons_stop_once_kopf_no_longer_watches_their_resource(event_injector, write, notes):
     op = event_injector(write(WATCHERS))

@@ -60,6 +60,7 @@ def discovery(monkeypatch):
     return story
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     "story, levels",
     [

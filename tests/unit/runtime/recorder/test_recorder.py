@@ -140,6 +140,7 @@ def test_identical_events_cause_one_request_a_minute(desk):
     assert one.poster.outcomes == {"created": 1, "merged": 5, "updated": 2}
 
 
+@pytest.mark.full
 @pytest.mark.rule("17.1")
 def test_thousands_of_identical_events_cause_two_requests(desk):
     one = desk()

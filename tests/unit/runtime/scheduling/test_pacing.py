@@ -54,6 +54,7 @@ def test_objects_finish_in_time_and_with_fewer_refusals_than_plain_retries(seed)
     check(simulate(workload, Pacer(), workload.deadline))
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("seed", range(10))
 def test_objects_that_arrive_at_twice_the_limit_finish_in_time(seed):
     workload = Workload.generate(seed)
@@ -61,6 +62,7 @@ def test_objects_that_arrive_at_twice_the_limit_finish_in_time(seed):
     check(simulate(workload, Pacer(), workload.deadline))
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("seed", range(10))
 def test_the_long_delay_of_an_always_refused_object_costs_the_others_one_pause(seed):
     workload = dataclasses.replace(Workload.generate(seed), always_refused={0, 30}, own_delay=3600)

@@ -201,6 +201,7 @@ def test_a_delay_of_zero_is_no_hot_loop(webapps):
     assert waits[12:] == [2, 3, 6, 13, 26, 51, 102, 205, 300, 300]
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("delay", "seconds"),
     [(-1, 1), (" 30 ", 30), (None, 1), ("soon", 1), ("inf", 1), ("Tue, 01 Jan 2030 00:00:42 GMT", 42)],

@@ -219,6 +219,7 @@ def test_change_during_a_poll_outage_is_reconciled(world, each):
     assert one.runs == ["a", "a"] and one.values == {"a": "right"}
 
 
+@pytest.mark.full
 @pytest.mark.rule("12.4")
 @BOTH
 def test_startup_polls_each_object_and_reconciles_it_once(world, each):

@@ -45,6 +45,7 @@ def protected(op):
     }
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("13.23", "13.24", "13.25")
 def test_a_chain_wakes_and_is_protected_until_the_last_referrer_is_gone(start, registry):
     declare(registry)

@@ -59,6 +59,7 @@ def test_exactly_the_referrers_are_reconciled(event_injector, reader):
     assert seen(op) == []
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("13.10")
 @pytest.mark.parametrize("restarts", [False, True])
 def test_the_index_follows_the_primary(event_injector, reader, restarts):
@@ -244,6 +245,7 @@ def test_secondary_finds_one_object_by_name(event_injector, registry):
     assert "found kube-public/y and kube-system/y; pass namespace=" in str(op.calls()[0].error)
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("13.9")
 @pytest.mark.parametrize("role", ["watch", "all"])
 def test_shared_queue(reader, role):

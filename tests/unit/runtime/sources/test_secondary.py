@@ -150,6 +150,7 @@ def mapping(registry, result, **filters):
     return reconcile
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("13.2")
 @pytest.mark.parametrize(
     ("result", "expected"),

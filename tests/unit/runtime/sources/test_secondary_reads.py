@@ -160,6 +160,7 @@ def test_an_own_child_that_was_deleted_meanwhile_is_replaced(event_injector, sca
     assert len(op.list("configmaps")) == 1
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("13.8")
 @pytest.mark.parametrize("lags", [False, True])
 @pytest.mark.parametrize("seed", seeds(3))

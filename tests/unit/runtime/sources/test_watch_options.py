@@ -42,6 +42,7 @@ def watching(request, registry, event_injector):
     return start
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("metadata_only", [False, True])
 def test_selectors_limit_triggers_and_reads(watching, metadata_only):
     watch = opkit.watch("secrets", label_selector={"app": "db"}, field_selector="type=a/b", metadata_only=metadata_only)

@@ -129,6 +129,7 @@ FAILURES = {
 }
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("23.2", "23.9")
 @pytest.mark.parametrize("on_failure", ["fail", "ignore"])
 @pytest.mark.parametrize("failure", FAILURES)

@@ -118,6 +118,7 @@ class Limits(pydantic.BaseModel):
     cpu: str = Quantity("0.5")
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("7.25")
 @pytest.mark.parametrize(
     "limits",
@@ -137,6 +138,7 @@ def test_subclasses_of_plain_values_do_not_prevent_a_skipped_apply(scene, limits
     assert scene.is_skipped(child)
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize("verb", ["sync", "merge"])
 @pytest.mark.parametrize("wrap", [Quantity, pydantic.SecretStr])
 def test_another_spelling_of_a_quantity_is_written_to_a_string_field(scene, verb, wrap):

@@ -93,6 +93,7 @@ def test_the_other_fields_are_stored_and_each_run_fails(operator, fields, kept, 
     assert 1 < len(op.calls()) < 20
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.parametrize(
     ("fields", "reason", "error_condition", "expected"),
     [

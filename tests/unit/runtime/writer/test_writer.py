@@ -25,6 +25,7 @@ def test_own_status_write_triggers_no_reconcile(webapps, strategy):
     assert {one.by for one in op.filtered()} == {"write-echo"}
 
 
+@pytest.mark.full(keep=2)
 @pytest.mark.rule("7.6")
 @BOTH
 @pytest.mark.parametrize("way", ["patch", "status", "json", "replace", "apply"])
