@@ -34,7 +34,7 @@ GC_THRESHOLDS = (20_000, 5, 5)
 # Their fault searches take as long as a thousand other tests.
 SLOW_SAMPLES = ("samples/buckets/", "samples/database/")
 
-LEFT_TO_FULL_RUN = "left to the full run; set OPKIT_TEST_FULL=1, or name one as FILE::TEST"
+LEFT_TO_FULL_RUN = "Tests marked `full` do not run, unless you set OPKIT_TEST_FULL=1 or name one as FILE::TEST."
 
 
 def pytest_addoption(parser):
@@ -79,7 +79,7 @@ def pytest_report_header(config):
 
 
 def pytest_collection_modifyitems(config, items):
-    """Skip the tests marked `full` in a short run, except those that an argument names as FILE::TEST."""
+    """Deselect the tests marked `full` in a short run, except those that an argument names as FILE::TEST."""
     from tests.support.sizes import IS_FULL
 
     if IS_FULL:
@@ -95,18 +95,21 @@ def pytest_collection_modifyitems(config, items):
             keeps.append(0)
         if keeps and item.path not in named:
             marked[item.parent, item.originalname, min(keeps)].append(item)
+    left_out = set()
     for (_, _, keep), cases in marked.items():
         # Even spacing from the first case to the last varies every parameter of a product.
         kept = {round(number * (len(cases) - 1) / max(keep - 1, 1)) for number in range(keep)}
-        for index, item in enumerate(cases):
-            if index not in kept:
-                item.add_marker(pytest.mark.skip(reason=LEFT_TO_FULL_RUN))
+        left_out.update(item for index, item in enumerate(cases) if index not in kept)
+    # Skipping them would cost seconds, and hide the tests that are skipped for another reason.
+    config.hook.pytest_deselected(items=[item for item in items if item in left_out])
+    items[:] = [item for item in items if item not in left_out]
 
 
 def pytest_terminal_summary(terminalreporter):
-    count = sum(LEFT_TO_FULL_RUN in str(report.longrepr) for report in terminalreporter.stats.get("skipped", []))
-    if count:
-        terminalreporter.write_line(f"{count} of the skipped tests: {LEFT_TO_FULL_RUN}")
+    from tests.support.sizes import IS_FULL
+
+    if not IS_FULL:
+        terminalreporter.write_line(LEFT_TO_FULL_RUN)
 
 
 def pytest_collection_finish():

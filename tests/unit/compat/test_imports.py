@@ -44,6 +44,7 @@ def test_packages_left_by_the_former_distribution_hide_no_module(tmp_path):
         ("triggers", "Trigger"),
     ],
 )
+@pytest.mark.full(keep=3)
 def test_documented_modules_keep_their_paths(module, name, tmp_path):
     program = f"import opkit\nprint(opkit.{module}.{name} is opkit.{name})\n"
     program += f"from opkit.{module} import {name}\nprint({name} is opkit.{name})"
