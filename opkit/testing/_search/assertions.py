@@ -21,22 +21,6 @@ from opkit._registry.loader.source_files import file_of, source_of
 
 _GUARD = "@opkit_guard"
 
-Judge = Callable[[str, BaseException | None], bool]
-"""A function that gets an assertion's text and its error, if any, and returns whether the test continues."""
-
-
-class _Guard:
-    def __init__(self, judge: Judge, text: str) -> None:
-        self._judge = judge
-        self._text = text
-
-    def __enter__(self) -> None:
-        pass
-
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> bool:
-        failure = Exception if self._text.startswith("assert ") else AssertionError
-        return (error is None or isinstance(error, failure)) and self._judge(self._text, error)
-
 
 class _Guarding(ast.NodeTransformer):
     """Put a guard around each part of an `assert` statement, and around each call, which may be a helper's."""
@@ -56,11 +40,11 @@ class _Guarding(ast.NodeTransformer):
 
 
 @contextlib.contextmanager
-def guarded(module: ModuleType, judge: Judge) -> Iterator[None]:
-    """During a `with` block, let `judge` decide on the failed assertions in a test module's functions."""
+def guarded(module: ModuleType, guard: Callable[[str], contextlib.AbstractContextManager[None]]) -> Iterator[None]:
+    """During a `with` block, wrap the assertions of a test module's functions in `guard`, which gets their text."""
     codes = _compiled(module)
     originals = {function: function.__code__ for function in _functions(vars(module), module)}
-    vars(module)[_GUARD] = functools.partial(_Guard, judge)
+    vars(module)[_GUARD] = guard
     try:
         for function, code in originals.items():
             function.__code__ = codes.get((code.co_qualname, code.co_firstlineno, code.co_freevars), code)

@@ -137,7 +137,7 @@ class FaultSearchPlugin:
             try:
                 if not _uses_injector(item):
                     raise NotSearched(_NO_FIXTURE)
-                with assertions.guarded(item.module, self._judge):
+                with assertions.guarded(item.module, self._guard):
                     result = search.search(options.limit, self._only)
             except NotSearched as reason:
                 outcome["warnings"] = {f"not searched, because {reason}": ""}
@@ -173,8 +173,8 @@ class FaultSearchPlugin:
             raise run.interruption
         return reports
 
-    def _judge(self, text: str, error: BaseException | None) -> bool:
-        return self._run is not None and self._run.judge(text, error)
+    def _guard(self, text: str) -> contextlib.AbstractContextManager[None]:
+        return contextlib.nullcontext() if self._run is None else self._run.guard(text)
 
     def _interrupt(self, error: BaseException) -> None:
         if self._run is not None:

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime
 import re
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from opkit.testing._callers import location
 from opkit.testing._search.attempt import AttemptInjector
 from opkit.testing._search.recording import LookAheadInjector, Recording, RecordingInjector
 from opkit.testing._search.traced import TracedInjector, Tracing
-from opkit.testing._search.views import UsualView, stack_of_test
+from opkit.testing._search.views import Stack, UsualView, stack_of_test
 from opkit.testing._sources import HandlerModules
 
 _BEHIND = "the operator was down or behind"
@@ -30,6 +31,8 @@ class Run:
         self.view = tracing.view
         self.first: Run | None = None
         """The failed run that this one repeats, with the usual view."""
+        self.essential: set[object] = set()
+        """The statements that change the cluster, run the operator or fail without a fault, whose errors must stay."""
         self.reached: set[object] = set()
         self.failed: dict[object, str] = {}
         """The assertions that have failed."""
@@ -67,17 +70,32 @@ class Run:
         """Return what the test gets for a log or metric that it has read."""
         return value if self._is_busy else self.view.observe(name, value)
 
-    def judge(self, text: str, error: BaseException | None) -> bool:
-        """Note the result of an assertion, and return whether the test continues after it."""
-        if self._is_busy:
-            return False  # a fake has made it, for a handler
+    @contextlib.contextmanager
+    def guard(self, text: str) -> Iterator[None]:
+        """Note the result of a statement that may be an assertion, and suppress its error if the test can continue."""
+        if self._is_busy:  # a handler or a fake executes it
+            yield
+            return
+        key = (stack_of_test(), text)
+        progress = self._progress
+        try:
+            yield
+        except Exception as error:
+            if self.recordings:
+                self.essential.add(key)  # the test expects this error
+            if error is self.raised or not self._continues_after(key, error):  # a helper's guard may have decided
+                raise
+        else:
+            self.reached.add(key)
+            if self.recordings and self._progress != progress and not text.startswith("assert "):
+                self.essential.add(key)
+
+    def _continues_after(self, key: tuple[Stack, str], error: Exception) -> bool:
+        stack, text = key
         attempt = self.attempt
-        if attempt is None or not attempt.has_injected:
+        if attempt is None or not attempt.has_injected or key in self.essential:
             return any(isinstance(injector, LookAheadInjector) and injector.has_looked for injector in self.injectors)
-        stack = stack_of_test()
-        self.reached.add(key := (stack, text))
-        if error is None:
-            return True
+        self.reached.add(key)
         assertion = f"{location(*stack[0])}: {text}" if stack else text
         if attempt.is_behind or attempt.comparison.is_ahead:
             self.excused[assertion] = _BEHIND if attempt.is_behind else _FURTHER
@@ -97,6 +115,10 @@ class Run:
     def end_tracing(self) -> None:
         for injector in self.injectors:
             injector.end_tracing()
+
+    @property
+    def _progress(self) -> object:
+        return [(injector.position, injector._counts["changes"]) for injector in self.injectors]
 
     @property
     def _is_busy(self) -> bool:

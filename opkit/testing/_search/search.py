@@ -144,7 +144,10 @@ class Search:
     ) -> Run:
         """Prepare a run with one injector of this kind, or with all of them if `number` is `None`."""
         tracing = Tracing(self._ignore, view, salt, delay)
-        return Run(lambda one: kind if number in (None, one) else TracedInjector, tracing, self._kept)
+        run = Run(lambda one: kind if number in (None, one) else TracedInjector, tracing, self._kept)
+        if not delay:  # a test may fail at another time
+            run.essential = self.first_run.essential
+        return run
 
     def _repeat_without_faults(self, delay: float = 0) -> None:
         """Check that the test is repeatable, and learn which of its values are random."""
@@ -203,7 +206,7 @@ class Search:
         """Add to the result what has failed in an attempt that has passed in the end."""
         if run.first is not None and isinstance(run.view, UsualView):
             assertions = [assertion for key, assertion in run.first.failed.items() if key not in run.failed]
-            if run.first.error is not None and run.raised is None:
+            if run.first.error is not None:
                 assertions.append(_failure(run.first.error)[0])
             self._result.excused |= dict.fromkeys(assertions, _USUAL)
             if assertions and (names := run.view.repeating("named")):

@@ -105,8 +105,8 @@ def test_correct_operators_pass(tmp_path):
 @pytest.mark.parametrize(
     "selection",
     [
-        "mock_called_once or respx or plain_list",
-        pytest.param("not (mock_called_once or respx or plain_list)", marks=pytest.mark.full),
+        "nested_helpers or respx or plain_list",
+        pytest.param("not (nested_helpers or respx or plain_list)", marks=pytest.mark.full),
     ],
     ids=["common", "others"],
 )

@@ -20,6 +20,7 @@ import pytest
 import requests
 import responses
 from helpers import check_records
+from manifests import config_map
 
 import opkit
 from opkit.testing import CallLog
@@ -132,6 +133,19 @@ def test_autospec_of_a_function(run):
 def test_helper_in_another_module(run):
     run(dns := mock.Mock())
     check_records(dns)
+
+
+@bugs("lost", "different")
+def test_nested_helpers_in_this_module(run):
+    def check_count(method):
+        assert method.call_count == 1
+
+    def check(dns):
+        check_count(dns.create)
+        check_count(dns.delete)
+
+    run(dns := mock.Mock())
+    check(dns)
 
 
 @bugs("skipped")
@@ -426,3 +440,28 @@ def test_spy(run, mocker):
     spy = mocker.spy(dns, "create")
     run(dns, deletes=False)
     assert spy.call_count == len(spy.spy_return_list) == 1
+
+
+def check_size(op, size):
+    data = op.get("configmaps", "a")["data"]
+    assert data == {"size": size}
+
+
+@bugs("edge")
+def test_helper_that_fails_while_the_operator_is_down(event_injector, bug):
+    registry = opkit.Registry()
+
+    @opkit.reconcile(SITES, registry=registry)
+    def reconcile(name, spec, status, cluster, patch):
+        cluster.apply(config_map(name, size=spec["size"] if status or bug == "correct" else "1"))
+        patch.status["created"] = True
+
+    op = event_injector(registry)
+    site = op.add("sites", "a", spec={"size": "1"})
+    op.settle()
+    check_size(op, "1")
+    with pytest.raises(opkit.NotFound):
+        op.get("configmaps", "b")
+    op.modify(site, {"spec": {"size": "2"}})
+    op.settle()
+    check_size(op, "2")
