@@ -9,7 +9,7 @@ from __future__ import annotations
 import copy
 import re
 import sys
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from opkit._crd.type_caches import cached_by_type
 
@@ -61,6 +61,21 @@ _GROUPS = {kind: group for group, kinds in _KINDS.items() for kind in kinds.spli
 
 # The library adds a prefix, as in `EventsV1Event`, if several groups have a type of that name.
 _MODEL_NAME = re.compile(r"(?P<prefix>[A-Z][a-z]+)?(?P<version>V\d+(?:(?:alpha|beta)\d+)?)(?P<kind>[A-Z]\w*)")
+
+
+class ModelName(NamedTuple):
+    """Hold the parts of a model's class name, such as `Events`, `v1` and `Event`. The prefix is usually empty."""
+
+    prefix: str
+    version: str
+    type: str
+
+
+def model_name(cls: type) -> ModelName | None:
+    """Return the parts of the name of a `kubernetes` model class, also for a subclass; `None` for other classes."""
+    model = _library_class(cls)
+    name = _MODEL_NAME.fullmatch(model.__name__) if model is not None else None
+    return None if name is None else ModelName(name["prefix"] or "", name["version"].lower(), name["kind"])
 
 
 def is_library_object(value: object) -> bool:
