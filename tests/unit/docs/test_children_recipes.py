@@ -8,6 +8,8 @@ import opkit
 from tests.support import ROOT
 from tests.support.drift_cases import deployment, manifest
 
+from .blocks import run_block
+
 BLOCKS = re.findall(r"^```python\n(.*?)^```$", (ROOT / "docs/guides/children.md").read_text(), re.DOTALL | re.MULTILINE)
 
 
@@ -39,7 +41,7 @@ def recipe(event_injector):
     def start(text, **spec):
         (source,) = [one for one in BLOCKS if text in one]
         with opkit.Registry().as_default() as registry:
-            exec(compile(source, "<guide>", "exec"), {"opkit": opkit, **HELPERS})
+            run_block(source, {"opkit": opkit, **HELPERS})
         op = event_injector(registry)
         op.add("webapps", "web", spec=spec)
         op.settle()

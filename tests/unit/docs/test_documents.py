@@ -14,6 +14,8 @@ from opkit._registry.loader import kopf_handlers
 from opkit.testing import FakeEventInjector
 from tests.support import ROOT
 
+from .blocks import run_block
+
 DOCUMENTS = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
 READMES = [ROOT / "benchmarks/README.md", *sorted(ROOT.glob("samples/*/README.md"))]
 REFERENCE = runpy.run_path(str(ROOT / "docs/site/reference.py"))
@@ -36,7 +38,7 @@ DECLARATIONS = [block for block in BLOCKS if "@opkit." in block.values[0]]
 def test_documented_tests_pass(source, event_injector, replicas, mocker, monkeypatch):
     monkeypatch.chdir(ROOT)
     namespace = {"FakeEventInjector": FakeEventInjector}
-    exec(compile(source, "<document>", "exec"), namespace)
+    run_block(source, namespace)
     fixtures = {"event_injector": event_injector, "replicas": replicas, "mocker": mocker, "monkeypatch": monkeypatch}
     (test,) = [value for name, value in namespace.items() if name.startswith("test_")]
     test(**{name: fixtures[name] for name in inspect.signature(test).parameters})
@@ -45,7 +47,7 @@ def test_documented_tests_pass(source, event_injector, replicas, mocker, monkeyp
 @pytest.mark.parametrize("source", DECLARATIONS)
 def test_documented_handlers_compile(source):
     with opkit.Registry().as_default() as registry, kopf_handlers.isolated():
-        exec(compile(source, "<document>", "exec"), {"opkit": opkit, "kopf": kopf})
+        run_block(source, {"opkit": opkit, "kopf": kopf})
         if any("of=" in line for line in source.splitlines()) and "@opkit.reconcile" not in source:
             opkit.reconcile("example.com", "v1", "webapps")(lambda webapp: None)
         if ("@opkit.filter" in source or "@opkit.reconcile" in source) and "opkit.Registry()" not in source:
@@ -55,7 +57,7 @@ def test_documented_handlers_compile(source):
 def test_readme_example_creates_and_repairs_its_configmap(event_injector):
     source = next(iter(blocks(ROOT / "README.md"))).values[0]
     with opkit.Registry().as_default() as registry:
-        exec(compile(source, "<readme>", "exec"), {})
+        run_block(source, {})
     op = event_injector(registry)
     site = op.add("websites", "home", spec={"title": "Hello"})
     op.drain()

@@ -11,6 +11,8 @@ import pytest
 import opkit
 from tests.support import ROOT
 
+from .blocks import run_block
+
 REFERENCE = runpy.run_path(str(ROOT / "docs/site/reference.py"))
 PATHS = dict.fromkeys(map(REFERENCE["first_path"], REFERENCE["exports"]()))
 DOCSTRINGS = {path: REFERENCE["docstrings"](path) for path in PATHS}
@@ -39,7 +41,7 @@ def test_the_example_runs(source, request, monkeypatch, tmp_path):
     (tmp_path / "handlers.py").write_text(HANDLERS)
     namespace = {"opkit": opkit, "__name__": __name__}
     with opkit.Registry().as_default() as registry:
-        exec(compile(source, "<example>", "exec"), namespace)
+        run_block(source, namespace)
     if "@opkit.reconcile" in source and "registry=" not in source:
         registry.compile()
     for name, test in namespace.items():
