@@ -57,9 +57,11 @@ class Outline:
     schema: dict[str, Any]
     notes: list[str]
     problems: list[str]
+    library_descriptions: set[str] = dataclasses.field(default_factory=set)
+    """The descriptions in the schema that come from `kubernetes` models."""
 
 
-def outline(cls: type[Object]) -> Outline:
+def outline(cls: type[Object], *, has_value_checks: bool = True) -> Outline:
     """Build the CRD schema of an `opkit.Object` subclass, and collect the warnings and errors about its fields."""
     properties: dict[str, Any] = dict(_METADATA)
     found = Outline({}, [], [])
@@ -69,13 +71,14 @@ def outline(cls: type[Object]) -> Outline:
             found.problems.append(f"{cls.__name__}.{name}: this name is reserved on every object; rename the field")
             continue
         try:
-            made = _structure(cls, part)
+            made = _structure(cls, part, has_value_checks=has_value_checks)
         except TypeError as error:
             found.problems.append(f"{cls.__name__}.{name}: {error}")
             continue
         properties[name] = made.schema
         found.notes += made.notes
         found.problems += made.problems
+        found.library_descriptions |= made.library_descriptions
         # A failed run must be able to store its condition before it knows the other fields.
         if name == "status" and "conditions" in made.schema.get("properties", ()):
             properties[name] = {key: value for key, value in made.schema.items() if key != "required"}
@@ -98,14 +101,14 @@ def outline(cls: type[Object]) -> Outline:
     return found
 
 
-def _structure(cls: type[Object], part: ObjectField) -> StructuralSchema:
+def _structure(cls: type[Object], part: ObjectField, *, has_value_checks: bool) -> StructuralSchema:
     # The status gets no defaults, because only the operator should write it.
     named = getattr(part.form, "__name__", None) if isinstance(part.form, type) else None
     path = named if named and is_model(part.form) else f"{cls.__name__}.{part.name}"
     found = json_schema(part.form)
     if part.default is None:
         found = {**found, "default": None}  # treat null as absent
-    return StructuralSchema(found, path, has_defaults=part.name != "status")
+    return StructuralSchema(found, path, has_defaults=part.name != "status", has_value_checks=has_value_checks)
 
 
 def names_missing_field(schema: dict[str, Any], path: str) -> bool:

@@ -12,6 +12,7 @@ from pydantic.json_schema import GenerateJsonSchema
 from pydantic_core import PydanticOmit, SchemaValidator, core_schema
 
 from opkit._crd.factories import constant_result
+from opkit._crd.library_schemas import corrected
 from opkit._crd.markers import RULES, JsonSchema, rules_of
 from opkit._crd.models import adapter, has_secret
 from opkit._crd.string_types import format_duration
@@ -40,7 +41,7 @@ class _Generator(GenerateJsonSchema):
     _core_definitions: Sequence[Any] = ()
 
     def model_schema(self, schema: Any) -> JsonSchema:
-        return _with_rules(super().model_schema(schema), schema["cls"])
+        return _with_rules(corrected(super().model_schema(schema), schema["cls"]), schema["cls"])
 
     def dataclass_schema(self, schema: Any) -> JsonSchema:
         return _with_rules(super().dataclass_schema(schema), schema["cls"])

@@ -11,6 +11,7 @@ from collections.abc import Hashable, Iterator, Sequence
 from typing import Any
 
 from opkit._crd.json_schemas import NOTE, PROBLEM, is_valid_re2, json_schema
+from opkit._crd.library_schemas import KEY_DEFAULT, LIBRARY_FIELD, LIBRARY_MODEL, VALUE_CHECKS
 from opkit._crd.markers import (
     ATOMIC,
     EMBEDDED,
@@ -147,34 +148,44 @@ _MISSING = object()
 class StructuralSchema:
     """Build the structural `schema` of one type, and collect warnings (`notes`) and errors (`problems`) by field."""
 
-    def __init__(self, found: Schema, path: str, *, has_defaults: bool = True) -> None:
+    def __init__(self, found: Schema, path: str, *, has_defaults: bool = True, has_value_checks: bool = True) -> None:
         """
         Convert pydantic's JSON schema `found` to a structural schema. `has_defaults=False` omits defaults, for a
-        status.
+        status. `has_value_checks=False` omits the constraints that come from the Go types of `kubernetes` models.
         """
         self.notes: list[str] = []
         self.problems: list[str] = []
+        self.library_descriptions: set[str] = set()
+        self._key_defaults: dict[str, Any] = {}
+        self._library_models: set[str] = set()
+        self._is_in_library = False
+        self._has_value_checks = has_value_checks
         self._definitions = found.get("$defs", {})
         self._has_defaults = has_defaults
         self.schema = self._value(found, path, ())
 
     def _note(self, path: str, text: str) -> None:
-        if (line := f"{path}: {text}") not in self.notes:
+        if (line := f"{path}: {text}") not in self.notes and not self._is_in_library:
             self.notes.append(line)
 
     def _problem(self, path: str, text: str) -> Schema:
         """Record an error for the field at `path`, and return a placeholder schema that accepts any value."""
-        if (line := f"{path}: {text}") not in self.problems:
+        if (line := f"{path}: {text}") not in self.problems and not self._is_in_library:
             self.problems.append(line)
         return {PRESERVE: True}
 
     def _value(self, found: Schema, path: str, within: tuple[str, ...], *, is_required: bool = True) -> Schema:
         """Convert the JSON schema of one field or list item to a structural schema."""
+        if found.get(LIBRARY_FIELD) and not self._is_in_library:
+            return self._library_field(found, path, within, is_required=is_required)
         try:
             found, takes_null, within = self._resolved(found, within)
             made = self._typed(found, path, within)
         except UnsupportedType as error:
             return self._problem(path, str(error))
+        self._record_library_facts(found, path)
+        if self._has_value_checks:
+            made |= found.get(VALUE_CHECKS, {})
         default = found.get("default", _MISSING)
         if text := found.get("description"):
             made["description"] = text
@@ -187,6 +198,22 @@ class StructuralSchema:
         if self._has_defaults and not is_lacking and not found.get(NO_DEFAULT):
             made["default"] = _normalize_default(default, made)
         return {key: made[key] for key in sorted(made)}
+
+    def _library_field(self, found: Schema, path: str, within: tuple[str, ...], *, is_required: bool) -> Schema:
+        """Convert a field of a `kubernetes` model without warnings or errors, because the user can't change it."""
+        self._is_in_library = True
+        try:
+            return self._value(found, path, within, is_required=is_required)
+        finally:
+            self._is_in_library = False
+
+    def _record_library_facts(self, found: Schema, path: str) -> None:
+        if LIBRARY_MODEL in found:
+            self._library_models.add(path)
+        if KEY_DEFAULT in found:
+            self._key_defaults[path] = found[KEY_DEFAULT]
+        if text := found.get("description" if self._is_in_library else LIBRARY_MODEL):
+            self.library_descriptions.add(text)
 
     def _resolved(self, found: Schema, within: tuple[str, ...]) -> tuple[Schema, bool, tuple[str, ...]]:
         """
@@ -295,14 +322,25 @@ class StructuralSchema:
             self._problem(path, "a set must hold strings or numbers: use a list with opkit.schema.list_map(...)")
         elif kind == "map":
             made[LIST_KEYS] = found[LIST_KEYS]
+            self._default_keys(items[0], found[LIST_KEYS], path)
             self._check_keys(items[0], found[LIST_KEYS], path)
-        elif kind is None and not found.get(ATOMIC) and "name" in items[0].get("properties", {}):
+        elif kind is None and not found.get(ATOMIC) and self._is_named(items[0], f"{path}[]"):
             self._note(
                 path,
                 'server-side apply replaces the whole list; with opkit.schema.list_map("name") it merges the '
                 "items by name",
             )
         return made
+
+    def _is_named(self, item: Schema, path: str) -> bool:
+        """Return whether a name seems to identify a list's items. Those of volume mounts and the like may repeat."""
+        return "name" in item.get("properties", {}) and path not in self._library_models
+
+    def _default_keys(self, items: Schema, keys: list[str], path: str) -> None:
+        """Give the optional keys of a `kubernetes` model their defaults in Go, such as TCP for a port's protocol."""
+        for key in set(keys).difference(items.get("required", ())):
+            if (default := self._key_defaults.get(f"{path}[].{key}")) is not None:
+                items["properties"][key] = {"default": default, **items["properties"][key]}
 
     def _check_keys(self, items: Schema, keys: list[str], path: str) -> None:
         for key in keys:

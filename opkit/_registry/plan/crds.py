@@ -9,6 +9,7 @@ from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import Watch
+from opkit._crd import sizes
 from opkit._crd.objects import Object
 from opkit._registry.declarations.declarations import ClassDeclaration, Declaration
 from opkit._registry.plan import options
@@ -56,8 +57,14 @@ def _flattened(words: Any) -> Iterator[Any]:
         yield words
 
 
-def compile_definitions(declarations: Sequence[ClassDeclaration], problems: Problems) -> GeneratedCrds:
-    """Generate the CRDs of all classes decorated with `@opkit.resource`."""
+def compile_definitions(
+    declarations: Sequence[ClassDeclaration], problems: Problems, *, has_value_checks: bool = True
+) -> GeneratedCrds:
+    """
+    Generate the CRDs of all classes decorated with `@opkit.resource`.
+
+    Without `has_value_checks`, the fields of `kubernetes` models accept any value of their JSON type.
+    """
     if not declarations:
         return GeneratedCrds()
     if not has_models():
@@ -72,7 +79,10 @@ def compile_definitions(declarations: Sequence[ClassDeclaration], problems: Prob
         kind = str(_common_option(first, "kind"))
         if (other := kinds.setdefault((group, kind), plural)) != plural:
             problems.add(first.place, f"{other} in {group} already use the kind {kind}: choose another one with kind=")
-    made = [_compile_crd(group, plural, classes, problems) for (group, plural), classes in found.items()]
+    made = [
+        _compile_crd(group, plural, classes, problems, has_value_checks=has_value_checks)
+        for (group, plural), classes in found.items()
+    ]
     notes = tuple(dict.fromkeys(note for one in made for note in one.notes))
     return GeneratedCrds(tuple(body for one in made for body in one.bodies), notes)
 
@@ -92,7 +102,9 @@ def _named(declaration: ClassDeclaration) -> ResourceSelector:
     return named
 
 
-def _compile_crd(group: str, plural: str, classes: Sequence[ClassDeclaration], problems: Problems) -> GeneratedCrds:
+def _compile_crd(
+    group: str, plural: str, classes: Sequence[ClassDeclaration], problems: Problems, *, has_value_checks: bool
+) -> GeneratedCrds:
     """Generate the CRD of one resource, with one version per class."""
     # Imported lazily, because it imports pydantic.
     from opkit._crd import builder
@@ -108,19 +120,22 @@ def _compile_crd(group: str, plural: str, classes: Sequence[ClassDeclaration], p
         categories=_list_option(first, "categories", str, problems),
         namespaced=problems.attempt(first.place, options.flag, first.namespaced, "namespaced") is not False,
     )
-    versions, notes = [], []
+    versions = []
+    notes = []
+    library_descriptions: set[str] = set()
     for one in classes:
-        outline = builder.outline(one.function)
+        outline = builder.outline(one.function, has_value_checks=has_value_checks)
         for problem in outline.problems:
             problems.add(one.place, problem)
         notes += outline.notes
+        library_descriptions |= outline.library_descriptions
         version = _version(one, builder.CrdVersion, problems)
         lost = [path for path in _paths(version) if builder.names_missing_field(outline.schema, path)]
         notes += [
             f"{one.function.__name__}: the JSONPath {path} shows nothing, since there is no such field" for path in lost
         ]
         versions.append((version, outline.schema))
-    return GeneratedCrds((builder.body(names, versions),), tuple(notes))
+    return GeneratedCrds((sizes.fitted(builder.body(names, versions), library_descriptions),), tuple(notes))
 
 
 def _paths(version: Any) -> Iterator[str]:
