@@ -13,8 +13,10 @@ from typing import Any
 import pydantic
 from pydantic_core import SchemaError
 
-from opkit._core.api.body import clone
+from opkit._core.api.body import Raw, clone
 from opkit._core.api.secret_errors import SecretText
+from opkit._crd import kubernetes_models
+from opkit._crd.library_objects import is_typed_model, old_model_problem
 from opkit._crd.type_caches import cached_by_type
 from opkit.errors import describe
 
@@ -31,6 +33,8 @@ def adapter(type_: Any) -> pydantic.TypeAdapter[Any]:
     try:
         found = pydantic.TypeAdapter(type_)
         _ = found.core_schema["type"]  # force the resolution of forward references
+        if any(is_typed_model(schema.get("cls")) for schema in _schemas(found.core_schema)):
+            kubernetes_models.adapt(found)
         return found
     except (pydantic.PydanticUserError, pydantic.errors.PydanticUndefinedAnnotation, SchemaError) as error:
         raise TypeError(first_line(error)) from None
@@ -40,7 +44,7 @@ def first_line(error: Exception) -> str:
     """Return the first line of a pydantic error. The rest is links and advice on pydantic's own settings."""
     if getattr(error, "code", None) in ("class-not-fully-defined", "undefined-annotation"):
         return "one of the model's annotations uses a name that is not defined at runtime"
-    return str(error).partition("\n")[0]
+    return old_model_problem(error) or str(error).partition("\n")[0]
 
 
 # Core schema types whose validated values never alias the input. Containers qualify only with an item schema.
@@ -105,8 +109,20 @@ def read(type_: Any, value: Any, path: str) -> Any:
 
     Raises `ModelValidationError` with paths that start with `path`.
     """
-    try:
+    with _reporting_paths(path):
         return validate(type_, value)
+
+
+def read_kubernetes_object(cls: Any, raw: Raw) -> Any:
+    """Return an object from the API server as a model of the `kubernetes` client. Raises `ModelValidationError`."""
+    with _reporting_paths(cls.__name__):
+        return kubernetes_models.object_validator(cls).validate_python(raw)
+
+
+@contextlib.contextmanager
+def _reporting_paths(path: str) -> Iterator[None]:
+    try:
+        yield
     except pydantic.ValidationError as error:
         # Omit the input, which may be secret: the message is widely visible.
         found = error.errors(include_url=False, include_context=False, include_input=False)

@@ -15,7 +15,20 @@ from typing import Any, ClassVar, Protocol, TypeVar
 from opkit._core.api.body import LEAVES, Body, Meta, Raw, clone, without_nulls
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.secret_errors import SecretText
-from opkit._crd.library_objects import LibraryObject, is_library_object, library_json, type_meta
+from opkit._core.api.watch import MetadataBody
+from opkit._crd.library_objects import (
+    METADATA_ONLY,
+    KubernetesModel,
+    LibraryObject,
+    is_library_object,
+    is_typed_model,
+    library_json,
+    mark_of,
+    model_name,
+    model_resource,
+    set_mark,
+    type_meta,
+)
 from opkit._crd.model_types import is_model as is_model
 from opkit._crd.status import read_status
 from opkit.errors import InvalidObject
@@ -131,6 +144,29 @@ class ResponseSource:
         self.meta = self.body.meta
 
 
+ResourceClass = type[Object] | type[KubernetesModel]
+"""A class that names a resource: a subclass of `opkit.Object`, or a model of the `kubernetes` client."""
+
+
+def read_object(cls: type, raw: Raw) -> Any:
+    """Return a copy of a stored object as an instance of the class that names its resource. Raises `InvalidObject`."""
+    if issubclass(cls, Object):
+        return cls(ResponseSource(raw))
+    from opkit._crd import models
+
+    wanted = model_resource(cls).api_version
+    if (found := raw.get("apiVersion", wanted)) != wanted:
+        fix = f"{cls.__name__} describes {wanted}, not {found}; name the resource with that class, too"
+        raise InvalidObject([("apiVersion", fix)])
+    try:
+        model = models.read_kubernetes_object(cls, raw)
+    except models.ModelValidationError as error:
+        raise InvalidObject(error.errors) from error.__cause__
+    if isinstance(raw, MetadataBody):
+        set_mark(model, METADATA_ONLY, True)
+    return model
+
+
 def body_of(value: Mapping[str, Any] | Object | LibraryObject) -> Mapping[str, Any]:
     """
     Return the body of a typed object, a `kubernetes` model or a pykube object. A mapping is returned unchanged.
@@ -140,7 +176,8 @@ def body_of(value: Mapping[str, Any] | Object | LibraryObject) -> Mapping[str, A
     if isinstance(value, Object):
         return value.body
     if is_library_object(value):
-        return {**type_meta(value), **as_json(value)}
+        body = {**type_meta(value), **as_json(value)}
+        return MetadataBody(body) if mark_of(value, METADATA_ONLY) else body
     return typing.cast("Mapping[str, Any]", value)
 
 
@@ -166,7 +203,7 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
     if isinstance(value, enum.Enum):
         return as_json(value.value, nulls=nulls)
     if is_library_object(value):  # first, because newer `kubernetes` models are pydantic models too
-        return as_json(library_json(value), nulls=nulls)
+        return as_json(_library_json(value), nulls=nulls)
     is_secret = "pydantic" in sys.modules and hasattr(type(value), "get_secret_value")
     if not is_secret and not is_model(type(value)):
         return value
@@ -177,6 +214,16 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
         return models.reveal_secret(value)
     found = models.written(type(value), value)
     return found if nulls else without_nulls(found)
+
+
+def _library_json(value: Any) -> Any:
+    """Serialize a library object, with the fields that its class doesn't know."""
+    dumped = library_json(value)
+    if is_typed_model(type(value)):
+        from opkit._crd import kubernetes_models
+
+        kubernetes_models.complete(dumped, value)
+    return dumped
 
 
 def _plain(value: str | float) -> str | float:
@@ -299,18 +346,19 @@ def _arguments(cls: type) -> dict[Any, Any]:
 
 
 def resource_args_of(cls: type) -> tuple[str, ...]:
-    """
-    Return the group, version and plural of a class decorated with `@opkit.resource`. Raises `TypeError` otherwise.
-    """
+    """Return the name parts of the resource that a `ResourceClass` names. Raises `TypeError` for another class."""
+    if model_name(cls) is not None:
+        return tuple(model_resource(cls))
     if not issubclass(cls, Object) or not vars(cls).get("__opkit_resource__"):
         raise TypeError(
-            f"{cls.__name__} is not a resource class: subclass opkit.Object and decorate it with @opkit.resource(...)"
+            f"{cls.__name__} is not a resource class: subclass opkit.Object and decorate it with @opkit.resource(...), "
+            "or use a model of kubernetes.client"
         )
     return cls.__opkit_resource__
 
 
 def selector_of(parts: tuple[Any, ...]) -> ResourceSelector:
-    """Parse the strings, or the one `opkit.Object` subclass, that name a resource. Raises `TypeError`."""
+    """Parse the strings, or the one `ResourceClass`, that name a resource. Raises `TypeError`."""
     is_class = len(parts) == 1 and isinstance(parts[0], type)
     return ResourceSelector.parse(*(resource_args_of(parts[0]) if is_class else parts))
 

@@ -17,7 +17,7 @@ from opkit._core.api.body import Body
 from opkit._core.api.watch import Watch
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
-from opkit._crd.objects import Object, bind_resource
+from opkit._crd.objects import Object, ResourceClass, bind_resource
 from opkit._registry.declarations.declarations import (
     FROM_SETTINGS,
     Activity,
@@ -52,13 +52,13 @@ R = TypeVar("R")
 F = TypeVar("F", bound=Callable[..., Any])
 
 Seconds = float | datetime.timedelta
-ResourceNamePart = str | type[Object]
-"""A group, version or resource name passed to a decorator, or an `opkit.Object` subclass in place of all three."""
+ResourceNamePart = str | ResourceClass
+"""
+A group, version or resource name passed to a decorator. An `opkit.Object` subclass, or a model class of the
+`kubernetes` client, stands for all three.
+"""
 ResourceName = ResourceNamePart | tuple[str, ...]
-"""
-A resource in a decorator option: a name such as `"deployments.apps"`, a tuple of its parts, or an `opkit.Object`
-subclass.
-"""
+"""A resource in a decorator option: a name such as `"deployments.apps"`, a tuple of its parts, or a class."""
 
 BodyFilter = Filter | Callable[[Body], object]
 UpdateFilter = Filter | Callable[[Body, Body], object]
@@ -164,7 +164,7 @@ def reconcile(
     - `default_filters`: `False` disables the default filters, so that only your own filters apply to updates.
     - `strategy`: which updates the default filters accept.
     - `owns`: secondary resources with owner references to this one. Their events reconcile the owner. Each is a
-      resource name or an `opkit.watch(...)`.
+      resource name, a class such as `V1Secret`, or an `opkit.watch(...)`.
     - `cross_namespace`: whether `cluster.sync` may write children in other namespaces, and cluster-scoped ones. A
       finalizer deletes them with their owner. An object there that opkit did not create is never changed.
     - `retry`: the retry policy for failed reconciles.
@@ -417,7 +417,7 @@ def rbac(
     """
     Declare an RBAC permission that handlers need, for `opkit generate rbac`.
 
-    Pass the plural of a resource with its API group, optionally with a subresource, or an `opkit.Object` subclass.
+    Pass the plural of a resource with its API group, optionally with a subresource, or a class such as `V1Secret`.
     Without a group, it is a core resource. Call this on its own or use it as a decorator, which leaves the handler
     unchanged. Permissions for reconciled, owned and watched resources are added automatically.
 

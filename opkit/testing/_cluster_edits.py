@@ -12,7 +12,7 @@ import dataclasses
 import datetime
 import functools
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, TypeVar, get_args
+from typing import Any, TypeVar, cast, get_args, overload
 
 from opkit._apiserver.faults import FaultPlan, RequestFailure
 from opkit._apiserver.kinds import crds
@@ -26,7 +26,8 @@ from opkit._apiserver.writes.options import DeleteOptions, Options
 from opkit._core.api.body import Body, Raw, clone, metadata, serialize
 from opkit._core.api.protocol import Propagation
 from opkit._core.api.resource import Resource
-from opkit._crd.objects import as_json
+from opkit._crd.library_objects import KubernetesModel, LibraryObject, is_library_object, is_typed_model
+from opkit._crd.objects import Object, as_json, read_object
 from opkit._registry.plan.plan import Plan
 from opkit.errors import ApiError, NotFound
 from opkit.testing import _statuses
@@ -37,6 +38,11 @@ from opkit.testing._recorder import Recorder
 from opkit.testing._references import Handle, NameResolver, Reference, ResourceName, Target, endpoint_of
 
 T = TypeVar("T")
+Model = TypeVar("Model", bound=KubernetesModel)
+
+# The names and references for which a read returns a dict.
+_DictName = str | Sequence[str] | Resource | type[Object]
+_DictReference = Handle | tuple[type[Object], str] | tuple[type[Object], str, str]
 
 # A separate field manager, so that the test's fields conflict with the operator's as they would in a cluster.
 _OTHER_CLIENT = Options(manager="someone-else")
@@ -101,7 +107,7 @@ class ClusterEdits:
     @recorded
     def add(
         self,
-        resource: ResourceName | Mapping[str, Any],
+        resource: ResourceName | Mapping[str, Any] | LibraryObject,
         name: str | None = None,
         namespace: str = "default",
         *,
@@ -114,10 +120,10 @@ class ClusterEdits:
         Create an object and return a handle to it. A missing namespace is created too.
 
         `body` holds the top-level fields, such as `spec`, `data` and `status`. In place of a resource and a name,
-        a whole manifest can be passed.
+        a whole manifest can be passed, as a dict or as a model of the `kubernetes` client.
         """
-        if isinstance(resource, Mapping):
-            (manifest,) = read_manifests([resource])
+        if isinstance(resource, Mapping) or is_library_object(resource):
+            (manifest,) = read_manifests([cast(Manifests, resource)])
             resource = self._names.endpoint_for(manifest).resource()
             name = name or manifest["metadata"]["name"]
             namespace = manifest["metadata"].pop("namespace", None) or namespace
@@ -126,11 +132,11 @@ class ClusterEdits:
             body = {**manifest, **body}
         if name is None:
             raise TypeError('add() needs the name of the object, as in add("webapps", "shop")')
-        found = self._names.resource(resource)
+        found = self._names.resource(cast(ResourceName, resource))
         place = namespace if found.namespaced else None
         if place is not None:
             self._ensure_namespace(place)
-        meta = {**(body.pop("metadata", None) or {}), "name": name}
+        meta = {**as_json(body.pop("metadata", None) or {}), "name": name}
         given = {"labels": labels, "annotations": annotations, "finalizers": finalizers}
         meta.update({key: value for key, value in given.items() if value is not None})
         raw = as_received({"apiVersion": found.api_version, "kind": found.kind, "metadata": meta, **body})
@@ -151,7 +157,7 @@ class ClusterEdits:
     @recorded
     def apply(self, *paths: Manifests) -> None:
         """
-        Create the objects in these files, directories, dicts and lists: CRDs first, then namespaces, then the rest.
+        Create the objects in these files, directories, manifests and lists: CRDs, then namespaces, then the rest.
 
         A CRD that exists is updated. One that was guessed is replaced, and the operator is restarted if it has run.
         """
@@ -175,18 +181,19 @@ class ClusterEdits:
             self._create(namespaces, {"metadata": {"name": name}}, None)
 
     @recorded
-    def modify(self, ref: Reference, merge_patch: Mapping[str, Any]) -> None:
+    def modify(self, ref: Reference, merge_patch: Mapping[str, Any] | KubernetesModel) -> None:
         """Update an object with a JSON merge patch."""
         target = self._target(ref)
-        self._recorder.note("modified", f"{describe(target)} {dict(merge_patch)}")
+        shown = dict(merge_patch) if isinstance(merge_patch, Mapping) else as_json(merge_patch)
+        self._recorder.note("modified", f"{describe(target)} {shown}")
         self._patch(target, as_received(merge_patch, nulls=True), _OTHER_CLIENT)
 
     @recorded
-    def modify_status(self, ref: Reference, patch: Mapping[str, Any]) -> None:
+    def modify_status(self, ref: Reference, patch: Mapping[str, Any] | KubernetesModel) -> None:
         """Update an object's status with a JSON merge patch, given as the contents of `status`."""
         target = self._target(ref)
-        patch = as_received(patch, nulls=True)
-        body = patch if "status" in patch and len(patch) == 1 else {"status": patch}
+        given = as_received(patch, nulls=True)
+        body = given if "status" in given and len(given) == 1 else {"status": given}
         options = _OTHER_CLIENT
         if "status" in target.resource.subresources:
             options = dataclasses.replace(_OTHER_CLIENT, subresource="status")
@@ -275,35 +282,61 @@ class ClusterEdits:
             subresource = subresource or "status"
         return self._faults.fail(verb, str(plural), subresource)
 
-    def get(self, resource: ResourceName | Handle, name: str | None = None, namespace: str = "default") -> Body:
-        """Return an object from the simulated cluster, not from the operator's cache. Raises `NotFound`."""
-        target = self._named(resource, name, namespace)
+    @overload
+    def get(self, resource: type[Model], name: str, namespace: str = "default") -> Model: ...
+
+    @overload
+    def get(self, resource: tuple[type[Model], str] | tuple[type[Model], str, str]) -> Model: ...  # type: ignore[overload-overlap]
+
+    @overload
+    def get(
+        self, resource: _DictName | _DictReference, name: str | None = None, namespace: str = "default"
+    ) -> Body: ...
+
+    def get(self, resource: ResourceName | Reference, name: str | None = None, namespace: str = "default") -> Any:
+        """
+        Return an object from the simulated cluster, not from the operator's cache. Raises `NotFound`.
+
+        The result is a dict, unless a model class of the `kubernetes` client names the resource.
+        """
+        named = resource[0] if isinstance(resource, tuple) and resource else resource
+        return _as_named(named, self._get(self._named(resource, name, namespace)))
+
+    def _get(self, target: Target) -> Body:
         endpoint = endpoint_of(self.store, target.resource)
         record = self.store.get(endpoint, target.name, target.namespace)
         return Body.of(self._request(lambda: endpoint.decode(record)))
 
-    def list(self, resource: ResourceName, namespace: str | None = None) -> Sequence[Body]:
-        """Return the objects of a resource, in one namespace or in all."""
-        found = self._names.resource(resource)
-        endpoint = endpoint_of(self.store, found)
+    @overload
+    def list(self, resource: type[Model], namespace: str | None = None) -> Sequence[Model]: ...
+
+    @overload
+    def list(self, resource: _DictName, namespace: str | None = None) -> Sequence[Body]: ...
+
+    def list(self, resource: ResourceName, namespace: str | None = None) -> Sequence[Any]:
+        """Return the objects of a resource, in one namespace or in all, in the same form as `get`."""
+        return [_as_named(resource, body) for body in self._list(self._names.resource(resource), namespace)]
+
+    def _list(self, resource: Resource, namespace: str | None) -> Sequence[Body]:
+        endpoint = endpoint_of(self.store, resource)
         return self._request(
             lambda: [Body.of(endpoint.decode(one)) for one in self.store.list(endpoint, Selection(namespace)).records]
         )
 
-    def exists(self, resource: ResourceName | Handle, name: str | None = None, namespace: str = "default") -> bool:
+    def exists(self, resource: ResourceName | Reference, name: str | None = None, namespace: str = "default") -> bool:
         """Return whether an object exists. If it is given as the handle that `add` returned, its UID must match too."""
         target = self._named(resource, name, namespace)
         endpoint = endpoint_of(self.store, target.resource)
         record = self.store.find(endpoint, target.name, target.namespace)
         return record is not None and target.uid in (None, record.uid)
 
-    def _named(self, resource: ResourceName | Handle, name: str | None, namespace: str) -> Target:
+    def _named(self, resource: ResourceName | Reference, name: str | None, namespace: str) -> Target:
         if isinstance(resource, Handle):
             return self._names.target(resource)
         if name is None:
             assert not isinstance(resource, Resource)
             return self._names.target(resource)
-        found = self._names.resource(resource)
+        found = self._names.resource(cast(ResourceName, resource))
         return Target(found, name, namespace if found.namespaced else None)
 
     def _target(self, ref: Reference) -> Target:
@@ -326,6 +359,11 @@ class ClusterEdits:
             return str(record.uid)
         named = [c.uid for c in self._recorder.calls if (c.name, c.namespace) == (target.name, target.namespace)]
         return named[-1] if named else ""
+
+
+def _as_named(resource: Any, body: Body) -> Any:
+    """Return a body as the `kubernetes` model that named its resource, if one did."""
+    return read_object(resource, body) if is_typed_model(resource) else body
 
 
 def as_received(value: Any, *, nulls: bool = False) -> Any:

@@ -6,19 +6,20 @@ import contextlib
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, cast
 
 from opkit._apiserver.writes import payloads
 from opkit._core.api.body import Raw, serialize
-from opkit._crd.objects import as_json
+from opkit._crd.library_objects import LibraryObject, is_library_object
+from opkit._crd.objects import as_json, body_of
 from opkit._files.crd_files import only_crds
 from opkit._files.reader import FileError
 
-Manifests: TypeAlias = "str | os.PathLike[str] | Mapping[str, Any] | Sequence[Manifests]"
+Manifests: TypeAlias = "str | os.PathLike[str] | Mapping[str, Any] | LibraryObject | Sequence[Manifests]"
 
 
 def read_manifests(sources: Iterable[Manifests]) -> list[Raw]:
-    """Return copies of the objects in these files, directories, dicts and lists, in apply order."""
+    """Return copies of the objects in these files, directories, dicts, models and lists, in apply order."""
     from opkit._apiserver.http.manifests import load
 
     return load(_flattened(sources))
@@ -28,10 +29,10 @@ def _flattened(sources: Iterable[Manifests]) -> Iterator[Path | Raw]:
     for source in sources:
         if isinstance(source, str | os.PathLike):
             yield from _from_path(Path(source))
-        elif isinstance(source, Mapping):
-            yield payloads.decode(serialize(as_json(source)))
         elif isinstance(source, list | tuple):
             yield from _flattened(source)
+        elif isinstance(source, Mapping) or is_library_object(source):
+            yield payloads.decode(serialize(as_json(body_of(cast(Any, source)))))
         else:
             raise TypeError(f"apply() takes paths, manifests as dicts, and lists of them, not {type(source).__name__}")
 

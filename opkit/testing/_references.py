@@ -9,7 +9,7 @@ from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._crd.objects import Object, resource_args_of
+from opkit._crd.objects import ResourceClass, resource_args_of
 from opkit._registry.plan.plan import Plan
 from opkit.errors import NotFound, OpkitError
 from opkit.testing._guesses import PlaceholderCrds, named_resources
@@ -33,13 +33,13 @@ class Handle:
         return f"{self.resource.plural} {where}"
 
 
-Reference = Handle | Sequence[str]
+Reference = Handle | Sequence[str] | tuple[ResourceClass, str] | tuple[ResourceClass, str, str]
 """
 A test's reference to an object: the handle that `add` returned, `("plural", "name")` or `("kind", "name",
-"namespace")`.
+"namespace")`. A class, such as `V1Secret`, can stand for the plural.
 """
 
-ResourceName = str | Sequence[str] | Resource | type[Object]
+ResourceName = str | Sequence[str] | Resource | ResourceClass
 
 
 def endpoint_of(store: ClusterStore, resource: Resource) -> Endpoint:
@@ -114,7 +114,7 @@ class NameResolver:
         except NotFound:
             raise NotFound(f"the simulated cluster does not serve {selector}; add its CRD with `apply(...)`") from None
 
-    def target(self, reference: Reference | type[Object]) -> Target:
+    def target(self, reference: Reference | ResourceClass) -> Target:
         """Resolve an object reference. Raises `UnknownResource`, or `TypeError` for an invalid reference."""
         if isinstance(reference, Handle):
             resource = self._as_served(self._guesses.current(reference.resource))

@@ -16,6 +16,8 @@ from opkit._client.injected.credentials import ClientCredentials
 from opkit._client.injected.streams import SharedApiClient
 from opkit._client.injected.writes import OnWrite, parse_write, send_and_report_write
 from opkit._core.api.secret_errors import is_secret_path, redacted_response
+from opkit._crd.library_objects import is_typed_model
+from opkit._crd.objects import as_json
 
 
 def new_configuration(credentials: ClientCredentials) -> Any:
@@ -34,6 +36,7 @@ def new_client(credentials: ClientCredentials, on_write: OnWrite) -> Any:
     api = SharedApiClient(configuration)
     rest: Any = api.rest_client
     plain = rest.request
+    plain_sanitize: Any = api.sanitize_for_serialization
 
     def reconnect(info: ConnectionInfo) -> None:
         size = configuration.connection_pool_maxsize or 4
@@ -64,7 +67,12 @@ def new_client(credentials: ClientCredentials, on_write: OnWrite) -> Any:
             raise response
         return response
 
+    def sanitize(value: Any) -> Any:
+        # The library would drop the fields that a model from `cluster.get` has beyond those of its class.
+        return as_json(value) if is_typed_model(type(value)) else plain_sanitize(value)
+
     rest.request = request
+    vars(api)["sanitize_for_serialization"] = sanitize
     credentials.reconnect = reconnect
     reconnect(credentials.info)
     return api

@@ -287,6 +287,13 @@ def _listed(words: tuple[str, ...]) -> str:
     return ", ".join(repr(word) for word in words)
 
 
+def plural_of(singular: str) -> str:
+    """Guess the plural of a singular, for a resource that is known only by its kind."""
+    if re.search(r"[^aeiou]y$", singular):
+        return f"{singular[:-1]}ies"
+    return f"{singular}es" if re.search(r"(s|x|z|ch|sh)$", singular) else f"{singular}s"
+
+
 def version_rank(version: str) -> tuple[int, int, int]:
     """Return a sort key for Kubernetes version priority: stable over beta over alpha, then by number."""
     match = re.fullmatch(r"v(\d+)(?:(alpha|beta)(\d+))?", version)

@@ -18,6 +18,7 @@ import typing
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from opkit._crd.library_objects import is_typed_model, model_name, model_resource, version_problem
 from opkit._crd.objects import Object, is_model
 from opkit._registry.declarations.arguments import ARGUMENTS, ArgumentGroup, names
 from opkit._registry.declarations.binding import bound_names, keeps_default, parameters_of
@@ -37,12 +38,14 @@ def client_library(annotation: Any, *, has_default: bool = False) -> tuple[str |
     Return the client library that a parameter's annotation requests and an error message; either may be `None`.
 
     The library is `"kubernetes"`, `"kubernetes_asyncio"` or `"pykube"`. Naming any class of these libraries other
-    than the client class is an error.
+    than the client class or a model is an error.
     """
     for choice in _union_members(annotation):
         if isinstance(choice, str):
             library, name = _client_from_string(choice)
         elif inspect.isclass(choice):
+            if model_name(choice) is not None:
+                continue  # describes the object
             library, name = choice.__module__.partition(".")[0], choice.__name__
         else:
             continue
@@ -118,6 +121,11 @@ class TypedArgument:
     takes_none: bool = False
     """Whether the handler parameter's annotation allows `None`."""
 
+    @property
+    def is_kubernetes_object(self) -> bool:
+        """Return whether the parameter receives the whole object as a model of the `kubernetes` client."""
+        return not self.part and self.cls is None
+
 
 class AnnotationError(ValueError):
     """Report an unsupported annotation on a handler parameter. The message follows the handler and parameter names."""
@@ -139,6 +147,12 @@ def typed_argument(
         may_be_model = parameter in _PARTS and (has_none or not is_lenient)
         if not (may_be_model and _can_validate(parameter, wanted)):
             return None
+    if isinstance(wanted, type) and model_name(wanted) is not None:
+        is_asyncio = wanted.__module__.startswith("kubernetes_asyncio.")  # such a parameter receives the dict
+        if not is_asyncio and (problem := version_problem(wanted)):
+            raise AnnotationError(f"annotated with {wanted.__name__}: {problem}")
+        if is_typed_model(wanted) and _part(parameter, cls) is None:
+            return _kubernetes_argument(parameter, wanted, has_none, role)
     if isinstance(wanted, type) and issubclass(wanted, Object):
         if cls is not None and wanted is not cls:
             raise AnnotationError(f"annotated with {wanted.__name__}, but is called for objects of {cls.__name__}")
@@ -174,12 +188,21 @@ def typed_argument(
     return found
 
 
+def _kubernetes_argument(parameter: str, model: type, takes_none: bool, role: HandlerRole) -> TypedArgument:
+    """Return how to fill a parameter with the whole object as a `kubernetes` model, which fits any stored object."""
+    try:
+        model_resource(model)
+    except TypeError as error:
+        raise AnnotationError(f"annotated with a class that can't receive the object: {error}") from None
+    return TypedArgument(parameter, "", model, None, role.is_lenient and takes_none, takes_none)
+
+
 def link_to_object_class(found: Iterable[TypedArgument]) -> tuple[TypedArgument, ...]:
     """
     Link a handler's typed `spec` and `status` parameters to its `opkit.Object` parameter, so that they share values.
     """
     found = tuple(found)
-    wholes = [one.type for one in found if not one.part]
+    wholes = [one.cls for one in found if not one.part and one.cls is not None]
     return tuple(
         dataclasses.replace(one, cls=next((cls for cls in wholes if _matches_field(one.type, cls, one.part)), None))
         if one.part and one.cls is None
@@ -434,7 +457,7 @@ def filter_problems(part: FunctionFilter) -> list[str]:
         return []  # a builtin without a signature; errors appear when it is called
     for parameter in signature.parameters.values():
         wanted, _ = _without_none(evaluated(parameter.annotation, [*_layers(function)][-1], {}))
-        if isinstance(wanted, type) and issubclass(wanted, Object):
+        if isinstance(wanted, type) and (issubclass(wanted, Object) or is_typed_model(wanted)):
             logger.warning(
                 "The filter %s has the parameter %r annotated with %s, but filters receive a dict; use opkit.Body",
                 name,

@@ -10,6 +10,7 @@ import traceback
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from opkit._crd.library_objects import old_model_problem
 from opkit._registry.plan.printing import short_path
 from opkit.errors import OpkitError, Problem
 
@@ -58,6 +59,7 @@ def problem_of(error: BaseException, imported: str) -> Problem:
     if isinstance(error, OSError) and error.filename == imported and not frames:
         return Problem(short_path(imported), 0, f"can't be read: {error.strerror}")
     what = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+    what = old_model_problem(error) or what
     if isinstance(error, ImportError) and "relative import" in str(error):
         what += "; to load a module of a package, name it with -m, as in `-m package.handlers`"
     if isinstance(error, SystemExit):

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import operator
 from collections.abc import Iterable, Iterator
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
+from opkit._crd.objects import Object
 from opkit._registry.declarations.declarations import (
     Declaration,
     FilterDeclaration,
@@ -73,7 +75,7 @@ def _object_names(declaration: Declaration) -> ObjectNames | None:
         str(selector),
         parameter_names(selector),
         object_parameter_name(selector),
-        cls if isinstance(cls, type) else None,
+        cls if isinstance(cls, type) and issubclass(cls, Object) else None,
     )
 
 
@@ -110,8 +112,16 @@ def _typed_problems(signature: Signature, declaration: Declaration) -> Iterator[
                 models.adapter(one.type)
             except TypeError as error:
                 yield f"{name}() is annotated with {_shown(one.type)}: {error}"
-        elif (own := _own_resource(declaration)) is not None and not resources.named(one.type).may_equal(own):
+        elif (own := _own_resource(declaration)) is not None and not _is_class_of(one.type, own):
             yield f"{name}() is annotated with {one.type.__name__}, which is the class of another resource"
+
+
+def _is_class_of(cls: type, resource: ResourceSelector) -> bool:
+    """Return whether a class may describe a resource, which may be named by its singular, kind or short name."""
+    described = resources.named(cls)
+    if resource.name.lower() in parameter_names(described):
+        resource = dataclasses.replace(resource, name=described.name)
+    return described.may_equal(resource)
 
 
 def _shown(type_: Any) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.resource import plural_of as plural_of
 
 # The names of each well-known kind as in kubectl, by API group.
 _WELL_KNOWN: dict[str, tuple[str, ...]] = {
@@ -130,13 +131,6 @@ def singular_of(plural: str) -> str:
         if plural.endswith(ending):
             return plural.removesuffix(ending) + instead
     return plural.removesuffix("s") if not plural.endswith("ss") else plural
-
-
-def plural_of(singular: str) -> str:
-    """Guess the plural of a singular, for a resource that is known only by its kind."""
-    if re.search(r"[^aeiou]y$", singular):
-        return f"{singular[:-1]}ies"
-    return f"{singular}es" if re.search(r"(s|x|z|ch|sh)$", singular) else f"{singular}s"
 
 
 def _singulars(name: str) -> set[str]:

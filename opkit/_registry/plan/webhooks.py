@@ -93,14 +93,15 @@ def _check_combination(webhook: AdmissionWebhook) -> None:
     handler = webhook.handler
     if webhook.kind == "mutate" and "delete" in webhook.operations:
         raise ValueError('a deletion has no object to change: use @opkit.validate for the operation "delete"')
-    if webhook.subresource not in _WHOLE_OBJECT and any(one.cls is not None for one in handler.typed):
+    has_class = any(argument.cls is not None or argument.is_kubernetes_object for argument in handler.typed)
+    if webhook.subresource not in _WHOLE_OBJECT and has_class:
         raise TypeError(
             f"{handler.name}() can't take the resource's types, because a request to {webhook.subresource} contains "
             "another kind; remove the annotations"
         )
     if "delete" in webhook.operations:
         for one in handler.typed:
-            if not one.takes_none and one.part != "status":
+            if not one.takes_none and one.part != "status" and not one.is_kubernetes_object:
                 raise TypeError(
                     f"{handler.name}() has the parameter {one.parameter!r}: annotate it with `| None`, because an "
                     "object that fails validation must remain deletable"

@@ -36,12 +36,13 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
     if isinstance(body, (CreateOnly, Retained)):
         wrapper = "retain" if isinstance(body, Retained) else "create_only"
         raise TypeError(f"cluster.{verb}(): opkit.{wrapper}(...) is only for cluster.sync(); pass the body itself")
-    if overwrites and isinstance(body, MetadataBody) and body.keys() <= {"apiVersion", "kind", "metadata"}:
-        raise ValueError(
-            f"cluster.{verb}(): {body.get('kind')} {reference(body)} comes from a metadata-only watch, so writing it "
-            "would erase its content; build a whole body, or use cluster.patch()"
-        )
     manifest = as_json(body) if type(body) is dict or not is_library_object(body) else body_of(body)
+    is_partial = isinstance(body, MetadataBody) or isinstance(manifest, MetadataBody)
+    if overwrites and is_partial and manifest.keys() <= {"apiVersion", "kind", "metadata"}:
+        raise ValueError(
+            f"cluster.{verb}(): {manifest.get('kind')} {reference(dict(manifest))} comes from a metadata-only watch, "
+            "so writing it would erase its content; build a whole body, or use cluster.patch()"
+        )
     if not isinstance(manifest, dict):
         raise TypeError(f"cluster.{verb}() takes one manifest as a dict, not a {type(body).__name__}")
     if not (_is_text(manifest.get("apiVersion")) and _is_text(manifest.get("kind"))):

@@ -10,7 +10,7 @@ from typing import Any, Literal, TypeVar, cast, overload
 from opkit._core.api.body import Body
 from opkit._core.api.children import CreateOnly, Retained
 from opkit._core.api.protocol import PatchType, Propagation
-from opkit._crd.objects import Object
+from opkit._crd.objects import ResourceClass
 from opkit._runtime.children.sync import as_list
 from opkit._runtime.handlers.cluster import LOG_LIMIT, AnyBody, AnyResource, Cluster, Manifest, ResourceName, Typed
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
@@ -95,7 +95,7 @@ class BlockingCluster:
     @overload
     def get(
         self,
-        resource: type[Object],
+        resource: ResourceClass,
         name: str,
         namespace: str | None = None,
         *,
@@ -105,7 +105,7 @@ class BlockingCluster:
 
     @overload
     def get(
-        self, resource: type[Object], name: str, namespace: str | None = None, *, missing_ok: bool, subresource: str
+        self, resource: ResourceClass, name: str, namespace: str | None = None, *, missing_ok: bool, subresource: str
     ) -> Body | None: ...
 
     def get(

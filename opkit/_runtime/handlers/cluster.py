@@ -19,8 +19,8 @@ from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.protocol import LogOptions, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
 from opkit._core.api.watch import Watch, WatchOptions, name_parts
-from opkit._crd.library_objects import LibraryObject
-from opkit._crd.objects import Object, ResponseSource, as_json, body_of, selector_of
+from opkit._crd.library_objects import KubernetesModel, LibraryObject
+from opkit._crd.objects import Object, ResourceClass, as_json, body_of, read_object, selector_of
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.children.claims import Claim
@@ -49,8 +49,8 @@ T = TypeVar("T")
 
 ResourceName = str | Sequence[str] | Resource | Watch
 """A resource name as in the decorators, such as `"deployments.apps"`, or a tuple of its parts."""
-AnyResource = ResourceName | type[Object]
-"""A resource, given by name or as a subclass of `opkit.Object`."""
+AnyResource = ResourceName | ResourceClass
+"""A resource, given by name, as a subclass of `opkit.Object` or as a model class of the `kubernetes` client."""
 Manifest = Mapping[str, Any] | LibraryObject
 """A Kubernetes object to send, given as a dict, a model of the `kubernetes` client or a pykube object."""
 AnyBody = Manifest | Object
@@ -61,17 +61,18 @@ AnyPatch = Manifest | Sequence[Mapping[str, Any]]
 LOG_LIMIT = 10 * 2**20
 """The default maximum size of a log in bytes."""
 
-Typed = TypeVar("Typed", bound=Object)
+Typed = TypeVar("Typed", bound=Object | KubernetesModel)
 
 
 class Cluster:
     """
     Access the Kubernetes API from an async handler.
 
-    Reads go directly to the API server, and results are dicts. What you send may also be, or contain, models of the
-    `kubernetes` client and pykube objects. The namespace defaults to that of the handled object, except that `list`
-    covers all namespaces by default. If the handled object was deleted and recreated with the same name, writes to that
-    name fail. API failures raise `opkit.ApiError` or a subclass.
+    Reads go directly to the API server. Results are dicts, except that `get` and `list` return instances of a class
+    that names the resource, such as `V1Secret`. What you send may also be, or contain, models of the `kubernetes`
+    client and pykube objects. The namespace defaults to that of the handled object, except that `list` covers all
+    namespaces by default. If the handled object was deleted and recreated with the same name, writes to that name fail.
+    API failures raise `opkit.ApiError` or a subclass.
 
     ```python
     @opkit.reconcile("widgets.v1.example.com", owns=["configmaps"])
@@ -160,7 +161,7 @@ class Cluster:
     @overload
     def get(
         self,
-        resource: type[Object],
+        resource: ResourceClass,
         name: str,
         namespace: str | None = None,
         *,
@@ -170,12 +171,12 @@ class Cluster:
 
     @overload
     def get(
-        self, resource: type[Object], name: str, namespace: str | None = None, *, missing_ok: bool, subresource: str
+        self, resource: ResourceClass, name: str, namespace: str | None = None, *, missing_ok: bool, subresource: str
     ) -> Coroutine[Any, Any, Body | None]: ...
 
     def get(
         self,
-        resource: AnyResource,
+        resource: ResourceName | type,
         name: str,
         namespace: str | None = None,
         *,
@@ -183,7 +184,7 @@ class Cluster:
         subresource: str | None = None,
     ) -> Coroutine[Any, Any, Any]:
         """
-        Get an object from the API server. If `resource` is a typed class, return an instance of it. Raises `NotFound`.
+        Get an object from the API server. If `resource` is a class, return an instance of it. Raises `NotFound`.
 
         With `missing_ok`, return `None` if the object does not exist. That includes a kind whose CRD is not installed,
         provided that `resource` names its API group; an unknown name without a group may be a typo, and still raises.
@@ -196,7 +197,7 @@ class Cluster:
 
     async def _get(
         self,
-        resource: AnyResource,
+        resource: ResourceName | type,
         name: str,
         namespace: str | None,
         missing_ok: bool,
@@ -283,7 +284,7 @@ class Cluster:
 
     def list(
         self,
-        resource: AnyResource,
+        resource: ResourceName | type,
         namespace: str | None = None,
         label_selector: str | None = None,
         field_selector: str | None = None,
@@ -303,7 +304,7 @@ class Cluster:
 
     async def _list(
         self,
-        resource: AnyResource,
+        resource: ResourceName | type,
         namespace: str | None,
         labels: str | None,
         fields: str | None,
@@ -702,7 +703,7 @@ def _note_missing(secondaries: Secondaries | None, handled: HandledObject | None
         secondaries.missing_kinds.add(handled.uid, selector)
 
 
-def _selector(resource: str | Sequence[str] | type[Object] | Watch) -> ResourceSelector:
+def _selector(resource: str | Sequence[str] | ResourceClass | Watch) -> ResourceSelector:
     """Parse a resource name or a typed class. Raises `TypeError`."""
     words = name_parts(resource)
     try:
@@ -713,7 +714,5 @@ def _selector(resource: str | Sequence[str] | type[Object] | Watch) -> ResourceS
 
 
 def _wrap_response(resource: AnyResource, raw: Raw) -> Any:
-    """
-    Wrap an object from the API server in the `opkit.Object` subclass that the caller asked for, or else in a `Body`.
-    """
-    return resource(ResponseSource(raw)) if isinstance(resource, type) else Body.of(raw)
+    """Return a copy of an object from the API server, in the class that the caller asked for or else as a `Body`."""
+    return read_object(resource, raw) if isinstance(resource, type) else Body.of(raw)

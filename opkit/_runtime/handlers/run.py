@@ -24,7 +24,7 @@ from opkit._core.config.settings import Settings
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
-from opkit._crd.objects import Object, read_part
+from opkit._crd.objects import Object, read_object, read_part
 from opkit._registry.declarations.arguments import ArgumentGroup, names
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.plan.parts import Handler
@@ -194,6 +194,8 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
     if isinstance(source, Run):
         statuses = [typed.__dict__.get("status") for typed in made.values()]
         statuses += [values[argument.parameter] for argument in handler.typed if argument.part == "status"]
+        objects = [values[argument.parameter] for argument in handler.typed if argument.is_kubernetes_object]
+        statuses += [getattr(model, "status", None) for model in objects]
         source.status_snapshots = [(status, status_snapshot(status)) for status in statuses if status is not None]
     return values
 
@@ -209,6 +211,8 @@ def status_snapshot(status: Any) -> bytes:
 
 
 def _value(one: TypedArgument, source: ObjectSource, made: dict[type[Object], Object]) -> Any:
+    if one.is_kubernetes_object:
+        return read_object(one.type, source.raw)
     if not one.part:
         return _validate_all_parts(made[one.type], needs_status=not (one.is_none_if_invalid or source.is_webhook))
     if one.cls is not None and ((value := getattr(made[one.cls], one.part)) is not None or one.takes_none):

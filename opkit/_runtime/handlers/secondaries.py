@@ -18,7 +18,7 @@ from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.watch import EVERYTHING, MetadataBody, Watch, WatchOptions, name_parts
 from opkit._core.config.settings import Role
-from opkit._crd.objects import ResponseSource, selector_of
+from opkit._crd.objects import read_object, selector_of
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
 from opkit._runtime.cache.progress import version_number
@@ -217,7 +217,7 @@ class Secondaries:
             words = name_parts(resource)
             cls = words[0] if words and isinstance(words[0], type) else None
             bodies = self._runtime.in_loop(self._read, resource, primary, handler, name, namespace)
-            found = [cls(ResponseSource(body)) if cls else body for body in bodies]
+            found = [read_object(cls, body) if cls else body for body in bodies]
             return found if name is _ALL else next(iter(found), None)
 
         return cast(Secondary, secondary)

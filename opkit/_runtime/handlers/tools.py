@@ -14,6 +14,7 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
+from opkit._crd.library_objects import KubernetesModel
 from opkit._crd.objects import Object, body_of
 from opkit._registry.plan.parts import ControllerPlan, Handler
 from opkit._runtime.children.parent import Parent
@@ -195,8 +196,8 @@ class HandlerTools:
             type: str = "Normal",
             *,
             action: str | None = None,
-            related: Mapping[str, Any] | Object | None = None,
-            about: Mapping[str, Any] | Object | None = None,
+            related: Mapping[str, Any] | Object | KubernetesModel | None = None,
+            about: Mapping[str, Any] | Object | KubernetesModel | None = None,
         ) -> None:
             made = make_event(
                 run.raw if about is None else body_of(about),

@@ -9,9 +9,10 @@ from typing import Any, Protocol, TypeVar, overload
 
 from opkit._core.api.body import Body
 from opkit._core.api.watch import Watch
+from opkit._crd.library_objects import KubernetesModel
 from opkit._crd.objects import Object
 
-Typed = TypeVar("Typed", bound=Object)
+Typed = TypeVar("Typed", bound=Object | KubernetesModel)
 
 
 class Memo(dict[str, Any]):
@@ -131,8 +132,9 @@ class Secondary(Protocol):
     Read the handled object's secondary objects from the cache: those that it owns, refers to or is mapped to.
 
     Without `name`, return a list of copies. With `name`, return one copy or `None`; `namespace` is needed only if that
-    name occurs in several namespaces other than the handled object's. Given an `opkit.Object` subclass, return
-    instances of it. The result includes the operator's own writes. Raises `NotSynced` until the resource is listed.
+    name occurs in several namespaces other than the handled object's. Given an `opkit.Object` subclass or a model
+    class such as `V1Pod`, return instances of it. The result includes the operator's own writes. Raises `NotSynced`
+    until the resource is listed.
 
     ```python
     @opkit.reconcile("widgets.v1.example.com", owns=["jobs"])
@@ -181,6 +183,6 @@ class Event(Protocol):
         type: str = "Normal",
         *,
         action: str | None = None,
-        related: Mapping[str, Any] | Object | None = None,
-        about: Mapping[str, Any] | Object | None = None,
+        related: Mapping[str, Any] | Object | KubernetesModel | None = None,
+        about: Mapping[str, Any] | Object | KubernetesModel | None = None,
     ) -> None: ...

@@ -94,10 +94,14 @@ class AdmissionSource(WebhookSource):
         values = self.__dict__.get("typed") or {}
         parts: dict[str, Any] = {}
         for one in self.handler.typed:
-            if one.parameter != "old" and (value := values.get(one.parameter)) is not None:
-                parts |= (
-                    {one.part: value} if one.part else {name: getattr(value, name) for name in value.__opkit_parts__}
-                )
+            if one.parameter == "old" or (value := values.get(one.parameter)) is None:
+                continue
+            if one.part:
+                parts[one.part] = value
+            elif one.is_kubernetes_object:
+                parts |= {name: getattr(value, attribute) for attribute, name in value.attribute_map.items()}
+            else:
+                parts |= {name: getattr(value, name) for name in value.__opkit_parts__}
         return parts
 
     def add_warning(self, message: str) -> None:

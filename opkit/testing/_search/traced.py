@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
 from opkit._core.api.body import Body
+from opkit._core.api.resource import Resource
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan.parts import Handler, KopfHandler
 from opkit.testing._callers import caller
@@ -22,7 +23,7 @@ from opkit.testing._cluster_state import Key, State, snapshot
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._injector import FakeEventInjector
 from opkit.testing._process import RESYNCS
-from opkit.testing._references import Reference, ResourceName
+from opkit.testing._references import Reference, Target
 from opkit.testing._search.requests import InterceptedConnection, Interference, Request
 
 T = TypeVar("T")
@@ -189,12 +190,12 @@ class TracedInjector(FakeEventInjector):
     def now(self) -> float:
         return self._observe("now", self._now())
 
-    def get(self, *args: Any, **options: Any) -> Body:
-        return self._observe_body(super().get(*args, **options))
+    def _get(self, target: Target) -> Body:
+        return self._observe_body(super()._get(target))
 
-    def list(self, resource: ResourceName, namespace: str | None = None) -> Sequence[Body]:
-        bodies = super().list(resource, namespace)
-        if self._names.resource(resource).plural == "events":
+    def _list(self, resource: Resource, namespace: str | None) -> Sequence[Body]:
+        bodies = super()._list(resource, namespace)
+        if resource.plural == "events":
             return self._observe("events", bodies)
         return [self._observe_body(body) for body in bodies]
 

@@ -1,0 +1,146 @@
+"""
+Read and write the pydantic models of the `kubernetes` client as a cluster needs them. Import this module lazily.
+
+The client's own validation rejects a field that it doesn't know, and a quantity that is a number. Changing its classes
+would affect the user's code, so opkit validates with changed copies of their core schemas.
+"""
+
+from __future__ import annotations
+
+import datetime
+import functools
+from collections.abc import Callable
+from typing import Any
+
+import pydantic
+from pydantic_core import SchemaSerializer, SchemaValidator, core_schema
+
+from opkit._core.api.body import Raw, clone
+from opkit._crd.go_types import go_fields
+from opkit._crd.library_objects import UNKNOWN_FIELDS, is_typed_model, mark_of, set_mark
+
+Schema = dict[str, Any]
+
+# The keys of a core schema that hold the user's values and settings.
+_NOT_SCHEMAS = frozenset({"metadata", "serialization", "default", "cls", "config", "expected"})
+
+
+def adapt(adapter: pydantic.TypeAdapter[Any]) -> None:
+    """Make the adapter of a user's type accept and keep what a cluster stores in its `kubernetes` models."""
+    schema = _rewritten(adapter.core_schema, _for_spec)
+    # By default, pydantic would use each class's own validator in place of the changed schema.
+    adapter.validator = SchemaValidator(schema, _use_prebuilt=False)
+    adapter.serializer = SchemaSerializer(schema, _use_prebuilt=False)
+
+
+@functools.lru_cache(maxsize=256)
+def object_validator(cls: type[pydantic.BaseModel]) -> SchemaValidator:
+    """Return the validator for whole objects from an API server. Its results share no data with the input."""
+    return SchemaValidator(_rewritten(pydantic.TypeAdapter(cls).core_schema, _for_object), _use_prebuilt=False)
+
+
+def _rewritten(value: Any, rewrite: Callable[[Schema], Any]) -> Any:
+    """Return a copy of a core schema, with `rewrite` applied to each nested schema, innermost first."""
+    if type(value) in (list, tuple):
+        return type(value)(_rewritten(item, rewrite) for item in value)
+    if not isinstance(value, dict):
+        return value
+    if not isinstance(value.get("type"), str):  # maps the names of fields to schemas
+        return {name: _rewritten(item, rewrite) for name, item in value.items()}
+    return rewrite({key: item if key in _NOT_SCHEMAS else _rewritten(item, rewrite) for key, item in value.items()})
+
+
+def _for_spec(schema: Schema) -> Any:
+    """Let a `kubernetes` model accept unknown fields, and numbers for quantities."""
+    if schema["type"] != "model" or not is_typed_model(schema["cls"]):
+        return schema
+    fields = _fields_of(schema)
+    for name, go_field in go_fields(schema["cls"]).items():
+        if go_field.type.endswith("Quantity") and (attribute := _attributes(schema["cls"]).get(name)):
+            fields[attribute] = _rewritten(fields[attribute], _accept_numbers)
+    schema["config"] = {**schema.get("config", {}), "extra_fields_behavior": "allow"}
+    reference = schema.pop("ref", None)
+    # The instance has no extra fields afterward, so the class's own serializer fits it.
+    serializer = core_schema.wrap_serializer_function_ser_schema(_dump, schema=core_schema.any_schema())
+    return core_schema.no_info_after_validator_function(_keep_unknown, schema, ref=reference, serialization=serializer)
+
+
+def _for_object(schema: Schema) -> Any:
+    """Also let a model lack any value. The client requires some that servers omit, such as an Event's `eventTime`."""
+    if schema["type"] == "any":
+        return core_schema.no_info_plain_validator_function(clone)
+    if schema["type"] == "dict" and "values_schema" in schema:
+        return {**schema, "values_schema": core_schema.nullable_schema(schema["values_schema"])}
+    if schema["type"] == "model-field" and schema["schema"]["type"] != "default":
+        optional = core_schema.with_default_schema(core_schema.nullable_schema(schema["schema"]), default=None)
+        return {**schema, "schema": optional}
+    return _for_spec(schema)
+
+
+def _fields_of(schema: Schema) -> dict[str, Schema]:
+    """Return the fields of a model's schema. A subclass may have wrapped them in validators."""
+    while schema["type"] != "model-fields":
+        schema = schema["schema"]
+    fields: dict[str, Schema] = schema["fields"]
+    return fields
+
+
+def _accept_numbers(schema: Schema) -> Schema:
+    return {**schema, "strict": False, "coerce_numbers_to_str": True} if schema["type"] == "str" else schema
+
+
+def _keep_unknown(model: pydantic.BaseModel) -> pydantic.BaseModel:
+    """Move a model's unknown fields out of its extra fields, which the next assignment would corrupt."""
+    if model.model_config.get("extra") == "allow":  # a subclass that keeps them itself
+        return model
+    if unknown := model.__pydantic_extra__:
+        set_mark(model, UNKNOWN_FIELDS, clone(unknown))
+        model.__pydantic_fields_set__.difference_update(unknown)
+    object.__setattr__(model, "__pydantic_extra__", None)
+    return model
+
+
+def _dump(model: Any, serialize: Callable[[Any], Any]) -> Any:
+    dumped = serialize(model)
+    complete(dumped, model, has_times=False)
+    return dumped
+
+
+def complete(dumped: Any, value: Any, *, has_times: bool = True) -> None:
+    """
+    Add to a serialized value the unknown fields that its models were read with.
+
+    With `has_times`, also write times as Go does. The API server rejects a Lease's time without its microseconds.
+    """
+    if isinstance(value, list) and isinstance(dumped, list):
+        for dumped_item, item in zip(dumped, value, strict=False):
+            complete(dumped_item, item, has_times=has_times)
+    elif isinstance(value, dict) and isinstance(dumped, dict):
+        for key, item in value.items():
+            complete(dumped.get(key), item, has_times=has_times)
+    elif isinstance(dumped, dict) and isinstance(value, pydantic.BaseModel):
+        _complete_model(dumped, value, has_times)
+
+
+def _complete_model(dumped: Raw, model: pydantic.BaseModel, has_times: bool) -> None:
+    attributes = _attributes(type(model))
+    for name, dumped_value in dumped.items():
+        value = model.__dict__.get(attributes.get(name, name))
+        if isinstance(dumped_value, dict | list):
+            complete(dumped_value, value, has_times=has_times)
+        elif has_times and isinstance(value, datetime.datetime) and value.tzinfo is not None:
+            dumped[name] = _time_text(value, type(model), name)
+    for name, value in (mark_of(model, UNKNOWN_FIELDS) or {}).items():
+        dumped.setdefault(name, clone(value))
+
+
+def _time_text(time: datetime.datetime, cls: type, name: str) -> str:
+    field = go_fields(cls).get(name)
+    precision = "microseconds" if field is not None and field.type == "MicroTime" else "auto"
+    return time.isoformat(timespec=precision).replace("+00:00", "Z")
+
+
+@functools.lru_cache(maxsize=1024)
+def _attributes(cls: type[pydantic.BaseModel]) -> dict[str, str]:
+    """Return the attribute names of a model's fields, by JSON name."""
+    return {field.serialization_alias or name: name for name, field in cls.model_fields.items()}
