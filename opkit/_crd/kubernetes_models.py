@@ -15,7 +15,7 @@ from typing import Any
 import pydantic
 from pydantic_core import SchemaSerializer, SchemaValidator, core_schema
 
-from opkit._core.api.body import Raw, clone
+from opkit._core.api.body import LEAVES, Raw, clone
 from opkit._crd.go_types import go_fields
 from opkit._crd.library_objects import UNKNOWN_FIELDS, is_typed_model, mark_of, set_mark
 
@@ -33,9 +33,13 @@ def adapt(adapter: pydantic.TypeAdapter[Any]) -> None:
     adapter.serializer = SchemaSerializer(schema, _use_prebuilt=False)
 
 
+def validate_object(cls: type, raw: Raw) -> Any:
+    """Return a whole object from an API server as a model that shares no data with it."""
+    return _object_validator(cls).validate_python(raw)
+
+
 @functools.lru_cache(maxsize=256)
-def object_validator(cls: type[pydantic.BaseModel]) -> SchemaValidator:
-    """Return the validator for whole objects from an API server. Its results share no data with the input."""
+def _object_validator(cls: type) -> SchemaValidator:
     return SchemaValidator(_rewritten(pydantic.TypeAdapter(cls).core_schema, _for_object), _use_prebuilt=False)
 
 
@@ -51,10 +55,12 @@ def _rewritten(value: Any, rewrite: Callable[[Schema], Any]) -> Any:
 
 
 def _for_spec(schema: Schema) -> Any:
-    """Let a `kubernetes` model accept unknown fields, and numbers for quantities."""
+    """Let a `kubernetes` model accept unknown fields, numbers for quantities, and base64 as text."""
     if schema["type"] != "model" or not is_typed_model(schema["cls"]):
         return schema
     fields = _fields_of(schema)
+    for attribute in _binary_attributes(schema["cls"]):
+        fields[attribute] = _rewritten(fields[attribute], _keep_base64)
     for name, go_field in go_fields(schema["cls"]).items():
         if go_field.type.endswith("Quantity") and (attribute := _attributes(schema["cls"]).get(name)):
             fields[attribute] = _rewritten(fields[attribute], _accept_numbers)
@@ -89,6 +95,11 @@ def _accept_numbers(schema: Schema) -> Schema:
     return {**schema, "strict": False, "coerce_numbers_to_str": True} if schema["type"] == "str" else schema
 
 
+def _keep_base64(schema: Schema) -> Any:
+    """Read a field for `bytes | str` as the text that is stored. From JSON, pydantic would choose bytes."""
+    return core_schema.str_schema(strict=True) if schema["type"] == "bytes" else schema
+
+
 def _keep_unknown(model: pydantic.BaseModel) -> pydantic.BaseModel:
     """Move a model's unknown fields out of its extra fields, which the next assignment would corrupt."""
     if model.model_config.get("extra") == "allow":  # a subclass that keeps them itself
@@ -102,39 +113,51 @@ def _keep_unknown(model: pydantic.BaseModel) -> pydantic.BaseModel:
 
 def _dump(model: Any, serialize: Callable[[Any], Any]) -> Any:
     dumped = serialize(model)
-    complete(dumped, model, has_times=False)
+    complete(dumped, model, is_request=False)
     return dumped
 
 
-def complete(dumped: Any, value: Any, *, has_times: bool = True) -> None:
+def complete(dumped: Any, value: Any, *, is_request: bool = True) -> None:
     """
     Add to a serialized value the unknown fields that its models were read with.
 
-    With `has_times`, also write times as Go does. The API server rejects a Lease's time without its microseconds.
+    With `is_request`, also write times as Go does, and raise `TypeError` for bytes, which may or may not be encoded.
     """
     if isinstance(value, list) and isinstance(dumped, list):
         for dumped_item, item in zip(dumped, value, strict=False):
-            complete(dumped_item, item, has_times=has_times)
+            complete(dumped_item, item, is_request=is_request)
     elif isinstance(value, dict) and isinstance(dumped, dict):
         for key, item in value.items():
-            complete(dumped.get(key), item, has_times=has_times)
+            complete(dumped.get(key), item, is_request=is_request)
     elif isinstance(dumped, dict) and isinstance(value, pydantic.BaseModel):
-        _complete_model(dumped, value, has_times)
+        _complete_model(dumped, value, is_request)
 
 
-def _complete_model(dumped: Raw, model: pydantic.BaseModel, has_times: bool) -> None:
-    attributes = _attributes(type(model))
+def _complete_model(dumped: Raw, model: pydantic.BaseModel, is_request: bool) -> None:
+    cls: type = type(model)
+    attributes = _attributes(cls)
+    values = model.__dict__
+    for attribute in _binary_attributes(cls) if is_request else ():
+        _reject_bytes(values[attribute], f"{cls.__name__}.{attribute}")
     for name, dumped_value in dumped.items():
-        value = model.__dict__.get(attributes.get(name, name))
-        if isinstance(dumped_value, dict | list):
-            complete(dumped_value, value, has_times=has_times)
-        elif has_times and isinstance(value, datetime.datetime) and value.tzinfo is not None:
-            dumped[name] = _time_text(value, type(model), name)
-    for name, value in (mark_of(model, UNKNOWN_FIELDS) or {}).items():
-        dumped.setdefault(name, clone(value))
+        value = values.get(attributes.get(name, name))
+        if type(value) in LEAVES:
+            continue
+        if not isinstance(value, datetime.datetime):
+            complete(dumped_value, value, is_request=is_request)
+        elif is_request and value.tzinfo is not None:
+            dumped[name] = _time_text(value, cls, name)
+    if unknown := mark_of(model, UNKNOWN_FIELDS):
+        dumped.update({name: clone(value) for name, value in unknown.items() if name not in dumped})
+
+
+def _reject_bytes(value: Any, field: str) -> None:
+    if any(isinstance(item, bytes) for item in (value.values() if isinstance(value, dict) else [value])):
+        raise TypeError(f"{field} has bytes, but takes base64 text: use base64.b64encode(value).decode()")
 
 
 def _time_text(time: datetime.datetime, cls: type, name: str) -> str:
+    """Return a time as text. The API server rejects a MicroTime, as in a Lease, without its six decimal places."""
     field = go_fields(cls).get(name)
     precision = "microseconds" if field is not None and field.type == "MicroTime" else "auto"
     return time.isoformat(timespec=precision).replace("+00:00", "Z")
@@ -144,3 +167,9 @@ def _time_text(time: datetime.datetime, cls: type, name: str) -> str:
 def _attributes(cls: type[pydantic.BaseModel]) -> dict[str, str]:
     """Return the attribute names of a model's fields, by JSON name."""
     return {field.serialization_alias or name: name for name, field in cls.model_fields.items()}
+
+
+@functools.lru_cache(maxsize=1024)
+def _binary_attributes(cls: type) -> list[str]:
+    """Return the attribute names of a model's fields that hold base64."""
+    return [name for name, annotation in getattr(cls, "openapi_types", {}).items() if "bytes" in annotation]

@@ -33,11 +33,20 @@ def adapter(type_: Any) -> pydantic.TypeAdapter[Any]:
     try:
         found = pydantic.TypeAdapter(type_)
         _ = found.core_schema["type"]  # force the resolution of forward references
-        if any(is_typed_model(schema.get("cls")) for schema in _schemas(found.core_schema)):
+        if _has_kubernetes_models(found):
             kubernetes_models.adapt(found)
         return found
     except (pydantic.PydanticUserError, pydantic.errors.PydanticUndefinedAnnotation, SchemaError) as error:
         raise TypeError(first_line(error)) from None
+
+
+def uses_kubernetes_models(type_: Any) -> bool:
+    """Return whether a type is a model of the `kubernetes` client, or contains one at any depth."""
+    return _has_kubernetes_models(adapter(type_))
+
+
+def _has_kubernetes_models(type_adapter: pydantic.TypeAdapter[Any]) -> bool:
+    return any(is_typed_model(schema.get("cls")) for schema in _schemas(type_adapter.core_schema))
 
 
 def first_line(error: Exception) -> str:
@@ -109,20 +118,17 @@ def read(type_: Any, value: Any, path: str) -> Any:
 
     Raises `ModelValidationError` with paths that start with `path`.
     """
-    with _reporting_paths(path):
-        return validate(type_, value)
+    return _read_with(validate, type_, value, path)
 
 
-def read_kubernetes_object(cls: Any, raw: Raw) -> Any:
+def read_kubernetes_object(cls: type, raw: Raw) -> Any:
     """Return an object from the API server as a model of the `kubernetes` client. Raises `ModelValidationError`."""
-    with _reporting_paths(cls.__name__):
-        return kubernetes_models.object_validator(cls).validate_python(raw)
+    return _read_with(kubernetes_models.validate_object, cls, raw, cls.__name__)
 
 
-@contextlib.contextmanager
-def _reporting_paths(path: str) -> Iterator[None]:
+def _read_with(validator: Callable[[Any, Any], Any], type_: Any, value: Any, path: str) -> Any:
     try:
-        yield
+        return validator(type_, value)
     except pydantic.ValidationError as error:
         # Omit the input, which may be secret: the message is widely visible.
         found = error.errors(include_url=False, include_context=False, include_input=False)

@@ -87,7 +87,7 @@ def resource(value: Any, what: str) -> ResourceSelector:
     try:
         return named(value)
     except TypeError as error:
-        raise TypeError(f"{what}={value!r}: {error}") from None
+        raise TypeError(f"{what}={getattr(value, '__name__', None) or repr(value)}: {error}") from None
 
 
 def watch(words: Any) -> WatchOptions:

@@ -336,7 +336,8 @@ class Secondaries:
             watched = sorted({one.resource.plural for one in available} | {one.name for one in reasons})
             if not watched:
                 raise LookupError(f"{name} watches no secondary resources; name them in owns=[...]")
-            raise LookupError(f"{name} does not watch {resource!r} as secondary; it watches: {', '.join(watched)}")
+            shown = resource.__name__ if isinstance(resource, type) else repr(resource)
+            raise LookupError(f"{name} does not watch {shown} as secondary; it watches: {', '.join(watched)}")
         for one in unserved:
             if (reason := reasons[one]) is not None:
                 self._retry(identity(primary), is_timed=False)

@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 from opkit._core.api.body import Body
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.triggers import Trigger
+from opkit._crd.library_objects import is_library_object
 from opkit._registry.plan.parts import Handler, KopfHandler
 from opkit.testing._callers import caller
 from opkit.testing._cluster_state import Key, State, snapshot
@@ -134,7 +135,7 @@ class TracedInjector(FakeEventInjector):
             return None
         if method == "add":
             given = {**dict(zip(("resource", "name", "namespace"), args, strict=False)), **options}
-            if isinstance(given["resource"], Mapping):
+            if isinstance(given["resource"], Mapping) or is_library_object(given["resource"]):
                 return None
             target = self._target((given["resource"], given["name"], given.get("namespace", "default")))
         else:

@@ -139,6 +139,34 @@ def test_the_injector_returns_the_model_that_names_the_resource(webapps):
     assert type(op.get(handle)) is opkit.Body
 
 
+@pytest.mark.opkit_faults
+@pytest.mark.full
+def test_a_test_with_models_can_be_searched_for_faults(registry, event_injector):
+    @opkit.reconcile(k8s.V1ConfigMap, owns=k8s.V1Secret)
+    async def reconcile(name, config: k8s.V1ConfigMap, cluster):
+        await cluster.sync([k8s.V1Secret(metadata=k8s.V1ObjectMeta(name=name), string_data=config.data)])
+
+    op = event_injector(registry)
+    op.add(k8s.V1ConfigMap(metadata=k8s.V1ObjectMeta(name="a"), data={"key": "b"}))
+    op.settle()
+    assert op.get(k8s.V1Secret, "a").data == {"key": "Yg=="}
+
+
+def test_a_replay_uses_a_model_as_it_was_added(webapps):
+    op = webapps()
+    config = k8s.V1ConfigMap(metadata=k8s.V1ObjectMeta(name="a"))
+    op.add(config)
+    config.metadata.name = "b"
+    op.add(config)
+    op.check_converges()
+    assert len(op.list(k8s.V1ConfigMap)) == 2
+
+
+def test_bytes_are_rejected_because_they_may_be_encoded_or_not(webapps):
+    with pytest.raises(TypeError, match=r"V1Secret.data has bytes.*b64encode"):
+        webapps().add(k8s.V1Secret(metadata=k8s.V1ObjectMeta(name="a"), data={"key": b"abcd"}))
+
+
 def test_a_mutating_webhook_edits_a_model(registry, event_injector):
     @opkit.mutate(k8s.V1Pod, name="pods.example.com")
     def add_limits(pod: k8s.V1Pod, old: k8s.V1Pod | None, patch):
@@ -323,3 +351,18 @@ def test_a_parameter_with_the_model_of_another_resource_is_rejected(registry):
 
     assert "reconcile() is annotated with V1Secret, which is the class of another resource" in problems(registry)
     assert "fits()" not in problems(registry)
+
+
+def test_base64_in_a_spec_stays_text(webapps):
+    seen = []
+
+    class WebhookSpec(pydantic.BaseModel):
+        client: k8s.AdmissionregistrationV1WebhookClientConfig
+
+    async def reconcile(spec: WebhookSpec):
+        seen.append(spec.client.ca_bundle)
+
+    op = webapps(reconcile)
+    op.add("webapps", "shop", spec={"client": {"caBundle": "YQ=="}})
+    succeed(op)
+    assert seen == ["YQ=="]
