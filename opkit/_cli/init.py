@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import importlib.util
+import shlex
 from pathlib import Path
 
 import click
@@ -53,4 +54,4 @@ def init(name: Path, group: str, kind: str | None, plain: bool, opkit_source: Op
     # Suppress the "wrote ..." lines, since every file is new.
     with contextlib.chdir(name), contextlib.redirect_stdout(None), contextlib.redirect_stderr(None):
         generate.main(["--out", "config", *wheel], standalone_mode=False)
-    click.echo(_NEXT.format(folder=name), nl=False)
+    click.echo(_NEXT.format(folder=shlex.quote(str(name))), nl=False)

@@ -82,6 +82,14 @@ def test_project_runs_with_opkit_dev_without_options(project, default_page_port)
         assert developing.process.wait(30) == 0
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("options", [(), ("--plain",)], ids=["typed", "plain"])
+@pytest.mark.parametrize("kind", ["Cluster", "None", "Any", "Dict", "Pytest", "Role", "OpenTelemetryCollectorConfig"])
+def test_project_with_an_awkward_kind_passes_its_tests(tmp_path, kind, options):
+    run(tmp_path, "opkit", "init", "project", "--kind", kind, *options)
+    assert "3 passed" in run(tmp_path / "project", "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio")
+
+
 def test_non_empty_directory_is_rejected_and_unchanged(folder, opkit_command):
     (folder / "shop").mkdir()
     (folder / "shop" / "mine").write_text("")

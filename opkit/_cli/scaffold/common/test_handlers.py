@@ -4,7 +4,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-
 from opkit.testing import FakeEventInjector
 
 HANDLERS = Path(__file__).with_name("handlers.py")

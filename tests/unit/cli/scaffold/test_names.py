@@ -33,8 +33,9 @@ def test_group_that_only_resembles_k8s_io_is_accepted():
         ("shop", "example", None, "'example' is not a valid API group"),
         ("shop", "shops.k8s.io", None, "'shops.k8s.io' is not a valid API group: use a domain that you own"),
         ("event", "example.com", None, "events is a built-in resource: choose another kind with --kind"),
-        ("patch", "example.com", None, "'patch' is reserved"),
-        ("class", "example.com", None, "'class' is reserved"),
+        ("shop", "example.com", "cluster", "pass --kind with a capital letter"),
+        ("shop", "example.com", "A" * 60, "pass --kind with up to 59 characters"),
+        ("shop", ".".join(["a" * 61] * 4), "Website", "pass a shorter --group"),
     ],
 )
 def test_invalid_or_reserved_names_are_rejected(project, group, kind, expected_text):

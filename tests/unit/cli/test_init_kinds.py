@@ -1,0 +1,68 @@
+"""Test that `opkit init` creates a working project for kinds whose names have another meaning."""
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+import yaml
+
+from opkit._registry.declarations.arguments import ARGUMENTS
+from opkit._registry.plan.resource_names import group_of
+
+TEMPLATES = pytest.mark.parametrize("options", [(), ("--plain",)], ids=["typed", "plain"])
+
+HANDLER_ARGUMENTS = [name.title() for name in ARGUMENTS if name.isalpha() and group_of(f"{name}s") is None]
+MEANINGFUL = [
+    *HANDLER_ARGUMENTS,
+    *("New", "Diff", "Type", "Self"),  # other parameters that opkit rejects
+    *("Class", "True", "Dict", "Str", "Exception"),  # Python
+    *("Any", "Annotated", "BaseModel", "Field", "Op", "Opkit", "Reconcile", "Containers"),  # the templates
+    *("On", "Null", "Y"),  # YAML
+    *("Lease", "Binding", "List", "Workshop"),
+    "L" + "o" * 57 + "g",
+]
+KINDS = ["Cluster", "None", "Role", *(pytest.param(kind, marks=pytest.mark.full) for kind in MEANINGFUL)]
+
+
+@pytest.fixture
+def create(opkit_command, folder, monkeypatch):
+    """Return a function that creates a project and changes to its directory."""
+
+    def create(*options):
+        result = opkit_command("init", "my project", *options)
+        assert result.exit_code == 0, result.output
+        (command,) = (shlex.split(line) for line in result.stdout.splitlines() if " cd " in line)
+        monkeypatch.chdir(*command[1:])
+
+    return create
+
+
+@TEMPLATES
+@pytest.mark.parametrize("kind", KINDS)
+def test_project_reconciles_its_sample(create, opkit_command, event_injector, kind, options):
+    create("--kind", kind, *options)
+    for command in (["check"], ["generate", "--check"]):
+        result = opkit_command(*command)
+        assert (result.exit_code, result.stderr) == (0, "")
+    sample = yaml.safe_load(Path("sample.yaml").read_text())
+    assert sample["kind"] == kind
+    op = event_injector(Path("handlers.py").absolute())
+    op.add(sample)
+    op.drain()
+    assert op.get("deployments", "first").spec["replicas"] == 2
+    resource = re.search(r"kubectl patch (\S+)", Path("README.md").read_text())[1]
+    assert op.get(resource, "first").status == {"replicas": 0}
+
+
+@TEMPLATES
+@pytest.mark.parametrize(
+    "kind",
+    ["Postgres", *(pytest.param(kind, marks=pytest.mark.full) for kind in ("Redis", "Cache", "Cookie", "Proxy"))],
+)
+def test_operator_has_one_name_in_all_files(create, opkit_command, kind, options):
+    create("--kind", kind, *options)
+    assert opkit_command("generate", "helm", "--out", "chart").exit_code == 0
+    files = [path for path in Path().rglob("*") if path.is_file() and path.suffix not in (".whl", ".pyc")]
+    names = {name for path in files for name in re.findall(r"(?<![-\w])\w+-operator\b", path.read_text())}
+    assert names == {f"{kind.lower()}-operator"}
