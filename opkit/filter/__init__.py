@@ -42,7 +42,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar, overload
 
 from opkit._core.api.body import Body
-from opkit._registry.decorators import event_filter
+from opkit._registry.decorators import ResourceNamePart, event_filter
 from opkit._registry.predicates.expressions import Filter, FilterDecision, FilterKind, FunctionFilter
 from opkit._registry.registry import Registry
 
@@ -52,9 +52,11 @@ __all__ = ["Filter", "FilterDecision", "FilterKind", "add", "delete", "generic",
 
 
 @overload
-def add(function: Callable[[Body], object], /) -> Filter: ...
+def add(  # type: ignore[overload-overlap]
+    *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None
+) -> Callable[[F], F]: ...
 @overload
-def add(*resource: str, controller: str | None = None, registry: Registry | None = None) -> Callable[[F], F]: ...
+def add(function: Callable[[Body], object], /) -> Filter: ...
 def add(*args: Any, **options: Any) -> Any:
     """
     Filter additions, including the objects of the initial list: `(body) -> bool`.
@@ -69,9 +71,11 @@ def add(*args: Any, **options: Any) -> Any:
 
 
 @overload
-def update(function: Callable[[Body, Body], object], /) -> Filter: ...
+def update(  # type: ignore[overload-overlap]
+    *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None
+) -> Callable[[F], F]: ...
 @overload
-def update(*resource: str, controller: str | None = None, registry: Registry | None = None) -> Callable[[F], F]: ...
+def update(function: Callable[[Body, Body], object], /) -> Filter: ...
 def update(*args: Any, **options: Any) -> Any:
     """
     Filter the updates that passed the default filters: `(new, old) -> bool`.
@@ -90,9 +94,11 @@ def update(*args: Any, **options: Any) -> Any:
 
 
 @overload
-def delete(function: Callable[[Body], object] | Callable[[Body, bool], object], /) -> Filter: ...
+def delete(  # type: ignore[overload-overlap]
+    *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None
+) -> Callable[[F], F]: ...
 @overload
-def delete(*resource: str, controller: str | None = None, registry: Registry | None = None) -> Callable[[F], F]: ...
+def delete(function: Callable[[Body], object] | Callable[[Body, bool], object], /) -> Filter: ...
 def delete(*args: Any, **options: Any) -> Any:
     """
     Filter deletions: `(body) -> bool` or `(body, final_state_unknown) -> bool`.
@@ -109,9 +115,11 @@ def delete(*args: Any, **options: Any) -> Any:
 
 
 @overload
-def generic(function: Callable[[Body], object], /) -> Filter: ...
+def generic(  # type: ignore[overload-overlap]
+    *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None
+) -> Callable[[F], F]: ...
 @overload
-def generic(*resource: str, controller: str | None = None, registry: Registry | None = None) -> Callable[[F], F]: ...
+def generic(function: Callable[[Body], object], /) -> Filter: ...
 def generic(*args: Any, **options: Any) -> Any:
     """
     Filter events of any kind: `(body) -> bool`, with the new body for updates.
@@ -128,6 +136,7 @@ def generic(*args: Any, **options: Any) -> Any:
 
 
 def _filter(kind: FilterKind, args: tuple[Any, ...], options: dict[str, Any]) -> Any:
-    if len(args) == 1 and not options and callable(args[0]):
+    # A class is callable too, but names a resource.
+    if len(args) == 1 and not options and callable(args[0]) and not isinstance(args[0], type):
         return args[0] if isinstance(args[0], Filter) else FunctionFilter(kind, args[0])
     return event_filter(kind)(*args, **options)

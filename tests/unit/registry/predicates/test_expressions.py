@@ -245,3 +245,24 @@ def test_a_filter_keeps_its_bound_arguments():
     bound = functools.partial(is_tier, tier="gold")
     assert opkit.filter.delete(bound)({"tier": "gold"}, True)
     assert opkit.filter.delete(functools.update_wrapper(bound, is_tier))({"tier": "gold"}, True)
+
+
+def test_a_class_names_the_resource_of_a_filter(event_injector, tmp_path):
+    (tmp_path / "handlers.py").write_text("""
+import opkit
+
+@opkit.resource("widgets.v1.example.com")
+class Widget(opkit.Object): ...
+
+@opkit.filter.generic(Widget)
+def is_wanted(body):
+    return body.name == "wanted"
+
+@opkit.reconcile(Widget)
+def reconcile(): ...
+""")
+    op = event_injector(tmp_path / "handlers.py")
+    wanted = op.add("widgets", "wanted")
+    other = op.add("widgets", "other")
+    op.drain()
+    assert op.calls("reconcile", wanted) and not op.calls("reconcile", other)
