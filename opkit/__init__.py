@@ -82,6 +82,12 @@ from opkit.errors import (
 )
 
 if TYPE_CHECKING:
+    from opkit import errors as errors
+    from opkit import metrics as metrics
+    from opkit import observer as observer
+    from opkit import queue as queue
+    from opkit import settings as settings
+    from opkit import shared_queue as shared_queue
     from opkit._crd.columns import Column, Scale, column, scale
     from opkit._leaderelection.custom import Elector, LeadershipHandle
     from opkit._leaderelection.leadership import Leadership
@@ -213,12 +219,17 @@ _SUBMODULES = ("metrics", "observer", "queue", "settings", "shared_queue")
 _legacy.install()
 
 
-def __getattr__(name: str) -> Any:
+def _import_on_demand(name: str) -> Any:
     if name in _SUBMODULES:
         return importlib.import_module(f"opkit.{name}")
     if name in _ON_DEMAND:
         return getattr(importlib.import_module(_ON_DEMAND[name]), name)
     raise AttributeError(f"module 'opkit' has no attribute {name!r}")
+
+
+# Type checkers would accept every misspelled name if they saw it.
+if not TYPE_CHECKING:
+    __getattr__ = _import_on_demand
 
 
 def __dir__() -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from opkit._crd.library_objects import LibraryObject
 from opkit._crd.objects import Object, body_of
 
 _Map = Mapping[str, Any]
@@ -14,7 +15,7 @@ class _Malformed(Exception):
     """Report a field of the wrong type."""
 
 
-def is_ready(body: Mapping[str, Any] | Object | None) -> bool:
+def is_ready(body: Mapping[str, Any] | Object | LibraryObject | None) -> bool:
     """
     Return whether an object is ready, according to its status.
 

@@ -136,7 +136,7 @@ def reconcile(
     when: BodyFilter | None = None,
     default_filters: bool = True,
     strategy: ReconcileStrategy | None = None,
-    owns: Iterable[ResourceName | Watch] | Watch = (),
+    owns: Iterable[ResourceName | type | Watch] | Watch = (),  # mypy infers `list[type]` for several models
     cross_namespace: bool = False,
     retry: Retry | None = None,
     timeout: Seconds | FromSettings | None = FROM_SETTINGS,

@@ -46,7 +46,7 @@ async def mirror(
 ) -> opkit.Result:
     wanted = wanted_namespaces(body)
     await remove_copies(cluster, uid, keep=wanted)
-    missing = set()
+    missing: set[str] = set()
     for target in sorted(wanted):
         try:
             existing = await find(cluster, name, target)
@@ -105,6 +105,6 @@ async def remove_copies(cluster: Cluster, uid: str, keep: Collection[str]) -> No
     for copy in await cluster.list(CONFIGMAPS, label_selector=f"{SOURCE}={uid}", all_namespaces=True):
         if copy.namespace not in keep:
             try:
-                await cluster.delete(CONFIGMAPS, str(copy.name), copy.namespace, uid=copy.uid)
+                await cluster.delete(CONFIGMAPS, copy.name, copy.namespace, uid=copy.uid)
             except opkit.NotFound:
                 pass  # already deleted

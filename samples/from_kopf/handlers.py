@@ -37,7 +37,7 @@ def reconcile(
     cluster: opkit.BlockingCluster,
     patch: opkit.Patch,
 ) -> None:
-    pages = sorted(str(one.name) for one in secondary("configmaps") if "website" in one.labels)
+    pages = sorted(one.name for one in secondary("configmaps") if "website" in one.labels)
     text = "\n".join([f"# {spec['title']}", *(f"- {page}" for page in pages), memo.footer])
     index = {
         "apiVersion": "v1",

@@ -1,7 +1,7 @@
 """
-Check the types that users' type checkers see. This file is checked by mypy and never run.
+Check the types that users' type checkers see. This file is checked by mypy and pyright, and never run.
 
-An expected error has a `type: ignore` with its code, so mypy reports it if the error disappears.
+An expected error has a comment with its code for each checker, which reports the comment if the error disappears.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ async def web(webapp: Body, attempt: int) -> opkit.Result:
 async def call_it() -> None:
     # A decorated function keeps its type: a test can call it.
     assert_type(await web(Body(), 1), opkit.Result)
-    await web("no body", 1)  # type: ignore[arg-type]
+    await web("no body", 1)  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
 
 
 @opkit.filter.update
@@ -71,7 +71,7 @@ def site(body: Body, event: opkit.Event, conditions: opkit.Conditions) -> None:
     assert_type(conditions.set("Ready", None, "Starting"), bool)
     assert_type(conditions.get("Ready"), opkit.Condition | None)
     assert_type([one.lastTransitionTime for one in conditions], list[str | None])
-    conditions.set("Ready", True)  # type: ignore[call-arg]
+    conditions.set("Ready", True)  # type: ignore[call-arg]  # pyright: ignore[reportCallIssue]
     event("Scaled", "to 3 replicas", action="Scale", related=body, about={"kind": "Namespace"})
 
 
@@ -89,7 +89,7 @@ async def bills() -> dict[str, int]:
 @opkit.startup()
 def start(settings: opkit.Settings) -> None:
     settings.parallel.limit = 4
-    settings.reconcile.strategy = "always"  # type: ignore[assignment]
+    settings.reconcile.strategy = "always"  # type: ignore[assignment]  # pyright: ignore[reportAttributeAccessIssue]
 
 
 assert_type(drop_dns("shop"), None)
@@ -98,8 +98,8 @@ assert_type(opkit.Registry().compile(), opkit.Plan)
 assert_type(opkit.failure("no quota", requeue_after=5), opkit.Result)
 
 # Mistakes that an editor shows before `opkit check` does.
-opkit.reconcile("webapps", labels={"a": "b"})  # type: ignore[call-arg]
-opkit.reconcile("webapps", retry=3)  # type: ignore[arg-type]
-opkit.reconcile("webapps", timeout="5")  # type: ignore[arg-type]
-opkit.finalizer("webapps", order="first")  # type: ignore[arg-type]
-opkit.filter.update(lambda new: True)  # type: ignore[arg-type, misc]
+opkit.reconcile("webapps", labels={"a": "b"})  # type: ignore[call-arg]  # pyright: ignore[reportCallIssue]
+opkit.reconcile("webapps", retry=3)  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
+opkit.reconcile("webapps", timeout="5")  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
+opkit.finalizer("webapps", order="first")  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
+opkit.filter.update(lambda new: True)  # type: ignore[arg-type, misc]  # pyright: ignore[reportCallIssue, reportArgumentType]

@@ -1,4 +1,4 @@
-"""Check the types of typed resources. This file is checked by mypy and never run."""
+"""Check the types of typed resources. This file is checked by mypy and pyright, and never run."""
 
 from __future__ import annotations
 

@@ -109,16 +109,16 @@ class Meta(dict[str, Any]):
     """
 
     @property
-    def name(self) -> str | None:
-        return self.get("name")
+    def name(self) -> str:
+        return self.get("name")  # type: ignore[return-value]  # see Body
 
     @property
     def namespace(self) -> str | None:
         return self.get("namespace")
 
     @property
-    def uid(self) -> str | None:
-        return self.get("uid")
+    def uid(self) -> str:
+        return self.get("uid")  # type: ignore[return-value]
 
     @property
     def labels(self) -> dict[str, str]:
@@ -129,8 +129,8 @@ class Meta(dict[str, Any]):
         return map_at(self, "annotations")
 
     @property
-    def creation_timestamp(self) -> str | None:
-        return self.get("creationTimestamp")
+    def creation_timestamp(self) -> str:
+        return self.get("creationTimestamp")  # type: ignore[return-value]
 
     @property
     def deletion_timestamp(self) -> str | None:
@@ -147,6 +147,9 @@ class Body(dict[str, Any]):
 
     `body.spec`, `body.labels` and similar shortcuts are always dicts, even if the field is absent or null. Editing them
     changes the body; reading them does not.
+
+    `name`, `uid` and `metadata.creation_timestamp` have the type `str`, because every stored object has them. They are
+    `None` if the body lacks them, as one that is being created does in a mutating webhook.
 
     ```python
     body = opkit.Body(metadata={"name": "shop"}, spec={"replicas": 2})
@@ -187,16 +190,16 @@ class Body(dict[str, Any]):
         return map_at(self, "status")
 
     @property
-    def name(self) -> str | None:
-        return metadata(self).get("name")
+    def name(self) -> str:
+        return metadata(self).get("name")  # type: ignore[return-value]
 
     @property
     def namespace(self) -> str | None:
         return metadata(self).get("namespace")
 
     @property
-    def uid(self) -> str | None:
-        return metadata(self).get("uid")
+    def uid(self) -> str:
+        return metadata(self).get("uid")  # type: ignore[return-value]
 
     @property
     def labels(self) -> dict[str, str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import builtins
-from collections.abc import Coroutine, Iterable
+from collections.abc import Coroutine, Iterable, Sequence
 from typing import Any, Literal, TypeVar, cast, overload
 
 from opkit._core.api.body import Body
@@ -201,15 +201,15 @@ class BlockingCluster:
     @overload
     def sync(
         self,
-        children: Iterable[Manifest | CreateOnly | Retained | None],
+        children: Iterable[Manifest | CreateOnly | Retained | None] | Sequence[object],
         *,
         group: str | None = None,
         adopt: bool | None = None,
-    ) -> builtins.list[Any]: ...
+    ) -> builtins.list[Body | Any]: ...
 
     def sync(
         self,
-        children: Iterable[Manifest | CreateOnly | Retained | None],
+        children: Iterable[Any],
         *,
         group: str | None = None,
         adopt: bool | None = None,

@@ -408,18 +408,20 @@ class Cluster:
         adopt: bool | None = None,
     ) -> Coroutine[Any, Any, builtins.list[Body]]: ...
 
+    # `Body | Any` has the members of a `Body` checked, without a test for `None` on each child that is always there.
+    # mypy infers `list[object]` or `list[BaseModel]` for a variable with children of several types.
     @overload
     def sync(
         self,
-        children: Iterable[Manifest | CreateOnly | Retained | None],
+        children: Iterable[Manifest | CreateOnly | Retained | None] | Sequence[object],
         *,
         group: str | None = None,
         adopt: bool | None = None,
-    ) -> Coroutine[Any, Any, builtins.list[Any]]: ...
+    ) -> Coroutine[Any, Any, builtins.list[Body | Any]]: ...
 
     def sync(
         self,
-        children: Iterable[Manifest | CreateOnly | Retained | None],
+        children: Iterable[Any],
         *,
         group: str | None = None,
         adopt: bool | None = None,

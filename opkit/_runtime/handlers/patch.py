@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import types
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar, cast
 
 from opkit._core.api.body import Raw, clone, map_at
 from opkit._core.api.intents import is_set, stored_id
@@ -23,6 +23,18 @@ Status = TypeVar("Status")
 _NO_EXTERNAL_FIELDS = ExternalFields()
 
 
+class _PydanticModel(Protocol):
+    __pydantic_complete__: ClassVar[bool]
+
+
+class _Dataclass(Protocol):
+    __dataclass_fields__: ClassVar[dict[str, Any]]
+
+
+# With `Any` in a setter, mypy would accept `patch.status.phase = ...` after an assignment.
+_DictOrModel = Mapping[str, Any] | _PydanticModel | _Dataclass
+
+
 class PatchMeta(dict[str, Any]):
     """
     Represent the metadata of a patch: a dict with kopf's `labels` and `annotations`, which are added on first write.
@@ -33,7 +45,7 @@ class PatchMeta(dict[str, Any]):
         return map_at(self, "labels")
 
     @labels.setter
-    def labels(self, value: dict[str, str | None]) -> None:
+    def labels(self, value: Mapping[str, str | None]) -> None:
         self["labels"] = value
 
     @property
@@ -41,7 +53,7 @@ class PatchMeta(dict[str, Any]):
         return map_at(self, "annotations")
 
     @annotations.setter
-    def annotations(self, value: dict[str, str | None]) -> None:
+    def annotations(self, value: Mapping[str, str | None]) -> None:
         self["annotations"] = value
 
 
@@ -53,7 +65,7 @@ class Patch(dict[str, Any]):
     `patch.metadata.labels` and `patch.metadata.annotations` work as in kopf. The value `None` removes a key.
 
     For a typed status, use `edit_status`. Assigning a model to `spec` or `status` replaces all the fields that it
-    declares, also with their defaults.
+    declares, also with their defaults. Reading either still gives a dict, so `patch.status.phase = ...` is an error.
 
     ```python
     @opkit.reconcile("widgets.v1.example.com")
@@ -81,7 +93,7 @@ class Patch(dict[str, Any]):
         return self._branch("spec")
 
     @spec.setter
-    def spec(self, value: Any) -> None:
+    def spec(self, value: _DictOrModel) -> None:
         self._assign("spec", value)
 
     @property
@@ -90,7 +102,7 @@ class Patch(dict[str, Any]):
         return self._branch("status")
 
     @status.setter
-    def status(self, value: Any) -> None:
+    def status(self, value: _DictOrModel) -> None:
         if self._edit is not None and value is self._edit.model:
             return
         self._take_edits()
