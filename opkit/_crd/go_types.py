@@ -1,4 +1,4 @@
-"""Find the Go type behind a model of the `kubernetes` client, which records what the model omits, such as quantities."""
+"""Find the Go type behind a model of the `kubernetes` client, which knows more than the model, such as quantities."""
 
 from __future__ import annotations
 

@@ -1,10 +1,10 @@
-"""Measure a CRD, and shorten the descriptions of `kubernetes` models until a plain `kubectl apply` accepts it."""
+"""Measure CRDs, and shorten the descriptions of `kubernetes` models until `kubectl apply` and Helm accept them."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw
@@ -18,6 +18,9 @@ CLIENT_SIDE_LIMIT = 254 * KIB
 # `opkit generate` adds annotations and the conversion settings afterward.
 _TARGET = CLIENT_SIDE_LIMIT - 2 * KIB
 
+# Helm keeps all CRDs of a release in one Secret of 1 MiB, where they take about 70% of their size.
+_TOTAL_TARGET = 1024 * KIB
+
 _SENTENCE_END = re.compile(r"(?<=\.)(?<!e\.g\.)(?<!i\.e\.)\s+(?=[A-Z])|\n")
 
 
@@ -27,14 +30,19 @@ def size_of(manifest: Raw) -> int:
     return len(text.encode(errors="replace")) + 5 * sum(map(text.count, "<>&"))
 
 
-def fitted(crd: Raw, descriptions: Collection[str]) -> Raw:
+def fitted(crds: Sequence[tuple[Raw, Collection[str]]]) -> list[Raw]:
+    """Return an operator's CRDs, each with the descriptions that are paired with it shortened as far as needed."""
+    sharers = sum(1 for _, descriptions in crds if descriptions)
+    target = min(_TARGET, _TOTAL_TARGET // max(sharers, 1))
+    return [_fitted_crd(crd, descriptions, target) for crd, descriptions in crds]
+
+
+def _fitted_crd(crd: Raw, descriptions: Collection[str], target: int) -> Raw:
     """Return a CRD with these descriptions in full if it then fits, or else their first sentences, or else none."""
-    if not descriptions or size_of(crd) <= _TARGET:
+    if not descriptions or size_of(crd) <= target:
         return crd
     shortened = _reworded_crd(crd, {text: _SENTENCE_END.split(text, maxsplit=1)[0] for text in descriptions})
-    if size_of(shortened) <= _TARGET:
-        return shortened
-    return _reworded_crd(crd, dict.fromkeys(descriptions, ""))
+    return shortened if size_of(shortened) <= target else _reworded_crd(crd, dict.fromkeys(descriptions, ""))
 
 
 def _reworded_crd(crd: Raw, replacements: Mapping[str, str]) -> Raw:

@@ -26,6 +26,15 @@ class GeneratedCrds:
     notes: tuple[str, ...] = ()
 
 
+@dataclasses.dataclass(frozen=True, slots=True)
+class _Draft:
+    """Store one CRD before its size is reduced, with its warnings and the descriptions that may be shortened."""
+
+    body: dict[str, Any]
+    notes: list[str]
+    library_descriptions: set[str]
+
+
 def has_models() -> bool:
     """Return whether pydantic is installed."""
     return importlib.util.find_spec("pydantic") is not None
@@ -84,7 +93,7 @@ def compile_definitions(
         for (group, plural), classes in found.items()
     ]
     notes = tuple(dict.fromkeys(note for one in made for note in one.notes))
-    return GeneratedCrds(tuple(body for one in made for body in one.bodies), notes)
+    return GeneratedCrds(tuple(sizes.fitted([(draft.body, draft.library_descriptions) for draft in made])), notes)
 
 
 def _named(declaration: ClassDeclaration) -> ResourceSelector:
@@ -104,7 +113,7 @@ def _named(declaration: ClassDeclaration) -> ResourceSelector:
 
 def _compile_crd(
     group: str, plural: str, classes: Sequence[ClassDeclaration], problems: Problems, *, has_value_checks: bool
-) -> GeneratedCrds:
+) -> _Draft:
     """Generate the CRD of one resource, with one version per class."""
     # Imported lazily, because it imports pydantic.
     from opkit._crd import builder
@@ -135,7 +144,7 @@ def _compile_crd(
             f"{one.function.__name__}: the JSONPath {path} shows nothing, since there is no such field" for path in lost
         ]
         versions.append((version, outline.schema))
-    return GeneratedCrds((sizes.fitted(builder.body(names, versions), library_descriptions),), tuple(notes))
+    return _Draft(builder.body(names, versions), notes, library_descriptions)
 
 
 def _paths(version: Any) -> Iterator[str]:
