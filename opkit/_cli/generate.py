@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
@@ -25,9 +26,12 @@ from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.manifests.usage import Usage
 from opkit._cli.output import write_lines
 from opkit._cli.project_options import is_from_project, with_project_defaults
+from opkit._registry.plan.crds import declared_classes
 from opkit._registry.plan.plan import Plan
+from opkit._registry.registry import Registry
 
 _FOLDER = "config"
+_REGISTRY = f"{__name__}.registry"
 
 _HANDLER_FILES = ("handlers.py", "__init__.py")
 
@@ -41,9 +45,16 @@ def _without_part(context: click.Context, argument: click.Parameter, words: tupl
     return with_project_defaults(context, argument, words[1:] if has_part else words)
 
 
+def _load(paths: Sequence[str], modules: Sequence[str]) -> Registry:
+    """Load the handlers, and keep their registry for the command, because a plan lacks the classes of its CRDs."""
+    registry = load_offline(paths, modules)
+    click.get_current_context().meta[_REGISTRY] = registry
+    return registry
+
+
 @click.command()
 @click.argument("paths", nargs=-1, metavar=f"[{'|'.join(Part)}] [PATHS]...", is_eager=True, callback=_without_part)
-@installation_options(load_offline)
+@installation_options(_load)
 @click.option("--image", help="The operator's container image.  [default: the operator's name]")
 @click.option(
     "--replicas",
@@ -104,7 +115,7 @@ def generate(
 
     With --out, each part is written to its own file, along with a kustomization.yaml. `helm` writes a Helm chart
     there instead. With --check, the exit status is 1 if these files are out of date. The options' defaults come from
-    [tool.opkit] in pyproject.toml.
+    [tool.opkit] in pyproject.toml. If a CRD is too large for a plain `kubectl apply`, the command to use is printed.
 
     Example: opkit generate handlers.py | kubectl apply -f -
     """
@@ -124,6 +135,7 @@ def generate(
         return 0
     generation = Generation(
         plan=plan,
+        classes=declared_classes(click.get_current_context().meta[_REGISTRY].declarations),
         source=source,
         installation=installation,
         usage=Usage.read(observed) if observed is not None else None,

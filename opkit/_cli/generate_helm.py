@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -9,7 +10,7 @@ import click
 
 from opkit._cli.failure import Failure
 from opkit._cli.generation import Generation, WriteOptions
-from opkit._cli.manifests import folder, option_changes, replica_notes, webhook_changes, webhooks
+from opkit._cli.manifests import crd_sizes, folder, option_changes, replica_notes, webhook_changes, webhooks
 from opkit._cli.manifests.helm.chart import CRDS, Chart, read_crd
 from opkit._cli.manifests.image import missing_extra_notes
 from opkit._cli.manifests.manifests import KUSTOMIZATION
@@ -52,11 +53,13 @@ def write_chart(generation: Generation, target: Path, options: WriteOptions) -> 
         # Without its class, a generated CRD is the only definition of a kind that the handlers still use.
         chart.release_crd(str(kind))
     write_lines(chart.notes(map(str, manifests.undefined)))
+    if CRDS not in (folder.read(target / ".helmignore") or ""):
+        write_lines(crd_sizes.chart_notes(chart.files, CRDS))
     write_lines(webhook_changes.removed_conversions(previous, generation.plan, read_crd))
     configurations = webhooks.configurations(generation.plan, chart.defaults, generation.kinds)
     write_lines(webhook_changes.narrowed_webhooks(chart.previous_configurations(), configurations))
-    changes = folder.breaking_crd_changes(target / CRDS, removed, manifests.definitions, read_crd)
-    is_broken = not options.allow_breaking and write_lines(changes)
+    compare = functools.partial(folder.breaking_crd_changes, target / CRDS, removed, parse=read_crd)
+    is_broken = not options.allow_breaking and generation.report_breaking_changes(manifests.definitions, compare)
     if options.check:
         return write_lines(folder.differences(target, chart.files, chart.stale_files()), err=False) or is_broken
     if is_broken:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -10,7 +11,7 @@ import click
 from opkit._cli.failure import Failure
 from opkit._cli.generate_image import check_wheel, refuse_to_replace, write_image
 from opkit._cli.generation import Generation, WriteOptions
-from opkit._cli.manifests import folder, option_changes, replica_notes, retention, webhook_changes
+from opkit._cli.manifests import crd_sizes, folder, option_changes, replica_notes, retention, webhook_changes
 from opkit._cli.manifests.helm.chart import is_generated
 from opkit._cli.manifests.image import Image, missing_extra_notes
 from opkit._cli.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, KUSTOMIZATION, Manifests, Part, file_of
@@ -31,6 +32,8 @@ def print_manifests(generation: Generation, form: str) -> None:
         notes += replica_notes.without_budget(generation.installation)
         # As comments, because a script may mix this stream with the manifests.
         write_lines(f"# {note}" for note in notes)
+    if part.includes(Part.CRD):
+        write_lines(f"# {note}" for note in crd_sizes.server_side_notes(manifests.definitions, "-f -"))
     objects = manifests.in_order(part, monitored=generation.monitored)
     if form == "json":
         write(as_json(objects), nl=False)
@@ -54,7 +57,7 @@ def write_manifests(generation: Generation, target: Path, options: WriteOptions,
     if part.includes(Part.CRD):
         # Without its class, a generated CRD is the only definition of a kind that the handlers still use.
         files |= folder.released_crds(target, undefined)
-        is_broken = not options.allow_breaking and write_lines(_breaking_changes(manifests, target))
+        is_broken = not options.allow_breaking and _report_breaking_changes(generation, manifests, target)
     stale = folder.stale_files(target, files, part)
     if options.check:
         return write_lines(folder.differences(target, files, stale), err=False) or is_broken
@@ -66,8 +69,11 @@ def write_manifests(generation: Generation, target: Path, options: WriteOptions,
     changed = [name for name, text in files.items() if folder.read(target / name) != text]
     write_lines(_deployment_notes(generation, target, files, changed))
     write_lines(folder.write(target, files, stale), err=False)
+    changed_crds = [crd for crd in manifests.definitions if file_of(crd) in changed]
+    source = f"-k {target}" if included.crds else f"-f {target / DEFINITIONS}"
+    write_lines(crd_sizes.server_side_notes(changed_crds, source))
     if image is not None:
-        write_lines(retention.notes(target, included, changed))
+        write_lines(retention.notes(target, included, changed, crd_sizes.apply_command(manifests.definitions)))
         _write_image(generation, image, opkit, force=options.force)
     return False
 
@@ -83,9 +89,10 @@ def _webhook_changes(generation: Generation, manifests: Manifests, target: Path)
         yield from webhook_changes.narrowed_webhooks(previous, manifests.configurations)
 
 
-def _breaking_changes(manifests: Manifests, target: Path) -> Iterator[str]:
+def _report_breaking_changes(generation: Generation, manifests: Manifests, target: Path) -> bool:
     removed = folder.stale_files(target, set(map(file_of, manifests.definitions)), Part.CRD)
-    return folder.breaking_crd_changes(target / DEFINITIONS, removed, manifests.definitions)
+    compare = functools.partial(folder.breaking_crd_changes, target / DEFINITIONS, removed)
+    return generation.report_breaking_changes(manifests.definitions, compare)
 
 
 def _deployment_notes(

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Callable, Iterable, Sequence
 
 from opkit._cli.failure import Failure
-from opkit._cli.manifests import escalation, kopf_needs, never_called, webhook_notes
+from opkit._cli.manifests import crd_sizes, escalation, kopf_needs, never_called, webhook_notes
 from opkit._cli.manifests import observed as from_record
 from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Installation
@@ -21,10 +22,15 @@ from opkit._cli.manifests.rules import (
 )
 from opkit._cli.manifests.usage import Usage
 from opkit._cli.output import write_lines
+from opkit._core.api.body import Raw
 from opkit._core.config.settings import LeaderElectionMode
+from opkit._registry.declarations.declarations import ClassDeclaration
+from opkit._registry.plan.crds import compile_definitions
 from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.problems import Problems
 
 _Rules = dict[RoleScope, list[Rule]]
+_Compare = Callable[[Sequence[Raw]], Iterable[str]]
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,6 +47,7 @@ class Generation:
     """Describe the operator and the part of its manifests that one run of `opkit generate` is about."""
 
     plan: Plan
+    classes: Sequence[ClassDeclaration]
     source: BuildContext
     installation: Installation
     kinds: Kinds
@@ -65,6 +72,8 @@ class Generation:
             write_lines(escalation.notes(self.plan, self.kinds, rules, recorded))
         write_lines(self.undeclared_requests())
         manifests = Manifests(self.plan, self.installation, rules, self.kinds)
+        if self.part.includes(Part.CRD) and (problems := list(crd_sizes.unstorable(manifests.definitions))):
+            raise Failure("\n".join(problems))
         write_lines(plural_warnings(self.kinds))
         if self.part.includes(Part.CRD, Part.OPERATOR):
             write_lines(webhook_notes.crd_notes(self.plan, self.kinds, self.installation))
@@ -72,6 +81,25 @@ class Generation:
         if self.part.includes(Part.OPERATOR):
             write_lines(webhook_notes.notes(self.plan, self.kinds, self.installation))
         return manifests
+
+    def report_breaking_changes(self, definitions: Sequence[Raw], compare: _Compare) -> bool:
+        """
+        Print the breaking changes that `compare` finds in the CRDs, and return whether there are any.
+
+        A check that only rejects what Kubernetes rejects in that type anyway gets a warning instead.
+        """
+        changes = list(compare(definitions))
+        if not changes:
+            return False
+        remaining = set(compare(self._without_value_checks(definitions)))
+        if checked := [change for change in changes if change not in remaining]:
+            write_lines([_value_checks_note(checked)])
+        return write_lines(change for change in changes if change in remaining)
+
+    def _without_value_checks(self, definitions: Sequence[Raw]) -> list[Raw]:
+        bodies = compile_definitions(self.classes, Problems(), has_value_checks=False).bodies
+        versions = {body["metadata"]["name"]: body["spec"]["versions"] for body in bodies}
+        return [{**crd, "spec": {**crd["spec"], "versions": versions[crd["metadata"]["name"]]}} for crd in definitions]
 
     def leftover_conversions(self) -> list[str]:
         """Return a line for each known CRD that calls conversion functions which the handlers no longer have."""
@@ -97,3 +125,11 @@ class Generation:
             return rules, {}
         recorded = from_record.recorded_rules(self.plan, installation, self.kinds, self.usage, rules)
         return from_record.merged(installation, rules, recorded), recorded
+
+
+def _value_checks_note(changes: Sequence[str]) -> str:
+    names = ", ".join(dict.fromkeys(change.partition(":")[0] for change in changes))
+    return (
+        f"{names}: fields of Kubernetes types now reject malformed quantities, such as 2GB, as well as oversized "
+        "integers and invalid base64; correct any stored object with such a value, or its updates may fail"
+    )

@@ -6,7 +6,7 @@ import dataclasses
 import enum
 from collections.abc import Iterable, Sequence
 
-from opkit._cli.manifests import webhooks
+from opkit._cli.manifests import crd_sizes, webhooks
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._cli.manifests.kopf_needs import watched_kinds
@@ -25,9 +25,11 @@ DEFINITIONS, RBAC, OPERATOR, MONITORING = "crds", "rbac.yaml", "operator.yaml", 
 NAMESPACE, WEBHOOKS, KUSTOMIZATION = "namespace.yaml", "webhooks.yaml", "kustomization.yaml"
 DISRUPTION_BUDGET = "disruption-budget.yaml"
 
+_ARGO_OPTIONS = "argocd.argoproj.io/sync-options"
+
 # Flux and Argo CD delete no object with these annotations, even when its manifest or its application is removed.
 _NOT_PRUNED = {
-    "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
+    _ARGO_OPTIONS: "Prune=false,Delete=false",
     "kustomize.toolkit.fluxcd.io/prune": "disabled",
 }
 
@@ -78,7 +80,7 @@ class Manifests:
     ) -> None:
         """Prepare the manifests. Raises `RegistrationError` for a webhook whose resource can't be determined."""
         self.configurations = webhooks.configurations(plan, installation, kinds)
-        self.definitions: Sequence[Raw] = [_not_pruned(one) for one in webhooks.definitions(plan, installation)]
+        self.definitions: Sequence[Raw] = [_annotated(crd) for crd in webhooks.definitions(plan, installation)]
         self.undefined = _resources_without_crd(plan, kinds)
         """The custom resources whose CRDs the user must provide."""
         self._installation = installation
@@ -148,6 +150,14 @@ class Manifests:
             "resources": list(files),
             "images": [_image(self._installation)],
         }
+
+
+def _annotated(crd: Raw) -> Raw:
+    """Return a CRD with the annotations for GitOps tools. Argo CD applies client-side unless it is told otherwise."""
+    annotated = _not_pruned(crd)
+    if crd_sizes.needs_server_side(annotated):
+        annotated["metadata"]["annotations"][_ARGO_OPTIONS] += ",ServerSideApply=true"
+    return annotated
 
 
 def _not_pruned(manifest: Raw) -> Raw:

@@ -30,14 +30,19 @@ def included_in(target: Path, used: Collection[str]) -> Included:
     )
 
 
-def notes(target: Path, included: Included, written: Collection[str]) -> Iterator[str]:
-    """Yield a line about the `written` files that must be applied separately, and one if deleting is unsafe."""
+def notes(target: Path, included: Included, written: Collection[str], apply: str) -> Iterator[str]:
+    """
+    Yield a line about the `written` files that must be applied separately, and one if deleting is unsafe.
+
+    `apply` is the command that can install the CRDs.
+    """
     separate = [NAMESPACE] if NAMESPACE in written else []
     if not included.crds and any(name.startswith(f"{DEFINITIONS}/") for name in written):
         separate.append(DEFINITIONS)
     if separate:
-        command = " ".join(f"-f {target / name}" for name in separate)
-        yield f"before `kubectl apply -k {target}`, apply what must outlast the operator: kubectl apply {command}"
+        command = " ".join([apply, *(f"-f {target / name}" for name in separate)])
+        later = f"{apply if included.crds else 'kubectl apply'} -k {target}"
+        yield f"before `{later}`, apply what must outlast the operator: {command}"
     removals = {
         "the CRDs": f"the {DEFINITIONS}/ entries from {KUSTOMIZATION}" if included.crds else None,
         "the Namespace": f"the Namespace from {OPERATOR}" if included.namespace else None,

@@ -1,0 +1,58 @@
+"""Test generating over the CRD that release 0.2.0 wrote for a spec with models of the `kubernetes` client."""
+
+import pytest
+
+from opkit._cli.manifests.manifests import MARK
+from opkit._cli.manifests.serialization import as_yaml
+from tests.unit.cli.test_generate import TYPED
+
+pytest.importorskip("kubernetes", minversion="37")
+
+FIELDS = "volume: V1EmptyDirVolumeSource | None = None\n    port: V1DaemonEndpoint | None = None\n    disk: str = '1Gi'"
+HANDLERS = TYPED.replace("size: int = 1", FIELDS).replace(
+    "import opkit", "import opkit\nfrom kubernetes.client import V1DaemonEndpoint, V1EmptyDirVolumeSource"
+)
+
+TEXT = {"type": "string"}
+OLD_FIELDS = {
+    "volume": {"type": "object", "properties": {"medium": TEXT, "sizeLimit": TEXT}},
+    "port": {"type": "object", "properties": {"Port": {"type": "integer", "format": "int64"}}, "required": ["Port"]},
+    "disk": {**TEXT, "default": "1Gi"},
+}
+OLD_SCHEMA = {"type": "object", "properties": {"spec": {"type": "object", "properties": OLD_FIELDS}}}
+OLD_CRD = {
+    "kind": "CustomResourceDefinition",
+    "metadata": {"name": "shops.example.com"},
+    "spec": {
+        "group": "example.com",
+        "scope": "Namespaced",
+        "names": {"kind": "Shop"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": OLD_SCHEMA}}],
+    },
+}
+WARNING = "shops.example.com: fields of Kubernetes types now reject malformed quantities"
+
+
+@pytest.fixture
+def generate(write, opkit_command):
+    write({"config/crds/shops.example.com.yaml": MARK + as_yaml([OLD_CRD])})
+
+    def generate(handlers):
+        write(handlers=handlers)
+        return opkit_command("generate", "crd", "--out", "config")
+
+    return generate
+
+
+def test_the_checks_of_kubernetes_types_cause_one_warning(generate):
+    result = generate(HANDLERS)
+    assert result.exit_code == 0, result.output
+    assert result.stderr.count(WARNING) == 1
+    assert generate(HANDLERS).output == ""
+
+
+def test_the_same_check_on_a_field_of_the_user_is_still_a_breaking_change(generate):
+    result = generate(HANDLERS.replace("disk: str", "disk: opkit.schema.Quantity"))
+    assert result.exit_code == 1
+    assert "spec.disk now has pattern" in result.stderr
+    assert "sizeLimit" not in result.stderr
