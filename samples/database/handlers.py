@@ -1,15 +1,29 @@
-"""Run a PostgreSQL server for each Database, and back it up before the Database is deleted."""
+"""Run a PostgreSQL server for each Database, migrate it before an upgrade, and back it up before it is deleted."""
 
 import secrets
 
 import children
+import storage
+import workloads
+from kubernetes.client import (
+    V1Job,
+    V1PersistentVolumeClaim,
+    V1Pod,
+    V1PodDisruptionBudget,
+    V1Secret,
+    V1Service,
+    V1StatefulSet,
+)
 from models import Database, DatabaseStatus
+from upgrades import Upgrade
 
 import opkit
 
 BACKUP_POLL = 30
-SECRETS = opkit.watch("secrets", metadata_only=True)  # keeps the data of all Secrets out of the cache
-OWNS = (SECRETS, "services.v1", "statefulsets.apps", "poddisruptionbudgets.policy", "jobs.batch")
+SECRETS = opkit.watch(V1Secret, metadata_only=True)  # keeps the data of all Secrets out of the cache
+JOBS = opkit.watch(V1Job, label_selector=children.PART_OF)
+PODS = opkit.watch(V1Pod, label_selector=children.PART_OF)
+OWNS = (SECRETS, JOBS, V1Service, V1StatefulSet, V1PodDisruptionBudget, "servicemonitors.v1.monitoring.coreos.com")
 
 
 def generate_password() -> str:
@@ -18,45 +32,111 @@ def generate_password() -> str:
 
 @opkit.references(SECRETS, of=Database)
 def used_secrets(db: Database) -> list[str | None]:
-    return [f"{db.name}-password", db.spec.configSecret]
+    return [children.password_name(db), db.spec.configSecret]
 
 
+@opkit.references(V1PersistentVolumeClaim, of=Database)
+def used_claim(db: Database) -> str:
+    return children.claim_name(db)
+
+
+@opkit.references(V1StatefulSet, of=Database)  # finds a restored one, which has no owner yet
+def used_stateful_set(db: Database) -> str:
+    return db.name
+
+
+@opkit.secondary(PODS, of=Database)
+@opkit.secondary(JOBS, of=Database)
+def database_of(labels: dict[str, str]) -> str | None:
+    return labels.get(children.PART_OF)
+
+
+@opkit.rbac(V1PersistentVolumeClaim, verbs=["create", "patch"])  # the operator can't delete data
 @opkit.reconcile(Database, owns=OWNS, error_condition="Ready")
 async def reconcile(
     db: Database, cluster: opkit.Cluster, secondary: opkit.Secondary, patch: opkit.Patch, conditions: opkit.Conditions
-) -> None:
-    """Create or repair the children of a Database, and report whether it is ready."""
-    password = secondary("secrets", f"{db.name}-password")
-    if not password and secondary("statefulsets", db.name):
+) -> opkit.Result:
+    """Create or repair the children of a Database, and report their state."""
+    claim = await get_claim(db, cluster)
+    stored = secondary(V1Secret, children.password_name(db))
+    if claim and not stored:
         # The data volume was initialized with the old password, so a new one would not work.
-        conditions.set("Ready", False, "PasswordMissing", f"Restore the Secret {db.name}-password")
-        return
-    config = await cluster.get("secrets", db.spec.configSecret, missing_ok=True) if db.spec.configSecret else None
+        conditions.set("Ready", False, "PasswordMissing", f"Restore the Secret {children.password_name(db)}")
+        return opkit.success()
+    config = await cluster.get(V1Secret, db.spec.configSecret, missing_ok=True) if db.spec.configSecret else None
     if db.spec.configSecret and config is None:
         conditions.set("Ready", False, "ConfigMissing", f"Create the Secret {db.spec.configSecret}")
-        return
-    # The server rejects the creation of a stored body, so even a stale cache can't cause a second password.
-    secret = opkit.retain(opkit.create_only(password or children.password_secret(db, generate_password())))
+        return opkit.success()
+
+    # The password and the claim outlive the Database.
+    # The API server rejects the creation of a stored body, so even a stale cache can't cause a second password.
+    secret = opkit.create_only(stored or children.password_secret(db, generate_password()))
+    (password,) = await cluster.sync([opkit.retain(secret)], group="password")
+    claim = claim or await cluster.create(children.data_claim(db))
+
+    # The server runs the recorded image, and gets every other change at once.
+    upgrade = Upgrade(db, claim, secondary)
+    await upgrade.record_image(cluster)
+    checksum = children.config_checksum(config, password["data"]["password"])
+    stateful_set = children.stateful_set(db, upgrade.image, checksum, secondary(V1StatefulSet, db.name))
     budget = children.disruption_budget(db) if db.spec.disruptionBudget else None
-    *_, server = await cluster.sync([secret, budget, children.service(db), children.stateful_set(db, config)])
+    *_, server = await cluster.sync([budget, children.service(db), stateful_set])
+
     status = patch.edit_status(DatabaseStatus)
     status.host = f"{db.name}.{db.namespace}.svc"
+    status.image = upgrade.image
     if opkit.is_ready(server):
         conditions.set("Ready", True, "Running", "The server accepts connections")
     else:
-        conditions.set("Ready", False, "Starting", "Waiting for the Pod to become ready")
+        problem = workloads.problem_of(secondary(V1Pod, f"{db.name}-0"))
+        conditions.set("Ready", False, "Starting", problem or "Waiting for the Pod to become ready")
+
+    retry_after = await storage.grow(db, claim, cluster, conditions)
+    reason, message = await upgrade.advance(server, cluster)
+    conditions.set("Upgraded", reason == "UpToDate", reason, message)
+    await monitor(db, cluster, conditions)
+    return opkit.success(requeue_after=retry_after)
+
+
+async def get_claim(db: Database, cluster: opkit.Cluster) -> opkit.Body | None:
+    """Read the data volume's claim from the API server, because steps that can't be undone depend on it."""
+    return await cluster.get("persistentvolumeclaims", children.claim_name(db), missing_ok=True)
+
+
+async def monitor(db: Database, cluster: opkit.Cluster, conditions: opkit.Conditions) -> None:
+    """Create or delete the ServiceMonitor. If its CRD is missing, installing it triggers a run."""
+    try:
+        await cluster.sync([children.service_monitor(db) if db.spec.exporterImage else None], group="monitoring")
+    except opkit.NotFound:
+        conditions.set("Monitored", False, "CRDMissing", "Install the Prometheus operator, or unset spec.exporterImage")
+        return
+    if db.spec.exporterImage:
+        conditions.set("Monitored", True, "ServiceMonitorCreated")
+    else:
+        conditions.remove("Monitored")
 
 
 @opkit.finalizer(Database, name="example.com/final-backup")  # an explicit name survives a rename of the function
-async def final_backup(db: Database | None, cluster: opkit.Cluster, conditions: opkit.Conditions) -> opkit.Result:
-    """Keep a deleted Database, and so its children, until its backup Job has completed."""
+async def final_backup(
+    db: Database | None, cluster: opkit.Cluster, secondary: opkit.Secondary, conditions: opkit.Conditions
+) -> opkit.Result:
+    """Keep a deleted Database, and so its children, until its migration has ended and its backup has completed."""
     if db is None:
         raise opkit.TemporaryError("the spec is invalid; correct it so that the backup can start")
-    backup = opkit.create_only(children.backup_job(db)) if db.spec.finalBackup else None
+    claim = await get_claim(db, cluster)
+    if claim is None:
+        return opkit.success()  # there is no data
+    upgrade = Upgrade(db, claim, secondary)
+    if upgrade.is_running:
+        conditions.set("Ready", False, "Migrating", f"Waiting for the Job {upgrade.job_name}; delete it to cancel")
+        return opkit.success(requeue_after=BACKUP_POLL)
+    await upgrade.record_image(cluster)
+
+    backup = opkit.create_only(children.backup_job(db, upgrade.image)) if db.spec.finalBackup else None
     (job,) = await cluster.sync([backup], group="backup")
     if job is None or opkit.is_ready(job):
         return opkit.success()
-    if any((one["type"], one["status"]) == ("Failed", "True") for one in job.status.get("conditions", [])):
+    if workloads.has_failed(job):
         message = f"Delete the Job {job.name} to try again, or set spec.finalBackup to false"
         conditions.set("Ready", False, "BackupFailed", message)
         raise opkit.TemporaryError(f"the backup failed. {message}", delay=BACKUP_POLL)

@@ -2,19 +2,32 @@
 
 from typing import Annotated
 
+from kubernetes.client import V1ResourceRequirements, V1Toleration
 from pydantic import BaseModel, Field
 
 import opkit
+from opkit.schema import Quantity
 
-IMMUTABLE = opkit.schema.rule("self == oldSelf", "is immutable")
+# PostgreSQL can't read the files of another major version, so the default migration rejects such an image.
+CHECK_VERSION = (
+    r"""psql -Atc 'SHOW server_version' | grep "^$PG_MAJOR\." || { echo "not version $PG_MAJOR"; exit 1; }"""
+)
 
 
 class DatabaseSpec(BaseModel):
     """Desired state."""
 
-    image: Annotated[str, Field(description="The PostgreSQL image.")] = "postgres:17"
-    storage: Annotated[str, Field(description="The size of the data volume."), IMMUTABLE] = "1Gi"
+    image: Annotated[str, Field(description="The PostgreSQL image. A change waits for a migration.")] = "postgres:17"
+    migrationCommand: Annotated[
+        list[str], Field(description="What a Job runs in the new image, against the old server.", min_length=1)
+    ] = ["sh", "-c", CHECK_VERSION]
+    storage: Annotated[Quantity, Field(description="The size of the data volume. It can only grow.")] = Quantity("1Gi")
     configSecret: Annotated[str | None, Field(description="A Secret with environment variables.")] = None
+    resources: Annotated[V1ResourceRequirements | None, Field(description="The server's CPU and memory.")] = None
+    tolerations: Annotated[list[V1Toleration] | None, Field(description="The tolerations of all Pods.")] = None
+    exporterImage: Annotated[
+        str | None, Field(description="An image of postgres_exporter, for a sidecar and a ServiceMonitor.")
+    ] = None
     disruptionBudget: Annotated[bool, Field(description="Whether to block evictions of the Pod.")] = False
     finalBackup: Annotated[bool, Field(description="Whether deletion waits for a backup.")] = True
     backupClaim: Annotated[str, Field(description="The PersistentVolumeClaim that receives the backup.")] = "backups"
@@ -24,6 +37,7 @@ class DatabaseStatus(BaseModel):
     """Observed state."""
 
     host: Annotated[str | None, Field(description="The DNS name of the server.")] = None
+    image: Annotated[str | None, Field(description="The image that the data has been migrated to.")] = None
     conditions: Annotated[list[opkit.Condition], opkit.schema.conditions()] = []
 
 
@@ -32,10 +46,14 @@ class DatabaseStatus(BaseModel):
     columns=[
         opkit.column("Ready", '.status.conditions[?(@.type=="Ready")].status'),
         opkit.column("Reason", '.status.conditions[?(@.type=="Ready")].reason'),
+        opkit.column("Image", ".status.image"),
+        opkit.column("Upgrade", '.status.conditions[?(@.type=="Upgraded")].reason'),
     ],
 )
+# A StatefulSet with a longer name can't create Pods.
+@opkit.schema.rule("size(self.metadata.name) <= 52", "the name must have at most 52 characters")
 class Database(opkit.Object):
-    """A PostgreSQL server that is backed up before it is deleted."""
+    """A PostgreSQL server that is migrated before an upgrade, and backed up before it is deleted."""
 
     spec: DatabaseSpec
     status: DatabaseStatus | None = None

@@ -5,6 +5,12 @@ from pathlib import Path
 
 import pytest
 
+pytest.importorskip("kubernetes", minversion="37")
+
+SERVER = ("statefulsets", "orders")
+CLAIM = ("persistentvolumeclaims", "data-orders-0")
+MONITOR_CRD = ("customresourcedefinitions", "servicemonitors.monitoring.coreos.com")
+
 
 @pytest.fixture
 def op(event_injector):
@@ -19,28 +25,67 @@ def db(op):
     return db
 
 
-def reason(op, db):
-    return op.get(db).status["conditions"][0]["reason"]
+@pytest.fixture
+def running(op):
+    """Return a Database whose server is ready."""
+    db = op.add("databases", "orders", spec={"image": "pg:1", "finalBackup": False})
+    op.settle()
+    finish(op, SERVER)
+    return db
 
 
-def backup(op):
+def condition(op, db, type):
+    return next(condition for condition in op.get(db).status["conditions"] if condition["type"] == type)
+
+
+def reason(op, db, type="Ready"):
+    return condition(op, db, type)["reason"]
+
+
+def only_job(op):
     (job,) = op.list("jobs")
     return "jobs", job.name
+
+
+def pod_spec(op, workload):
+    return op.get(workload).spec["template"]["spec"]
+
+
+def image(op, workload=SERVER):
+    return pod_spec(op, workload)["containers"][0]["image"]
+
+
+def size(op):
+    return op.get(CLAIM).spec["resources"]["requests"]["storage"]
+
+
+def change(op, db, **spec):
+    op.modify(db, {"spec": spec})
+    op.settle()
+
+
+def finish(op, workload):
+    op.make_ready(workload)
+    op.settle()
+
+
+def add_pod(op, name, workload, **labels):
+    """Create a Pod from a template, as the workload's controller would."""
+    labels |= op.get(workload).spec["template"]["metadata"]["labels"]
+    return op.add("pods", name, labels=labels, spec={"containers": [{"name": "main", "image": image(op, workload)}]})
 
 
 @pytest.mark.opkit_faults
 def test_it_is_created_updated_and_deleted(op, db):
     """The marker runs this again for each kill, failed request and delayed watch."""
     password = op.get("secrets", "orders-password")["data"]
-    op.modify(db, {"spec": {"image": "postgres:18", "disruptionBudget": False}})
-    op.settle()
-    assert op.get("statefulsets", "orders").spec["template"]["spec"]["containers"][0]["image"] == "postgres:18"
+    change(op, db, tolerations=[{"operator": "Exists"}], disruptionBudget=False)
+    assert pod_spec(op, SERVER)["tolerations"] == [{"operator": "Exists"}]
     assert op.get("secrets", "orders-password")["data"] == password
     assert op.get(db).status["host"] == "orders.default.svc"
     op.delete(db)
     op.drain()
-    op.make_ready(backup(op))
-    op.settle()
+    finish(op, only_job(op))
     assert not op.exists(db)
 
 
@@ -82,6 +127,16 @@ def test_a_deleted_password_is_not_replaced(op, db):
     assert reason(op, db) == "Starting"
 
 
+def test_a_surviving_volume_gets_no_new_password(op, running):
+    op.delete(running)
+    op.settle()
+    op.delete(("secrets", "orders-password"))
+    db = op.add("databases", "orders", spec={})
+    op.settle()
+    assert reason(op, db) == "PasswordMissing"
+    assert not op.exists("secrets", "orders-password")
+
+
 def test_a_failure_shows_in_the_status_until_it_ends(op):
     op.fail("apply", "statefulsets").once(status=403)
     db = op.add("databases", "orders", spec={})
@@ -93,14 +148,14 @@ def test_a_failure_shows_in_the_status_until_it_ends(op):
 
 def test_it_is_ready_when_its_pod_is(op, db):
     assert reason(op, db) == "Starting"
-    op.make_ready(("statefulsets", "orders"))
+    op.make_ready(SERVER)
     op.settle()
     assert reason(op, db) == "Running"
     op.check_idempotent(db)
 
 
 def test_manual_edits_are_reverted(op, db):
-    op.modify(("statefulsets", "orders"), {"spec": {"replicas": 0}})
+    op.modify(SERVER, {"spec": {"replicas": 0}})
     op.delete(("services", "orders"))
     op.settle()
     assert op.get("statefulsets", "orders").spec["replicas"] == 1
@@ -128,7 +183,7 @@ def test_deletion_waits_for_the_backup(op, db):
     op.delete(db)
     op.advance(600)
     assert reason(op, db) == "BackingUp"
-    op.make_ready(backup(op))
+    op.make_ready(only_job(op))
     op.advance(60)
     assert not op.exists(db)
 
@@ -136,9 +191,137 @@ def test_deletion_waits_for_the_backup(op, db):
 def test_a_failed_backup_keeps_the_database(op, db):
     op.delete(db)
     op.drain()
-    op.make_failed(backup(op))
+    op.make_failed(only_job(op))
     op.advance(60)
     assert reason(op, db) == "BackupFailed"
     op.modify(db, {"spec": {"finalBackup": False}})
     op.settle()
     assert not op.exists(db)
+
+
+def test_the_checksum_depends_on_the_password(op, db):
+    """Without it, someone who can read Pods could test guesses of the configuration."""
+    op.add("databases", "users", spec={"configSecret": "config"})
+    op.settle()
+    first, second = (server.spec["template"]["metadata"]["annotations"] for server in op.list("statefulsets"))
+    assert first != second
+
+
+def test_resources_are_passed_through(op, running):
+    change(op, running, resources={"limits": {"cpu": 2, "memory": "1Gi"}})
+    assert pod_spec(op, SERVER)["containers"][0]["resources"] == {"limits": {"cpu": "2", "memory": "1Gi"}}
+
+
+def test_it_reports_why_its_pod_does_not_run(op, db):
+    pod = add_pod(op, "orders-0", SERVER)
+    state = {"waiting": {"reason": "ImagePullBackOff"}}
+    container = {"name": "main", "image": "x", "imageID": "", "ready": False, "restartCount": 0, "state": state}
+    op.modify_status(pod, {"containerStatuses": [container]})
+    op.settle()
+    assert condition(op, db, "Ready")["message"] == "Container main is waiting: ImagePullBackOff"
+
+
+def test_the_volume_grows_but_does_not_shrink(op, running):
+    finish(op, CLAIM)
+    change(op, running, storage="1024Mi")
+    assert (size(op), reason(op, running, "StorageReady")) == ("1Gi", "Provisioned")
+    change(op, running, storage="10Gi")
+    assert (size(op), reason(op, running, "StorageReady")) == ("10Gi", "Provisioning")
+    change(op, running, storage="2Gi")
+    assert (size(op), reason(op, running, "StorageReady")) == ("10Gi", "ShrinkRefused")
+    assert reason(op, running) == "Running"
+
+
+def test_a_refused_expansion_blocks_nothing_and_is_retried(op, running):
+    finish(op, CLAIM)
+    op.fail("patch", "persistentvolumeclaims").once(status=403)
+    op.modify(running, {"spec": {"storage": "2Gi", "disruptionBudget": True}})
+    op.drain()
+    assert reason(op, running, "StorageReady") == "ExpansionRefused"
+    assert op.exists("poddisruptionbudgets", "orders")
+    op.settle()
+    assert size(op) == "2Gi"
+
+
+@pytest.mark.opkit_faults
+def test_an_upgrade_waits_for_its_migration(op, running):
+    assert op.list("jobs") == []
+    change(op, running, image="pg:2")
+    assert (image(op), image(op, only_job(op))) == ("pg:1", "pg:2")
+    finish(op, only_job(op))
+    assert (image(op), op.get(running).status["image"]) == ("pg:2", "pg:2")
+    assert op.list("jobs") == []
+
+
+def test_a_failed_migration_blocks_only_the_upgrade(op, running):
+    change(op, running, image="pg:2")
+    op.make_failed(only_job(op))
+    op.delete(SERVER)
+    change(op, running, disruptionBudget=True)
+    assert (image(op), reason(op, running, "Upgraded")) == ("pg:1", "MigrationFailed")
+    assert op.exists("poddisruptionbudgets", "orders")
+    change(op, running, image="pg:1")
+    assert (op.list("jobs"), reason(op, running, "Upgraded")) == ([], "UpToDate")
+
+
+def test_a_deleted_migration_is_repeated_after_its_pod_has_ended(op, running):
+    change(op, running, image="pg:2")
+    pod = add_pod(op, "migration", only_job(op), **{"job-name": only_job(op)[1]})
+    assert not op.get("services", "orders").spec["selector"].items() <= op.get(pod).labels.items()
+    op.delete(only_job(op))
+    op.settle()
+    assert (op.list("jobs"), reason(op, running, "Upgraded")) == ([], "WaitingForPod")
+    op.make_failed(pod)
+    op.settle()
+    assert image(op, only_job(op)) == "pg:2"
+
+
+def test_each_change_of_the_image_has_its_own_migration(op, running):
+    change(op, running, image="pg:2")
+    for migrating, following in [("pg:2", "pg:1"), ("pg:1", "pg:2")]:
+        change(op, running, image=following)  # the running migration continues
+        assert image(op, only_job(op)) == migrating
+        finish(op, only_job(op))
+        assert (image(op), reason(op, running, "Upgraded")) == (migrating, "WaitingForServer")
+        finish(op, SERVER)
+    assert (image(op), image(op, only_job(op))) == ("pg:1", "pg:2")
+
+
+def test_the_annotation_corrects_an_image_that_never_started(op, db):
+    change(op, db, image="pg:2")
+    assert "--overwrite example.com/image=pg:2" in condition(op, db, "Upgraded")["message"]
+    op.modify(CLAIM, {"metadata": {"annotations": {"example.com/image": "pg:2"}}})
+    op.settle()
+    assert (image(op), op.list("jobs")) == ("pg:2", [])
+
+
+def test_a_recreated_database_starts_from_what_its_volume_has(op, running):
+    change(op, running, image="pg:2")
+    op.delete(running)
+    op.advance(60)
+    assert reason(op, running) == "Migrating"
+    finish(op, only_job(op))
+    db = op.add("databases", "orders", spec={"image": "pg:3", "storage": "512Mi"})
+    op.settle()
+    assert (image(op), size(op), reason(op, db, "StorageReady")) == ("pg:2", "1Gi", "ShrinkRefused")
+
+
+def test_the_longest_name_fits_all_children(op):
+    db = op.add("databases", "a" * 52, spec={})
+    op.settle()
+    op.make_ready(("statefulsets", "a" * 52))
+    change(op, db, image="pg:2")
+    assert reason(op, db, "Upgraded") == "Migrating"
+
+
+def test_the_service_monitor_waits_for_its_crd(op, running):
+    crd = op.get(MONITOR_CRD)  # the injector's guess
+    op.delete(MONITOR_CRD)
+    change(op, running, exporterImage="exporter:1")
+    assert reason(op, running, "Monitored") == "CRDMissing"
+    assert pod_spec(op, SERVER)["containers"][1]["image"] == "exporter:1"
+    op.add(*MONITOR_CRD, spec=crd.spec | {"names": {"plural": "servicemonitors", "kind": "ServiceMonitor"}})
+    op.advance(60)
+    assert op.exists("servicemonitors", "orders")
+    change(op, running, exporterImage=None)
+    assert not op.exists("servicemonitors", "orders")

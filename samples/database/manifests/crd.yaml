@@ -21,13 +21,19 @@ spec:
     - jsonPath: ".status.conditions[?(@.type==\"Ready\")].reason"
       name: Reason
       type: string
+    - jsonPath: ".status.image"
+      name: Image
+      type: string
+    - jsonPath: ".status.conditions[?(@.type==\"Upgraded\")].reason"
+      name: Upgrade
+      type: string
     - jsonPath: ".metadata.creationTimestamp"
       name: Age
       type: date
     name: v1
     schema:
       openAPIV3Schema:
-        description: A PostgreSQL server that is backed up before it is deleted.
+        description: A PostgreSQL server that is migrated before an upgrade, and backed up before it is deleted.
         properties:
           apiVersion:
             type: string
@@ -40,17 +46,91 @@ spec:
             properties:
               image:
                 default: postgres:17
-                description: The PostgreSQL image.
+                description: The PostgreSQL image. A change waits for a migration.
                 type: string
+              migrationCommand:
+                default:
+                - sh
+                - "-c"
+                - psql -Atc 'SHOW server_version' | grep "^$PG_MAJOR\." || { echo "not version $PG_MAJOR"; exit 1; }
+                description: What a Job runs in the new image, against the old server.
+                items:
+                  type: string
+                minItems: 1
+                type: array
               storage:
+                anyOf:
+                - type: integer
+                - type: string
                 default: "1Gi"
-                description: The size of the data volume.
-                type: string
-                x-kubernetes-validations:
-                - message: is immutable
-                  rule: self == oldSelf
+                description: The size of the data volume. It can only grow.
+                pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                x-kubernetes-int-or-string: true
               configSecret:
                 description: A Secret with environment variables.
+                type: string
+              resources:
+                description: The server's CPU and memory.
+                properties:
+                  claims:
+                    description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.  This field depends on the DynamicResourceAllocation feature gate.  This field is immutable. It can only be set for containers.
+                    items:
+                      description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                      properties:
+                        name:
+                          description: Name must match the name of one entry in pod.spec.resourceClaims of the Pod where this field is used. It makes that resource available inside a container.
+                          type: string
+                        request:
+                          description: Request is the name chosen for a request in the referenced claim. If empty, everything from the claim is made available, otherwise only the result of this request.
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    type: array
+                  limits:
+                    additionalProperties:
+                      anyOf:
+                      - type: integer
+                      - type: string
+                      pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                      x-kubernetes-int-or-string: true
+                    description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                    type: object
+                  requests:
+                    additionalProperties:
+                      anyOf:
+                      - type: integer
+                      - type: string
+                      pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                      x-kubernetes-int-or-string: true
+                    description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                    type: object
+                type: object
+              tolerations:
+                description: The tolerations of all Pods.
+                items:
+                  description: The pod this Toleration is attached to tolerates any taint that matches the triple <key,value,effect> using the matching operator <operator>.
+                  properties:
+                    effect:
+                      description: Effect indicates the taint effect to match. Empty means match all taint effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                      type: string
+                    key:
+                      description: Key is the taint key that the toleration applies to. Empty means match all taint keys. If the key is empty, operator must be Exists; this combination means to match all values and all keys.
+                      type: string
+                    operator:
+                      description: Operator represents a key's relationship to the value. Valid operators are Exists, Equal, Lt, and Gt. Defaults to Equal. Exists is equivalent to wildcard for value, so that a pod can tolerate all taints of a particular category. Lt and Gt perform numeric comparisons (requires feature gate TaintTolerationComparisonOperators).
+                      type: string
+                    tolerationSeconds:
+                      description: TolerationSeconds represents the period of time the toleration (which must be of effect NoExecute, otherwise this field is ignored) tolerates the taint. By default, it is not set, which means tolerate the taint forever (do not evict). Zero and negative values will be treated as 0 (evict immediately) by the system.
+                      format: int64
+                      type: integer
+                    value:
+                      description: Value is the taint value the toleration matches to. If the operator is Exists, the value should be empty, otherwise just a regular string.
+                      type: string
+                  type: object
+                type: array
+              exporterImage:
+                description: An image of postgres_exporter, for a sidecar and a ServiceMonitor.
                 type: string
               disruptionBudget:
                 default: false
@@ -70,6 +150,9 @@ spec:
             properties:
               host:
                 description: The DNS name of the server.
+                type: string
+              image:
+                description: The image that the data has been migrated to.
                 type: string
               conditions:
                 items:
@@ -112,6 +195,9 @@ spec:
                 x-kubernetes-list-type: map
             type: object
         type: object
+        x-kubernetes-validations:
+        - rule: size(self.metadata.name) <= 52
+          message: the name must have at most 52 characters
     served: true
     storage: true
     subresources:

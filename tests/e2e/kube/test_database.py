@@ -3,6 +3,7 @@
 import collections
 import contextlib
 import copy
+import re
 import shutil
 import subprocess
 import time
@@ -64,7 +65,7 @@ class Scenario:
         def is_reached():
             db = self.get("databases", name)
             found = [(one["reason"], one["observedGeneration"]) for one in db.get("status", {}).get("conditions", [])]
-            return found == [(reason, db["metadata"]["generation"])]
+            return (reason, db["metadata"]["generation"]) in found
 
         eventually(is_reached, 60)
 
@@ -121,6 +122,22 @@ def create_and_edit(s):
     eventually(lambda: s.get("statefulsets", "orders")["spec"]["replicas"] == 1 and s.get("services", "orders"))
 
 
+def upgrade(s):
+    def wait_for_migration(image, phase):
+        s.change("orders", "Migrating", image=image)
+        (job,) = s.items("jobs")
+        s.set_pod_status(f"controller-uid={job['metadata']['uid']}", phase=phase)
+
+    wait_for_migration("postgres:18", "Failed")
+    s.wait("orders", "MigrationFailed")
+    assert s.get("pods", "orders-0")["spec"]["containers"][0]["image"] == "postgres:17"
+    wait_for_migration("postgres:17.1", "Succeeded")
+    s.wait("orders", "UpToDate")
+    eventually(
+        lambda: s.get("statefulsets", "orders")["spec"]["template"]["spec"]["containers"][0]["image"] == "postgres:17.1"
+    )
+
+
 def create_while_watches_lag(s):
     with s.proxy.lagging(*CHILDREN):
         db = {"apiVersion": "example.com/v1", "kind": "Database", "metadata": {"name": "users"}}
@@ -128,7 +145,7 @@ def create_while_watches_lag(s):
         s.wait("users", "Starting")
         s.change("users", "Starting", disruptionBudget=False)
         assert not s.get("poddisruptionbudgets", "users")
-        s.change("users", "Starting", image="postgres:17.1")
+        s.change("users", "Starting", resources={"limits": {"cpu": 1}})
 
 
 def restart_without_permissions(s):
@@ -137,17 +154,17 @@ def restart_without_permissions(s):
         eventually(lambda: s.log.read_text().count("NotSynced") >= 2)
         s.grant()
         eventually(lambda: "Caches synced" in s.log.read_text(), 60)
-        s.change("users", "Starting", image="postgres:17.2")
+        s.change("users", "Starting", resources={"limits": {"cpu": 2}})
 
 
 def rename_the_handlers(s):
     handlers = s.folder / "handlers.py"
-    handlers.write_text(handlers.read_text().replace("async def ", "async def renamed_"))
-    s.api.patch(path("databases", "users"), {"spec": {"configSecret": None, "image": "postgres:17.3"}}).ok()
+    handlers.write_text(re.sub(r"def (reconcile|final_backup)\(", r"def renamed_\1(", handlers.read_text()))
+    s.api.patch(path("databases", "users"), {"spec": {"configSecret": None, "resources": None}}).ok()
     with s.operator():
         s.wait("users", "Starting")
     (container,) = s.get("statefulsets", "users")["spec"]["template"]["spec"]["containers"]
-    assert (container["image"], container.get("envFrom")) == ("postgres:17.3", None)
+    assert (container["resources"], container.get("envFrom")) == ({}, None)
 
 
 def delete(s):
@@ -172,6 +189,7 @@ def recreate(scenario):
     with scenario.operator():
         scenario.site.kubectl("apply", "-f", scenario.folder / "manifests/database.yaml")
         scenario.wait("orders", "Starting")
+        assert scenario.get("databases", "orders")["status"]["image"] == "postgres:17.1"
 
 
 def kill(process):
@@ -184,6 +202,7 @@ def kill(process):
 def test_nothing_is_lost_or_duplicated(scenario):
     with scenario.operator() as process:
         create_and_edit(scenario)
+        upgrade(scenario)
         create_while_watches_lag(scenario)
         kill(process)
     restart_without_permissions(scenario)
