@@ -11,6 +11,7 @@ from tests.support.drift_cases import deployment, manifest
 from .blocks import run_block
 
 BLOCKS = re.findall(r"^```python\n(.*?)^```$", (ROOT / "docs/guides/children.md").read_text(), re.DOTALL | re.MULTILINE)
+CLAIM = ("persistentvolumeclaims", "data-web-0")
 
 
 def autoscaler_of(webapp):
@@ -19,30 +20,45 @@ def autoscaler_of(webapp):
     return manifest("autoscaling/v2", "HorizontalPodAutoscaler", spec=spec)
 
 
-def migration_of(webapp):
+def migration_of(webapp, name="web"):
     template = deployment(pod={"restartPolicy": "Never"}, image=webapp.spec["image"])["spec"]["template"]
-    return manifest("batch/v1", "Job", spec={"template": template})
+    return manifest("batch/v1", "Job", spec={"template": template}) | {"metadata": {"name": name}}
 
 
-def stateful_set_of(webapp):
-    return {**deployment({"serviceName": webapp.spec["service"]}), "kind": "StatefulSet"}
+def claim_of(webapp, name=CLAIM[1], **metadata):
+    resources = {"requests": {"storage": webapp["spec"].get("storage", "1Gi")}}
+    claim = manifest("v1", "PersistentVolumeClaim", spec={"accessModes": ["ReadWriteOnce"], "resources": resources})
+    return claim | {"metadata": {"name": name, **metadata}}
 
 
-HELPERS = {
-    "deployment_of": lambda webapp: deployment(),
-    **{one.__name__: one for one in (autoscaler_of, migration_of, stateful_set_of)},
-}
+def stateful_set_of(webapp, image="app:1"):
+    spec = {"serviceName": webapp["spec"].get("service", "web"), "volumeClaimTemplates": [claim_of(webapp, "data")]}
+    return {**deployment(spec, image=image), "kind": "StatefulSet"}
+
+
+def secret_of(webapp, password):
+    return manifest("v1", "Secret", stringData={"password": password}) | {"metadata": {"name": "web-password"}}
+
+
+def service_monitor_of(webapp):
+    return manifest("monitoring.coreos.com/v1", "ServiceMonitor")
+
+
+BUILDERS = (autoscaler_of, claim_of, migration_of, secret_of, service_monitor_of, stateful_set_of)
+HELPERS = {"deployment_of": lambda webapp: deployment(), **{builder.__name__: builder for builder in BUILDERS}}
 
 
 @pytest.fixture
 def recipe(event_injector):
     """Return a function that starts the recipe with this text for one WebApp, and returns the injector."""
 
-    def start(text, **spec):
+    def start(text, *existing, **spec):
         (source,) = [one for one in BLOCKS if text in one]
         with opkit.Registry().as_default() as registry:
             run_block(source, {"opkit": opkit, **HELPERS})
         op = event_injector(registry)
+        for body in existing:
+            op.add(body)
         op.add("webapps", "web", spec=spec)
         op.settle()
         return op
@@ -54,6 +70,87 @@ def change(op, resource, **spec):
     op.modify((resource, "web"), {"spec": spec})
     op.settle()
     assert [call.error for call in op.calls() if call.error] == []
+
+
+def template(op):
+    return op.get("statefulsets", "web").spec["template"]
+
+
+def test_a_password_outlives_its_owner_and_is_not_replaced(recipe):
+    op = recipe("password_name")
+    password = op.get("secrets", "web-password")["data"]
+    op.add(claim_of({"spec": {}}))
+    op.delete(("webapps", "web"))
+    web = op.add("webapps", "web", spec={})
+    op.settle()
+    assert op.get("secrets", "web-password")["data"] == password
+    op.delete(("secrets", "web-password"))
+    op.advance(60)
+    assert not op.exists("secrets", "web-password")
+    assert "restore the Secret" in op.get(web).status["conditions"][0]["message"]
+
+
+def test_a_changed_configuration_changes_the_pod_template(recipe):
+    op = recipe("config-checksum", manifest("v1", "ConfigMap", data={"color": "red"}), configMapName="web")
+    before = template(op)
+    op.modify(("configmaps", "web"), {"data": {"color": "blue"}})
+    op.settle()
+    assert template(op) != before
+
+
+def test_a_volume_only_grows(recipe):
+    op = recipe("data_claim", claim_of({"spec": {}}), storage="1024Mi")
+    op.make_ready(CLAIM)
+    change(op, "webapps", storage="10Gi")
+    op.modify(("webapps", "web"), {"spec": {"storage": "2Gi"}})
+    op.settle()
+    assert op.get(CLAIM).spec["resources"]["requests"]["storage"] == "10Gi"
+    assert "can't shrink" in op.get("webapps", "web").status["conditions"][0]["message"]
+
+
+def test_an_upgrade_needs_a_successful_migration(recipe):
+    op, job = recipe("new_claim", image="app:1"), ("jobs", "web-migrate")
+    assert not op.exists(job)
+    change(op, "webapps", image="app:2")
+    op.make_failed(job)
+    op.settle()
+    assert template(op)["spec"]["containers"][0]["image"] == "app:1"
+    op.delete(job)
+    op.settle()
+    change(op, "webapps", image="app:3")
+    for image in ("app:2", "app:3"):
+        op.make_ready(job)
+        op.settle()
+        assert template(op)["spec"]["containers"][0]["image"] == image
+    assert not op.exists(job)
+
+
+def test_resources_and_tolerations_reach_the_pod(recipe):
+    op = recipe("V1Toleration", resources={"limits": {"cpu": 2}}, tolerations=[{"operator": "Exists"}])
+    assert template(op)["spec"]["containers"][0]["resources"] == {"limits": {"cpu": "2"}}
+    assert template(op)["spec"]["tolerations"] == [{"operator": "Exists"}]
+
+
+def test_a_service_monitor_appears_with_its_crd(recipe):
+    op, name = recipe("service_monitor_of"), "servicemonitors.monitoring.coreos.com"
+    guessed = op.get("customresourcedefinitions", name).spec
+    op.delete(("customresourcedefinitions", name))
+    change(op, "webapps", monitoring=True)
+    assert op.get("webapps", "web").status["conditions"][0]["reason"] == "CRDMissing"
+    names = {"plural": "servicemonitors", "kind": "ServiceMonitor"}
+    op.add("customresourcedefinitions", name, spec=guessed | {"names": names})
+    op.advance(60)
+    assert op.exists("servicemonitors", "web")
+
+
+def test_a_pod_triggers_its_grandparent(recipe):
+    op = recipe("V1Pod")
+    pod = op.add("pods", "web-0", labels={"example.com/webapp": "web"}, spec=deployment()["spec"]["template"]["spec"])
+    op.make_ready(pod)
+    (container,) = op.get(pod).status["containerStatuses"]
+    op.modify_status(pod, {"containerStatuses": [container | {"restartCount": 3}]})
+    op.settle()
+    assert op.get("webapps", "web").status["restarts"] == 3
 
 
 def test_an_autoscaled_deployment_keeps_its_size(recipe):
@@ -71,12 +168,12 @@ def test_an_autoscaled_deployment_keeps_its_size(recipe):
 
 
 def test_a_job_is_replaced_under_a_new_name(recipe):
-    op = recipe("hexdigest", image="app:1")
+    op = recipe("hexdigest()[:8]", image="app:1")
     change(op, "webapps", image="app:2")
     assert [one.spec["template"]["spec"]["containers"][0]["image"] for one in op.list("jobs")] == ["app:2"]
 
 
 def test_a_stateful_set_is_replaced_under_its_name(recipe):
-    op = recipe("stateful_set_of", service="old")
+    op = recipe("serviceName", service="old")
     change(op, "webapps", service="new")
     assert [one.spec["serviceName"] for one in op.list("statefulsets")] == ["new"]
