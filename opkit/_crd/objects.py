@@ -148,6 +148,11 @@ ResourceClass = type[Object] | type[KubernetesModel]
 """A class that names a resource: a subclass of `opkit.Object`, or a model of the `kubernetes` client."""
 
 
+def is_resource_class(value: object) -> bool:
+    """Return whether a value is a subclass of `opkit.Object` or a model class, even one that names no resource."""
+    return isinstance(value, type) and (issubclass(value, Object) or model_name(value) is not None)
+
+
 def read_object(cls: type, raw: Raw) -> Any:
     """Return a copy of a stored object as an instance of the class that names its resource. Raises `InvalidObject`."""
     if issubclass(cls, Object):

@@ -42,6 +42,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar, overload
 
 from opkit._core.api.body import Body
+from opkit._crd.objects import is_resource_class
 from opkit._registry.decorators import ResourceNamePart, event_filter
 from opkit._registry.predicates.expressions import Filter, FilterDecision, FilterKind, FunctionFilter
 from opkit._registry.registry import Registry
@@ -136,7 +137,7 @@ def generic(*args: Any, **options: Any) -> Any:
 
 
 def _filter(kind: FilterKind, args: tuple[Any, ...], options: dict[str, Any]) -> Any:
-    # A class is callable too, but names a resource.
-    if len(args) == 1 and not options and callable(args[0]) and not isinstance(args[0], type):
+    # A class that names a resource is callable too.
+    if len(args) == 1 and not options and callable(args[0]) and not is_resource_class(args[0]):
         return args[0] if isinstance(args[0], Filter) else FunctionFilter(kind, args[0])
     return event_filter(kind)(*args, **options)
