@@ -293,7 +293,7 @@ class ClusterEdits:
         self, resource: _DictName | _DictReference, name: str | None = None, namespace: str = "default"
     ) -> Body: ...
 
-    def get(self, resource: ResourceName | Reference, name: str | None = None, namespace: str = "default") -> Any:
+    def get(self, resource: ResourceName | Reference, name: str | None = None, namespace: str = "default") -> Body | Any:
         """
         Return an object from the simulated cluster, not from the operator's cache. Raises `NotFound`.
 
@@ -313,7 +313,7 @@ class ClusterEdits:
     @overload
     def list(self, resource: _DictName, namespace: str | None = None) -> Sequence[Body]: ...
 
-    def list(self, resource: ResourceName, namespace: str | None = None) -> Sequence[Any]:
+    def list(self, resource: ResourceName, namespace: str | None = None) -> Sequence[Body | Any]:
         """Return the objects of a resource, in one namespace or in all, in the same form as `get`."""
         return [_as_named(resource, body) for body in self._list(self._names.resource(resource), namespace)]
 
