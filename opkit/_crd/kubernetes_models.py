@@ -61,8 +61,9 @@ def _for_spec(schema: Schema) -> Any:
     fields = _fields_of(schema)
     for attribute in _binary_attributes(schema["cls"]):
         fields[attribute] = _rewritten(fields[attribute], _keep_base64)
-    for name, go_field in go_fields(schema["cls"]).items():
-        if go_field.type.endswith("Quantity") and (attribute := _attributes(schema["cls"]).get(name)):
+    go_types = go_fields(schema["cls"])
+    for name, attribute in _attributes(schema["cls"]).items():
+        if name in go_types and go_types[name].type.endswith("Quantity"):
             fields[attribute] = _rewritten(fields[attribute], _accept_numbers)
     schema["config"] = {**schema.get("config", {}), "extra_fields_behavior": "allow"}
     reference = schema.pop("ref", None)

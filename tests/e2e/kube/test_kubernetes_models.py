@@ -36,7 +36,7 @@ def test_stored_objects_lose_nothing_as_models(registry, running, things):
         pairs = {}
         for name in f"{KINDS} {NEWER_KINDS}".split():
             cls = getattr(k8s, name)
-            with contextlib.suppress(opkit.NotFound):
+            with contextlib.suppress(opkit.ApiError):  # an older server
                 bodies = {body.uid: body for body in cluster.list(str(model_resource(cls)), all_namespaces=True)}
                 models = cluster.list(cls, all_namespaces=True)
                 # Other tests change objects between the two lists.
