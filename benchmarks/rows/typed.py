@@ -1,4 +1,4 @@
-"""Measure the extra CPU of a run whose handler takes a model with ten fields instead of a dict."""
+"""Measure the extra CPU of models: a spec with ten fields in a handler's run, and a Pod of the `kubernetes` client."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ import opkit
 from benchmarks.measures import Goal, Row
 from benchmarks.memory_cluster import MemoryCluster, operating
 from benchmarks.options import Options
+from benchmarks.rows import typed_reads
 from opkit._cli import collect_rarely
 from opkit.settings import Settings
 
@@ -52,13 +53,14 @@ _SPEC = {
 async def measure(options: Options) -> Row:
     collect_rarely()
     count = options.size(5_000, 20_000, options.objects)
-    row = Row("typed", f"a model of ten fields in place of a dict, {count:,} runs", [Goal("more for a run", 25.0)])
+    row = Row("typed", f"models in place of dicts, {count:,} runs", [Goal("more for a run", 25.0)])
     for _ in range(options.size(5, 9, options.rounds)):
         # Back to back, so that a slow period affects both.
         plain, typed = await _cost(_plain, count), await _cost(_typed, count)
         row.add("a dict", "CPU of a run", "us", plain * 1e6)
         row.add("opkit", "CPU of a run", "us", typed * 1e6)
         row.add("opkit", "more for a run", "us", (typed - plain) * 1e6)
+        typed_reads.add_round(row, max(count // 20, 1))
     return row
 
 
