@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from tests.e2e import requirements
+from tests.support.client import eventually
 
 from .installation import Site
 
@@ -43,7 +44,9 @@ def generate(folder, plural, templates, *words):
 
 
 def stored_spec(site, plural, spec):
-    site.kubectl("wait", "--for=condition=Established", f"crd/{plural}.large.opkit.dev")
+    # `kubectl wait` fails while a new CRD has no conditions.
+    crd = f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{plural}.large.opkit.dev"
+    eventually(lambda: "InitialNamesAccepted" in site.kubectl("get", "--raw", crd), 30)
     body = {"apiVersion": "large.opkit.dev/v1", "kind": plural.title()[:-1], "metadata": {"name": "a"}, "spec": spec}
     path = f"/apis/large.opkit.dev/v1/namespaces/default/{plural}"
     return json.loads(site.kubectl("create", "--raw", path, "-f", "-", text=json.dumps(body)))["spec"]

@@ -53,6 +53,7 @@ def test_the_crds_alone_come_with_the_command(generate, words, source):
     assert f"{SERVER_SIDE} {source}\n" in generate(described("'<' * 44_000"), "crd", *words).stderr
 
 
+@pytest.mark.full
 def test_a_kustomization_that_lists_a_large_crd_is_applied_server_side(generate, write):
     write({"config/kustomization.yaml": "resources:\n- crds/shops.example.com.yaml\n"})
     result = generate(described("'<' * 44_000"), "--out", "config", "--force")
@@ -67,6 +68,7 @@ def test_a_crd_that_etcd_cannot_store_is_an_error(generate, folder):
     assert not (folder / "config").exists()
 
 
+@pytest.mark.full
 def test_a_chart_that_helm_cannot_store_gets_a_warning_until_its_crds_are_ignored(generate, write, monkeypatch):
     monkeypatch.setattr(crd_sizes, "_HELM_RELEASE_LIMIT", 1024)
     assert "add the line templates/crds/ to" in generate(TYPED, "helm", "--out", "chart").stderr
