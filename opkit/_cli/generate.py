@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from pathlib import Path
 
 import click
@@ -26,12 +25,9 @@ from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.manifests.usage import Usage
 from opkit._cli.output import write_lines
 from opkit._cli.project_options import is_from_project, with_project_defaults
-from opkit._registry.plan.crds import declared_classes
 from opkit._registry.plan.plan import Plan
-from opkit._registry.registry import Registry
 
 _FOLDER = "config"
-_REGISTRY = f"{__name__}.registry"
 
 _HANDLER_FILES = ("handlers.py", "__init__.py")
 
@@ -45,16 +41,9 @@ def _without_part(context: click.Context, argument: click.Parameter, words: tupl
     return with_project_defaults(context, argument, words[1:] if has_part else words)
 
 
-def _load(paths: Sequence[str], modules: Sequence[str]) -> Registry:
-    """Load the handlers, and keep their registry for the command, because a plan lacks the classes of its CRDs."""
-    registry = load_offline(paths, modules)
-    click.get_current_context().meta[_REGISTRY] = registry
-    return registry
-
-
 @click.command()
 @click.argument("paths", nargs=-1, metavar=f"[{'|'.join(Part)}] [PATHS]...", is_eager=True, callback=_without_part)
-@installation_options(_load)
+@installation_options(load_offline)
 @click.option("--image", help="The operator's container image.  [default: the operator's name]")
 @click.option(
     "--replicas",
@@ -135,7 +124,6 @@ def generate(
         return 0
     generation = Generation(
         plan=plan,
-        classes=declared_classes(click.get_current_context().meta[_REGISTRY].declarations),
         source=source,
         installation=installation,
         usage=Usage.read(observed) if observed is not None else None,

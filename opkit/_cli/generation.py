@@ -24,7 +24,6 @@ from opkit._cli.manifests.usage import Usage
 from opkit._cli.output import write_lines
 from opkit._core.api.body import Raw
 from opkit._core.config.settings import LeaderElectionMode
-from opkit._registry.declarations.declarations import ClassDeclaration
 from opkit._registry.plan.crds import compile_definitions
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.problems import Problems
@@ -47,7 +46,6 @@ class Generation:
     """Describe the operator and the part of its manifests that one run of `opkit generate` is about."""
 
     plan: Plan
-    classes: Sequence[ClassDeclaration]
     source: BuildContext
     installation: Installation
     kinds: Kinds
@@ -97,7 +95,7 @@ class Generation:
         return write_lines(change for change in changes if change in remaining)
 
     def _without_value_checks(self, definitions: Sequence[Raw]) -> list[Raw]:
-        bodies = compile_definitions(self.classes, Problems(), has_value_checks=False).bodies
+        bodies = compile_definitions(self.plan.classes, Problems(), has_value_checks=False).bodies
         versions = {body["metadata"]["name"]: body["spec"]["versions"] for body in bodies}
         return [{**crd, "spec": {**crd["spec"], "versions": versions[crd["metadata"]["name"]]}} for crd in definitions]
 

@@ -339,8 +339,25 @@ def _replaces_kopf(dockerfile: Path) -> bool:
 def _extras(plan: Plan, installation: Installation) -> list[str]:
     """Return the pip extras of opkit, such as `metrics`, that the image needs for these handlers."""
     clients = {library.replace("_", "-") for handler in plan.handlers() for _, library in handler.clients}
-    needed = {"metrics": True, "models": plan.definitions, "webhooks": installation.webhook_certs is Certificates.AUTO}
+    needed = {
+        "kubernetes": _uses_kubernetes_models(plan),
+        "metrics": True,
+        "models": plan.definitions,
+        "webhooks": installation.webhook_certs is Certificates.AUTO,
+    }
     return sorted({*clients, *(name for name, is_needed in needed.items() if is_needed)})
+
+
+def _uses_kubernetes_models(plan: Plan) -> bool:
+    """Return whether a decorator, a handler's parameter or a resource class has a model of the `kubernetes` client."""
+    types = [argument.type for handler in plan.handlers() for argument in handler.typed]
+    types += [part.form for declaration in plan.classes for part in declaration.function.__opkit_parts__.values()]
+    if plan.names_kubernetes_models or not types:
+        return plan.names_kubernetes_models
+    from opkit._crd import models  # loads pydantic
+
+    # An `opkit.Object` is no pydantic type. Its parts are in the list.
+    return any(models.uses_kubernetes_models(type_) for type_ in types if not hasattr(type_, "__opkit_parts__"))
 
 
 def _resolve_handlers_path(path: Path) -> Path:

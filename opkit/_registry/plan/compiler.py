@@ -15,6 +15,7 @@ from typing import Any
 from opkit._core.api.names import DNS_LABEL, DOMAIN
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import Settings
+from opkit._crd.library_objects import is_typed_model
 from opkit._registry.declarations.declarations import (
     Activity,
     ActivityDeclaration,
@@ -38,7 +39,7 @@ from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options, resources
 from opkit._registry.plan.chains import with_chains
 from opkit._registry.plan.conversions import compile_conversions, missing_conversions
-from opkit._registry.plan.crds import compile_definitions, declared_classes
+from opkit._registry.plan.crds import compile_definitions, declared_classes, named_classes
 from opkit._registry.plan.functions import compile_handler
 from opkit._registry.plan.group import ResourceGroup
 from opkit._registry.plan.parts import (
@@ -267,9 +268,11 @@ class _Compiler:
         # Compile these groups only to report their problems.
         for strays in self._strays:
             strays.plan()
-        definitions = compile_definitions(declared_classes(self._declarations), self.problems)
+        classes = declared_classes(self._declarations)
+        definitions = compile_definitions(classes, self.problems)
         converters = [one for one in self._declarations if isinstance(one, ConvertDeclaration)]
         conversions = compile_conversions(converters, definitions.bodies, self.problems)
+        named = named_classes(self._declarations, ("of", "owns", "resource"))
         return Plan(
             resources=named_for_metrics(self._resources(indirect)),
             startup=self._activities(Activity.STARTUP),
@@ -278,10 +281,12 @@ class _Compiler:
             probes=self._probes(),
             permissions=self._permissions(),
             definitions=definitions.bodies,
+            classes=tuple(classes),
             notes=(*definitions.notes, *missing_conversions(definitions.bodies, conversions)),
             kopf_handlers=tuple(KopfHandler.of(one) for one in self._declarations if isinstance(one, KopfDeclaration)),
             webhooks=self._webhooks(definitions.bodies),
             conversions=conversions,
+            names_kubernetes_models=any(map(is_typed_model, named)),
         )
 
     def _resources(self, indirect: Sequence[tuple[ReferenceDeclaration, ResourceSelector]]) -> list[ResourcePlan]:

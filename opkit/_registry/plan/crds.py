@@ -47,12 +47,18 @@ def declared_classes(declarations: Iterable[Declaration]) -> list[ClassDeclarati
         if isinstance(declaration, ClassDeclaration):
             found[id(declaration.function)] = declaration
             continue
-        named = [getattr(declaration, "resource", ()), *map(declaration.options.get, ("of", "owns", "from_", "to"))]
-        for cls in _flattened(named):
-            of_class = getattr(cls, "__opkit_declaration__", None) if isinstance(cls, type) else None
+        for cls in named_classes([declaration], ("of", "owns", "from_", "to")):
+            of_class = getattr(cls, "__opkit_declaration__", None)
             if of_class is not None and of_class.function is cls:
                 found.setdefault(id(cls), of_class)
     return list(found.values())
+
+
+def named_classes(declarations: Iterable[Declaration], option_names: Sequence[str]) -> Iterator[type]:
+    """Yield the classes that name resources in decorator calls, as positional arguments or in these options."""
+    for declaration in declarations:
+        named = [getattr(declaration, "resource", ()), *map(declaration.options.get, option_names)]
+        yield from (word for word in _flattened(named) if isinstance(word, type))
 
 
 def _flattened(words: Any) -> Iterator[Any]:

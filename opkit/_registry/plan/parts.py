@@ -14,7 +14,7 @@ from opkit._core.api.selector import LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
-from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings, KopfDeclaration
+from opkit._registry.declarations.declarations import FROM_SETTINGS, ClassDeclaration, FromSettings, KopfDeclaration
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.predicates.expressions import Filter
 
@@ -349,6 +349,8 @@ class Parts:
     permissions: tuple[Permission, ...] = ()
     definitions: tuple[dict[str, Any], ...] = ()
     """The CRD manifests generated from typed classes."""
+    classes: tuple[ClassDeclaration, ...] = ()
+    """The declarations of those classes."""
     notes: tuple[str, ...] = ()
     """Warnings for the user about the generated CRDs."""
     kopf_handlers: tuple[KopfHandler, ...] = ()
@@ -356,6 +358,8 @@ class Parts:
     webhooks: tuple[AdmissionWebhook, ...] = ()
     """The admission webhooks, in declaration order."""
     conversions: tuple[ConversionWebhook, ...] = ()
+    names_kubernetes_models: bool = False
+    """Whether a decorator names a resource with a model of the `kubernetes` client."""
 
     @property
     def has_webhooks(self) -> bool:

@@ -56,3 +56,17 @@ def test_the_same_check_on_a_field_of_the_user_is_still_a_breaking_change(genera
     assert result.exit_code == 1
     assert "spec.disk now has pattern" in result.stderr
     assert "sizeLimit" not in result.stderr
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        HANDLERS,
+        f"{TYPED}\nfrom kubernetes.client import V1Secret\nopkit.rbac(V1Secret, verbs=['get'])",
+        "import opkit, kubernetes.client as k8s\n@opkit.reconcile('pods')\ndef reconcile(pod: k8s.V1Pod): ...",
+    ],
+    ids=["spec", "decorator", "parameter"],
+)
+def test_the_image_installs_the_client_whose_models_are_used(write, opkit_command, lines):
+    write(handlers=lines)
+    assert "[kubernetes,metrics" in opkit_command("generate", "dockerfile").stdout
