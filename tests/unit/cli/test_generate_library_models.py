@@ -1,5 +1,7 @@
 """Test generating over the CRD that release 0.2.0 wrote for a spec with models of the `kubernetes` client."""
 
+from pathlib import Path
+
 import pytest
 
 from opkit._cli.manifests.manifests import MARK
@@ -69,4 +71,5 @@ def test_the_same_check_on_a_field_of_the_user_is_still_a_breaking_change(genera
 )
 def test_the_image_installs_the_client_whose_models_are_used(write, opkit_command, lines):
     write(handlers=lines)
-    assert "[kubernetes,metrics" in opkit_command("generate", "dockerfile").stdout
+    opkit_command("generate", "dockerfile")
+    assert "[kubernetes,metrics" in Path("Dockerfile").read_text()
