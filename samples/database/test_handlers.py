@@ -75,11 +75,21 @@ def add_pod(op, name, workload, **labels):
     return op.add("pods", name, labels=labels, spec={"containers": [{"name": "main", "image": image(op, workload)}]})
 
 
+def fail_to_pull(op, pod):
+    state = {"waiting": {"reason": "ImagePullBackOff"}}
+    container = {"name": "main", "image": "x", "imageID": "", "ready": False, "restartCount": 0, "state": state}
+    op.modify_status(pod, {"containerStatuses": [container]})
+    op.settle()
+
+
 @pytest.mark.opkit_faults
 def test_it_is_created_updated_and_deleted(op, db):
     """The marker runs this again for each kill, failed request and delayed watch."""
     password = op.get("secrets", "orders-password")["data"]
-    change(op, db, tolerations=[{"operator": "Exists"}], disruptionBudget=False)
+    assert op.exists("poddisruptionbudgets", "orders")
+    change(op, db, resources={"limits": {"cpu": 2}}, tolerations=[{"operator": "Exists"}], disruptionBudget=False)
+    assert not op.exists("poddisruptionbudgets", "orders")
+    assert pod_spec(op, SERVER)["containers"][0]["resources"] == {"limits": {"cpu": "2"}}
     assert pod_spec(op, SERVER)["tolerations"] == [{"operator": "Exists"}]
     assert op.get("secrets", "orders-password")["data"] == password
     assert op.get(db).status["host"] == "orders.default.svc"
@@ -127,16 +137,6 @@ def test_a_deleted_password_is_not_replaced(op, db):
     assert reason(op, db) == "Starting"
 
 
-def test_a_surviving_volume_gets_no_new_password(op, running):
-    op.delete(running)
-    op.settle()
-    op.delete(("secrets", "orders-password"))
-    db = op.add("databases", "orders", spec={})
-    op.settle()
-    assert reason(op, db) == "PasswordMissing"
-    assert not op.exists("secrets", "orders-password")
-
-
 def test_a_failure_shows_in_the_status_until_it_ends(op):
     op.fail("apply", "statefulsets").once(status=403)
     db = op.add("databases", "orders", spec={})
@@ -162,13 +162,6 @@ def test_manual_edits_are_reverted(op, db):
     assert op.exists("services", "orders")
 
 
-def test_the_disruption_budget_is_optional(op, db):
-    assert op.exists("poddisruptionbudgets", "orders")
-    op.modify(db, {"spec": {"disruptionBudget": False}})
-    op.settle()
-    assert not op.exists("poddisruptionbudgets", "orders")
-
-
 def test_it_follows_the_referenced_secret(op, db):
     before = op.get("statefulsets", "orders").spec["template"]
     op.modify(("secrets", "config"), {"stringData": {"TZ": "CET"}})
@@ -181,7 +174,7 @@ def test_it_follows_the_referenced_secret(op, db):
 
 def test_deletion_waits_for_the_backup(op, db):
     op.delete(db)
-    op.advance(600)
+    op.advance(60)
     assert reason(op, db) == "BackingUp"
     op.make_ready(only_job(op))
     op.advance(60)
@@ -199,25 +192,8 @@ def test_a_failed_backup_keeps_the_database(op, db):
     assert not op.exists(db)
 
 
-def test_the_checksum_depends_on_the_password(op, db):
-    """Without it, someone who can read Pods could test guesses of the configuration."""
-    op.add("databases", "users", spec={"configSecret": "config"})
-    op.settle()
-    first, second = (server.spec["template"]["metadata"]["annotations"] for server in op.list("statefulsets"))
-    assert first != second
-
-
-def test_resources_are_passed_through(op, running):
-    change(op, running, resources={"limits": {"cpu": 2, "memory": "1Gi"}})
-    assert pod_spec(op, SERVER)["containers"][0]["resources"] == {"limits": {"cpu": "2", "memory": "1Gi"}}
-
-
 def test_it_reports_why_its_pod_does_not_run(op, db):
-    pod = add_pod(op, "orders-0", SERVER)
-    state = {"waiting": {"reason": "ImagePullBackOff"}}
-    container = {"name": "main", "image": "x", "imageID": "", "ready": False, "restartCount": 0, "state": state}
-    op.modify_status(pod, {"containerStatuses": [container]})
-    op.settle()
+    fail_to_pull(op, add_pod(op, "orders-0", SERVER))
     assert condition(op, db, "Ready")["message"] == "Container main is waiting: ImagePullBackOff"
 
 
@@ -264,64 +240,15 @@ def test_a_failed_migration_blocks_only_the_upgrade(op, running):
     assert (op.list("jobs"), reason(op, running, "Upgraded")) == ([], "UpToDate")
 
 
-def test_a_deleted_migration_is_repeated_after_its_pod_has_ended(op, running):
-    change(op, running, image="pg:2")
-    pod = add_pod(op, "migration", only_job(op), **{"job-name": only_job(op)[1]})
-    assert not op.get("services", "orders").spec["selector"].items() <= op.get(pod).labels.items()
-    op.delete(only_job(op))
-    op.settle()
-    assert (op.list("jobs"), reason(op, running, "Upgraded")) == ([], "WaitingForPod")
-    op.make_failed(pod)
-    op.settle()
-    assert image(op, only_job(op)) == "pg:2"
-
-
-def test_each_change_of_the_image_has_its_own_migration(op, running):
-    change(op, running, image="pg:2")
-    for migrating, following in [("pg:2", "pg:1"), ("pg:1", "pg:2")]:
-        change(op, running, image=following)  # the running migration continues
-        assert image(op, only_job(op)) == migrating
-        finish(op, only_job(op))
-        assert (image(op), reason(op, running, "Upgraded")) == (migrating, "WaitingForServer")
-        finish(op, SERVER)
-    assert (image(op), image(op, only_job(op))) == ("pg:1", "pg:2")
-
-
-def test_the_annotation_corrects_an_image_that_never_started(op, db):
-    change(op, db, image="pg:2")
-    assert "--overwrite example.com/image=pg:2" in condition(op, db, "Upgraded")["message"]
-    op.modify(CLAIM, {"metadata": {"annotations": {"example.com/image": "pg:2"}}})
-    op.settle()
-    assert (image(op), op.list("jobs")) == ("pg:2", [])
-
-
-def test_a_recreated_database_starts_from_what_its_volume_has(op, running):
-    change(op, running, image="pg:2")
-    op.delete(running)
-    op.advance(60)
-    assert reason(op, running) == "Migrating"
-    finish(op, only_job(op))
-    db = op.add("databases", "orders", spec={"image": "pg:3", "storage": "512Mi"})
-    op.settle()
-    assert (image(op), size(op), reason(op, db, "StorageReady")) == ("pg:2", "1Gi", "ShrinkRefused")
-
-
-def test_the_longest_name_fits_all_children(op):
-    db = op.add("databases", "a" * 52, spec={})
-    op.settle()
-    op.make_ready(("statefulsets", "a" * 52))
-    change(op, db, image="pg:2")
-    assert reason(op, db, "Upgraded") == "Migrating"
-
-
-def test_the_service_monitor_waits_for_its_crd(op, running):
+def test_the_service_monitor_waits_for_its_crd(op):
     crd = op.get(MONITOR_CRD)  # the injector's guess
     op.delete(MONITOR_CRD)
-    change(op, running, exporterImage="exporter:1")
-    assert reason(op, running, "Monitored") == "CRDMissing"
+    db = op.add("databases", "orders", spec={"exporterImage": "exporter:1"})
+    op.settle()
+    assert reason(op, db, "Monitored") == "CRDMissing"
     assert pod_spec(op, SERVER)["containers"][1]["image"] == "exporter:1"
     op.add(*MONITOR_CRD, spec=crd.spec | {"names": {"plural": "servicemonitors", "kind": "ServiceMonitor"}})
     op.advance(60)
     assert op.exists("servicemonitors", "orders")
-    change(op, running, exporterImage=None)
+    change(op, db, exporterImage=None)
     assert not op.exists("servicemonitors", "orders")

@@ -23,6 +23,7 @@ class Upgrade:
         # The name is the same for all images, so a volume never has two migrations.
         self.job_name = f"{db.name[:46]}-migrate-{claim.uid[:8]}"
         self.job = secondary("jobs", self.job_name)
+        self.pods = [pod for pod in secondary(V1Pod) if workloads.job_of(pod) == self.job_name]
         self.image = _current_image(claim, self.job, secondary("statefulsets", db.name)) or db.spec.image
 
     @property
@@ -59,7 +60,9 @@ class Upgrade:
         return "Migrating", self._progress(wanted)
 
     def _progress(self, target: str) -> str:
-        return f"The Job {self.job_name} is migrating to {target}. To cancel, revert spec.image and delete the Job"
+        problems = filter(None, map(workloads.problem_of, self.pods))
+        cancel = "To cancel, revert spec.image and delete the Job"
+        return ". ".join([f"The Job {self.job_name} is migrating to {target}", *problems, cancel])
 
 
 def _current_image(claim: opkit.Body, job: opkit.Body | None, server: opkit.Body | None) -> str | None:

@@ -11,6 +11,11 @@ def has_failed(job: opkit.Body) -> bool:
     return any(condition["type"] == "Failed" and condition["status"] == "True" for condition in conditions)
 
 
+def job_of(pod: V1Pod) -> str | None:
+    """Return the name of the Job that created a Pod, if any."""
+    return pod.metadata.labels.get("job-name") if pod.metadata and pod.metadata.labels else None
+
+
 def has_ended(pod: V1Pod) -> bool:
     """Return whether all containers of a Pod have stopped for good."""
     return pod.status is not None and pod.status.phase in ("Succeeded", "Failed")

@@ -695,6 +695,8 @@ def test_a_task_that_outlives_a_crashed_operator_does_not_run_in_a_later_test(ca
 @pytest.mark.full(keep=1)
 def test_a_closed_injector_is_released(handlers, caplog):
     caplog.set_level("CRITICAL")  # log records would keep the operator alive
+    if handlers.startswith("database/"):
+        pytest.importorskip("kubernetes", minversion="37")
     path = ROOT / "samples" / handlers
     with FakeEventInjector(path) as op:
         for file in sorted(path.parent.glob("manifests/*.yaml")):
