@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import functools
 import json
 from collections.abc import Iterable, Sequence
 from typing import Any
@@ -12,6 +13,7 @@ from pydantic.json_schema import GenerateJsonSchema
 from pydantic_core import PydanticOmit, SchemaValidator, core_schema
 
 from opkit._crd.factories import constant_result
+from opkit._crd.library_objects import is_typed_model
 from opkit._crd.library_schemas import corrected
 from opkit._crd.markers import RULES, JsonSchema, rules_of
 from opkit._crd.models import adapter, has_secret
@@ -19,6 +21,10 @@ from opkit._crd.string_types import format_duration
 
 NOTE = "x-opkit-note"
 PROBLEM = "x-opkit-problem"
+_DEFERRED = "x-opkit-deferred"
+
+# Keeps the library's definitions apart from a user's classes with the same names.
+_LIBRARY_PREFIX = "kubernetes."
 
 _NAIVE = "the API server rejects times without a time zone: annotate the field with pydantic.AwareDatetime"
 _SPAN = "timedelta can't parse durations such as 1h30m: annotate the field with opkit.schema.Duration"
@@ -151,6 +157,40 @@ def is_valid_re2(pattern: str) -> bool:
     return True
 
 
+class _DeferringGenerator(_Generator):
+    """Leave out the classes of the `kubernetes` client, which `_with_library_schemas` then adds from a cache."""
+
+    def model_schema(self, schema: Any) -> JsonSchema:
+        return {_DEFERRED: schema["cls"]} if _is_library_class(schema["cls"]) else super().model_schema(schema)
+
+
+def _is_library_class(cls: Any) -> bool:
+    return is_typed_model(cls) and cls.__module__.startswith("kubernetes.")
+
+
+@functools.cache
+def _library_schema(cls: Any) -> JsonSchema:
+    """Return the JSON schema of a library class. That of a pod template takes 0.1 s, and each test start needs it."""
+    return _Generator(ref_template=f"#/$defs/{_LIBRARY_PREFIX}{{model}}").generate(cls.__pydantic_core_schema__)
+
+
+def _with_library_schemas(found: JsonSchema) -> JsonSchema:
+    """Return a JSON schema with the classes that `_DeferringGenerator` has left out."""
+    definitions: dict[str, JsonSchema] = {}
+
+    def completed(schema: JsonSchema) -> JsonSchema:
+        if _DEFERRED not in schema:
+            return schema
+        result = {**_library_schema(schema[_DEFERRED]), **schema}
+        del result[_DEFERRED]
+        definitions.update({f"{_LIBRARY_PREFIX}{name}": nested for name, nested in result.pop("$defs", {}).items()})
+        return result
+
+    own = {name: completed(schema) for name, schema in found.get("$defs", {}).items()}
+    root = completed(found)
+    return {**root, "$defs": definitions | own} if definitions or own else root
+
+
 def _with_rules(found: JsonSchema, cls: type | None) -> JsonSchema:
     rules = rules_of(cls) if cls is not None else []
     return {**found, RULES: rules} if rules else found
@@ -159,6 +199,6 @@ def _with_rules(found: JsonSchema, cls: type | None) -> JsonSchema:
 def json_schema(type_: Any) -> JsonSchema:
     """Return the JSON schema of a type, including the keys that `opkit.schema` annotations add. Raises `TypeError`."""
     try:
-        return adapter(type_).json_schema(schema_generator=_Generator)
+        return _with_library_schemas(adapter(type_).json_schema(schema_generator=_DeferringGenerator))
     except PydanticOmit:
         return {PROBLEM: _NO_JSON}
