@@ -13,7 +13,7 @@ from typing import Any
 from opkit._crd.go_types import go_fields, is_atomic
 from opkit._crd.library_objects import model_name
 from opkit._crd.markers import ATOMIC, JsonSchema, int_or_string
-from opkit._crd.string_types import Quantity
+from opkit._crd.string_types import QUANTITY_PATTERN
 from opkit._kubemodel import types
 
 # Internal keys, which are removed from the final CRD schema.
@@ -26,10 +26,8 @@ VALUE_CHECKS = "x-opkit-value-checks"
 KEY_DEFAULT = "x-opkit-key-default"
 """Holds the default that an optional field gets if it is a key of a `list_map`."""
 
-_QUANTITY_PATTERN = Quantity.__get_pydantic_json_schema__(None, None)["pattern"]
-
 _SCALARS: dict[str, JsonSchema] = {
-    "Quantity": {**int_or_string().keys, VALUE_CHECKS: {"pattern": _QUANTITY_PATTERN}},
+    "Quantity": {**int_or_string().keys, VALUE_CHECKS: {"pattern": QUANTITY_PATTERN}},
     "int32": {"type": "integer", VALUE_CHECKS: {"format": "int32"}},
     "bytes": {"type": "string", VALUE_CHECKS: {"format": "byte"}},
 }

@@ -27,7 +27,7 @@ _MICROSECONDS = {
 _PART = re.compile(r"(\d++\.?\d*+|\.\d++) ?(w|d|h|ms|m|s|us|µs|μs|ns)")
 _SPAN = re.compile(rf"([-+]?)((?:{_PART.pattern.replace('(', '(?:')} ?)+|0)")
 
-_QUANTITY = (
+QUANTITY_PATTERN = (
     r"^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))"
     r"(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$"
 )
@@ -162,7 +162,7 @@ class Quantity(str):
 
     @classmethod
     def __get_pydantic_json_schema__(cls, core_schema: Any, handler: Any) -> JsonSchema:
-        return {INT_OR_STRING: True, "anyOf": [{"type": "integer"}, {"type": "string"}], "pattern": _QUANTITY}
+        return {INT_OR_STRING: True, "anyOf": [{"type": "integer"}, {"type": "string"}], "pattern": QUANTITY_PATTERN}
 
     @classmethod
     def _read(cls, value: Any) -> Quantity:

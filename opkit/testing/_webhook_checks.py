@@ -13,6 +13,7 @@ from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.exchange import Call
 from opkit._core.api.body import Raw, clone, metadata, reference
 from opkit._core.api.patches import same
+from opkit._crd.string_types import QUANTITY_PATTERN
 from opkit._kubemodel.errors import DecodeError
 from opkit._registry.plan.parts import AdmissionWebhook, ConversionWebhook
 from opkit._runtime.webhooks.host import WebhookHost
@@ -95,7 +96,7 @@ async def _check_round_trip(
         if (schema := schemas.get(source)) is not None:
             original, back = schema.prune(original), schema.complete(back, [])
         meta = {key: metadata(original).get(key) for key in ("labels", "annotations")}
-        if lost := list(_lost({**original, "metadata": meta}, back, "")):
+        if lost := list(_lost({**original, "metadata": meta}, back, "", schema.source if schema else {})):
             host.on_mistake(
                 f"{webhook.name} loses data: {', '.join(lost)} of {reference(original)} changed in a conversion from "
                 f"{source} to {target} and back; convert it in both directions, or keep it in an annotation "
@@ -103,13 +104,17 @@ async def _check_round_trip(
             )
 
 
-def _lost(original: Any, back: Any, path: str) -> Iterator[str]:
+def _lost(original: Any, back: Any, path: str, schema: Raw) -> Iterator[str]:
     """Yield the paths of the values that a round trip has removed or changed. Added fields are no loss."""
     if isinstance(original, dict) and isinstance(back, dict | None):
         for key, value in original.items():
-            yield from _lost(value, (back or {}).get(key), f"{path}.{key}" if path else key)
+            field = schema.get("properties", {}).get(key) or schema.get("additionalProperties")
+            below = f"{path}.{key}" if path else key
+            yield from _lost(value, (back or {}).get(key), below, field if isinstance(field, dict) else {})
     elif isinstance(original, list) and isinstance(back, list) and len(original) == len(back):
-        for index, pair in enumerate(zip(original, back, strict=True)):
-            yield from _lost(*pair, f"{path}[{index}]")
+        for index, (item, item_back) in enumerate(zip(original, back, strict=True)):
+            yield from _lost(item, item_back, f"{path}[{index}]", schema.get("items", {}))
+    elif schema.get("pattern") == QUANTITY_PATTERN and back == str(original):
+        return  # a model holds a quantity as text, as in Go
     elif original is not None and not (original == [] and back is None) and not same(original, back):
         yield path
