@@ -120,7 +120,7 @@ def generate(
         write_lines(outside_dependency_notes(source))
     if part is Part.DOCKERFILE:
         make_image(source, Image(source, plan, installation, opkit_source), out, force=force)
-        write_lines(missing_extra_notes(source, installation))
+        write_lines(missing_extra_notes(plan, source, installation))
         return 0
     generation = Generation(
         plan=plan,

@@ -30,7 +30,7 @@ def chart_directory(out: str | None) -> Path:
 def write_chart(generation: Generation, target: Path, options: WriteOptions) -> bool:
     """Write a chart, or with `check`, print how it differs. Return whether that check has failed."""
     manifests = generation.manifests()
-    write_lines(missing_extra_notes(generation.source, generation.installation))
+    write_lines(missing_extra_notes(generation.plan, generation.source, generation.installation))
     chart = Chart(
         target,
         generation.plan,

@@ -26,7 +26,7 @@ def print_manifests(generation: Generation, form: str) -> None:
     manifests = generation.manifests()
     part = generation.part
     if part is Part.ALL:
-        write_lines(missing_extra_notes(generation.source, generation.installation))
+        write_lines(missing_extra_notes(generation.plan, generation.source, generation.installation))
     if part.includes(Part.OPERATOR):
         notes = [*replica_notes.without_lease(generation.installation)]
         notes += replica_notes.without_budget(generation.installation)
@@ -119,4 +119,4 @@ def _write_image(generation: Generation, image: Image, opkit: OpkitSource | None
     if is_requested and not force and (source.folder / "Dockerfile").exists():
         write("--opkit-source has no effect on the existing Dockerfile; --force replaces it", err=True)
     write_image(source, image, source.folder, force=force)
-    write_lines(missing_extra_notes(source, generation.installation))
+    write_lines(missing_extra_notes(generation.plan, source, generation.installation))

@@ -97,6 +97,7 @@ _LOCKED = re.compile(rf'^name = "{DISTRIBUTION}"\n(?:version = .*\n)?source = (.
 _LOCAL_PACKAGE = re.compile(r'^name = "(.+)"\n(?:version = .*\n)?source = \{ (?:editable|directory|path|virtual)', re.M)
 _LOCKED_SOURCE = re.compile(rf'\{{ (?:git = |url = |registry = "{_REMOTE}|path = "{_WHEEL_INSIDE})')
 
+_KUBERNETES_CLIENT = re.compile(r"(?<![\w./-])kubernetes(?![\w./-])")
 _WEBHOOKS_EXTRA = re.compile(r"\[(?:[\w\s-]+,)*\s*webhooks\s*[,\]]|\bcryptography\b")
 
 
@@ -283,12 +284,21 @@ def _without_comments(file: Path) -> str:
         raise OpkitError(f"cannot read {file}: {error.strerror}") from error
 
 
-def missing_extra_notes(source: BuildContext, installation: Installation) -> Iterator[str]:
-    """Yield a line if the project has a Dockerfile that doesn't appear to install what `auto` certificates need."""
+def missing_extra_notes(plan: Plan, source: BuildContext, installation: Installation) -> Iterator[str]:
+    """Yield a line for each needed extra of opkit that the project's Dockerfile doesn't appear to install."""
     files = [file for name in ("Dockerfile", *DEPENDENCY_FILES) if (file := source.folder / name).is_file()]
-    if installation.webhook_certs is not Certificates.AUTO or source.folder / "Dockerfile" not in files:
+    if source.folder / "Dockerfile" not in files:
         return
-    if not any(_WEBHOOKS_EXTRA.search(_without_comments(file)) for file in files):
+
+    def lacks(requirement: re.Pattern[str]) -> bool:
+        return not any(requirement.search(_without_comments(file)) for file in files)
+
+    if _uses_kubernetes_models(plan) and lacks(_KUBERNETES_CLIENT):
+        yield (
+            "the handlers use models of the kubernetes client, which the image does not appear to install; add "
+            "kubernetes>=37 to the dependency file, or run `opkit generate dockerfile --force`"
+        )
+    if installation.webhook_certs is Certificates.AUTO and lacks(_WEBHOOKS_EXTRA):
         yield (
             "--webhook-certs auto needs opkit's extra `webhooks`, which the image does not appear to install; add it "
             "where the Dockerfile or the dependency file names opkit, as in [metrics,webhooks]"

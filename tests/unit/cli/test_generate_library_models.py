@@ -73,3 +73,9 @@ def test_the_image_installs_the_client_whose_models_are_used(write, opkit_comman
     write(handlers=lines)
     opkit_command("generate", "dockerfile")
     assert "[kubernetes,metrics" in Path("Dockerfile").read_text()
+
+
+@pytest.mark.parametrize(("requirement", "is_missing"), [("kubernetes-asyncio", True), ("kubernetes>=37", False)])
+def test_an_older_dockerfile_without_the_client_gets_a_warning(write, opkit_command, requirement, is_missing):
+    write({"Dockerfile": "FROM python\n", "requirements.txt": requirement}, handlers=HANDLERS)
+    assert ("the image does not appear to install" in opkit_command("generate").stderr) == is_missing
