@@ -119,10 +119,11 @@ class NameResolver:
         if isinstance(reference, Handle):
             resource = self._as_served(self._guesses.current(reference.resource))
             return Target(resource, reference.name, reference.namespace if resource.namespaced else None, reference.uid)
-        if isinstance(reference, (str, type)) or not 2 <= len(reference) <= 3:
+        if isinstance(reference, str) or not isinstance(reference, Sequence) or not 2 <= len(reference) <= 3:
+            shown = repr(reference) if isinstance(reference, Sequence | type) else f"a {type(reference).__name__}"
             raise TypeError(
                 'an object reference must be the handle that add() returned, ("plural", "name") or '
-                f'("kind", "name", "namespace"), not {reference!r}'
+                f'("kind", "name", "namespace"), not {shown}'
             )
         resource = self.resource(reference[0])
         namespace = reference[2] if len(reference) == 3 else "default"

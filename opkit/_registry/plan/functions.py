@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
+from opkit._crd.library_objects import is_typed_model
 from opkit._crd.objects import Object
 from opkit._registry.declarations.declarations import (
     Declaration,
@@ -67,16 +68,23 @@ def compile_handler(declaration: Declaration, role: HandlerRole, problems: Probl
 
 def _object_names(declaration: Declaration) -> ObjectNames | None:
     """Return the parameter names that can mean a handler's object, or `None` if the handler has no valid resource."""
-    named, selector = _named_by(declaration), _own_resource(declaration)
+    selector = _own_resource(declaration)
     if selector is None:
         return None
-    cls = named[0] if isinstance(named, tuple) and len(named) == 1 else named
+    cls = _named_class(declaration)
     return ObjectNames(
         str(selector),
         parameter_names(selector),
         object_parameter_name(selector),
-        cls if isinstance(cls, type) and issubclass(cls, Object) else None,
+        cls if cls is not None and issubclass(cls, Object) else None,
     )
+
+
+def _named_class(declaration: Declaration) -> type | None:
+    """Return the class with which a decorator names a handler's resource, if it uses one."""
+    named = _named_by(declaration)
+    word = named[0] if isinstance(named, tuple) and len(named) == 1 else named
+    return word if isinstance(word, type) else None
 
 
 def _own_resource(declaration: Declaration) -> ResourceSelector | None:
@@ -112,8 +120,17 @@ def _typed_problems(signature: Signature, declaration: Declaration) -> Iterator[
                 models.adapter(one.type)
             except TypeError as error:
                 yield f"{name}() is annotated with {_shown(one.type)}: {error}"
+            if _is_other_model(one.type, _named_class(declaration), one.part):
+                yield f"{name}() is annotated with {_shown(one.type)}, which is not the {one.part} of this resource"
         elif (own := _own_resource(declaration)) is not None and not _is_class_of(one.type, own):
             yield f"{name}() is annotated with {one.type.__name__}, which is the class of another resource"
+
+
+def _is_other_model(annotation: Any, cls: Any, part: str) -> bool:
+    """Return whether two classes are `kubernetes` models, and the first is not the type of the second one's field."""
+    if not (is_typed_model(annotation) and is_typed_model(cls)):
+        return False
+    return cls.openapi_types.get(part) not in [base.__name__ for base in annotation.__mro__]
 
 
 def _is_class_of(cls: type, resource: ResourceSelector) -> bool:

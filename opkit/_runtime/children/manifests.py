@@ -33,6 +33,8 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
     """
     if isinstance(body, Object):
         raise TypeError(f"a {type(body).__name__} can't be sent as a whole: use the handler's patch, or send a dict")
+    if isinstance(body, type):
+        raise TypeError(f"cluster.{verb}() takes an object, not the class {body.__name__}")
     if isinstance(body, (CreateOnly, Retained)):
         wrapper = "retain" if isinstance(body, Retained) else "create_only"
         raise TypeError(f"cluster.{verb}(): opkit.{wrapper}(...) is only for cluster.sync(); pass the body itself")

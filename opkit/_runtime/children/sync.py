@@ -20,6 +20,7 @@ from opkit._core.api.children import (
     group_label_value,
 )
 from opkit._core.api.resource import Resource
+from opkit._crd.library_objects import is_library_object
 from opkit._runtime.children.claims import Claim, has_same_marks
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.decisions import DATA_KINDS, Intent, PruneAction, WriteAction, decide_write
@@ -74,7 +75,8 @@ class _Child:
 
 def as_list(children: Iterable[Any]) -> list[Any]:
     """Return the argument of `cluster.sync` as a list. Raises `TypeError` for a single body."""
-    if isinstance(children, (Mapping, str, bytes)) or not isinstance(children, Iterable):
+    # A pydantic model is iterable too.
+    if isinstance(children, (Mapping, str, bytes)) or not isinstance(children, Iterable) or is_library_object(children):
         raise TypeError(f"cluster.sync() takes a list of bodies, not a {type(children).__name__}")
     return list(children)
 

@@ -368,3 +368,50 @@ def test_base64_in_a_spec_stays_text(webapps):
     op.add("webapps", "shop", spec={"client": {"caBundle": "YQ=="}})
     succeed(op)
     assert seen == ["YQ=="]
+
+
+def test_a_spec_with_the_model_of_another_resource_is_rejected(registry):
+    @opkit.reconcile(k8s.V1Service)
+    def reconcile(spec: k8s.V1PodSpec): ...
+
+    assert "V1PodSpec, which is not the spec of this resource" in problems(registry)
+
+
+def test_a_class_and_an_object_are_not_confused(webapps):
+    errors = []
+
+    def reconcile(cluster):
+        pod = k8s.V1Pod(metadata=k8s.V1ObjectMeta(name="web"))
+        for call in (lambda: cluster.sync(pod), lambda: cluster.apply(k8s.V1Pod)):
+            with pytest.raises(TypeError) as raised:
+                call()
+            errors.append(str(raised.value))
+
+    op = webapps(reconcile, owns=[k8s.V1Pod])
+    op.add("webapps", "shop")
+    succeed(op)
+    assert errors == [
+        "cluster.sync() takes a list of bodies, not a V1Pod",
+        "cluster.apply() takes an object, not the class V1Pod",
+    ]
+    with pytest.raises(TypeError, match=r"an object reference must be .* not a V1Namespace"):
+        op.delete(op.get(k8s.V1Namespace, "default"))
+
+
+def test_a_conversion_may_turn_a_quantity_into_text(registry, event_injector):
+    @opkit.resource("webapps.v1alpha1.example.com", kind="WebApp", storage=False)
+    class Old(opkit.Object):
+        spec: Sidecar
+
+    @opkit.resource(*WEBAPPS)
+    class WebApp(opkit.Object):
+        spec: Sidecar
+
+    def convert(body, spec: Sidecar):
+        return {**body, "spec": spec}
+
+    opkit.convert(from_=Old, to=WebApp)(convert)
+    opkit.convert(from_=WebApp, to=Old)(convert)
+    op = event_injector(registry)
+    op.add(Old, "shop", spec={"resources": {"limits": {"cpu": 2}}})
+    assert op.get(WebApp, "shop").spec == {"resources": {"limits": {"cpu": "2"}}}
