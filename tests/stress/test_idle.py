@@ -22,6 +22,18 @@ IDLE = 15 * 60
 # Discovery is repeated during the first minute, because it can lag behind a new CRD.
 WARM_UP = 75
 
+# The sample owns this kind. While its CRD is missing, the operator polls discovery.
+SERVICE_MONITORS = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: servicemonitors.monitoring.coreos.com}
+spec:
+  group: monitoring.coreos.com
+  scope: Namespaced
+  names: {plural: servicemonitors, kind: ServiceMonitor}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+"""
+
 
 def resident_bytes(pid):
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
@@ -33,6 +45,7 @@ def test_an_idle_operator_stays_live_and_quiet_and_does_not_grow(tmp_path):
     audit, log = Audit(tmp_path), tmp_path / "log"
     with KubeServer(assets(), options=audit.options) as server:
         site = Site(server, audit)
+        site.kubectl("apply", "-f", "-", text=SERVICE_MONITORS)
         site.define("database")
         folder = shutil.copytree(SAMPLES / "database", tmp_path / "database")
         installed = Installed(site, folder)
