@@ -18,6 +18,7 @@ from opkit._crd.library_schemas import corrected
 from opkit._crd.markers import RULES, JsonSchema, rules_of
 from opkit._crd.models import adapter, has_secret
 from opkit._crd.string_types import format_duration
+from opkit._crd.type_caches import cached_by_type
 
 NOTE = "x-opkit-note"
 PROBLEM = "x-opkit-problem"
@@ -196,8 +197,9 @@ def _with_rules(found: JsonSchema, cls: type | None) -> JsonSchema:
     return {**found, RULES: rules} if rules else found
 
 
+@cached_by_type
 def json_schema(type_: Any) -> JsonSchema:
-    """Return the JSON schema of a type, including the keys that `opkit.schema` annotations add. Raises `TypeError`."""
+    """Return a type's shared JSON schema, with the keys that `opkit.schema` annotations add. Raises `TypeError`."""
     try:
         return _with_library_schemas(adapter(type_).json_schema(schema_generator=_DeferringGenerator))
     except PydanticOmit:

@@ -293,7 +293,9 @@ class ClusterEdits:
         self, resource: _DictName | _DictReference, name: str | None = None, namespace: str = "default"
     ) -> Body: ...
 
-    def get(self, resource: ResourceName | Reference, name: str | None = None, namespace: str = "default") -> Body | Any:
+    def get(
+        self, resource: ResourceName | Reference, name: str | None = None, namespace: str = "default"
+    ) -> Body | Any:
         """
         Return an object from the simulated cluster, not from the operator's cache. Raises `NotFound`.
 
