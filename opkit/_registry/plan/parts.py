@@ -349,8 +349,6 @@ class Parts:
     permissions: tuple[Permission, ...] = ()
     definitions: tuple[dict[str, Any], ...] = ()
     """The CRD manifests generated from typed classes."""
-    classes: tuple[ClassDeclaration, ...] = ()
-    """The declarations of those classes."""
     notes: tuple[str, ...] = ()
     """Warnings for the user about the generated CRDs."""
     kopf_handlers: tuple[KopfHandler, ...] = ()
@@ -358,6 +356,8 @@ class Parts:
     webhooks: tuple[AdmissionWebhook, ...] = ()
     """The admission webhooks, in declaration order."""
     conversions: tuple[ConversionWebhook, ...] = ()
+    classes: tuple[ClassDeclaration, ...] = ()
+    """The declarations of the typed classes."""
     names_kubernetes_models: bool = False
     """Whether a decorator names a resource with a model of the `kubernetes` client."""
 
