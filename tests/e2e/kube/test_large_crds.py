@@ -52,6 +52,7 @@ def stored_spec(site, plural, spec):
     return json.loads(site.kubectl("create", "--raw", path, "-f", "-", text=json.dumps(body)))["spec"]
 
 
+@pytest.mark.full
 @pytest.mark.smoke
 def test_a_crd_that_outgrows_a_plain_apply_is_upgraded_with_the_printed_command(kube, tmp_path, monkeypatch):
     site = Site(kube)
