@@ -7,6 +7,7 @@ is reported as a warning, and a type that can't be expressed as an error.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Hashable, Iterator, Sequence
 from typing import Any
 
@@ -134,6 +135,9 @@ _VALUES_IN_YAML = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false"
 
 # CEL operations that iterate over all items, characters or keys.
 _LOOPS = (".all(", ".exists(", ".exists_one(", ".map(", ".filter(", ".matches(", ".contains(", " in ")
+
+# One search of the object's name stays within the server's cost limit, if the literal has at most 124 characters.
+_NAME_SEARCH = re.compile(r"""\bself\.metadata\.name\.(?:contains|matches)\((?:'[^']{0,124}'|"[^"]{0,124}")\)""")
 
 _ANYTHING = "annotate the field with opkit.schema.anything()"
 
@@ -380,8 +384,9 @@ class StructuralSchema:
 
 def unbounded_rules(schema: Schema, path: str) -> Iterator[str]:
     """Yield the paths of CEL rules that iterate over unbounded data, which may exceed the server's cost limit."""
-    for one in schema.get(RULES, ()):
-        if any(loop in one["rule"] for loop in _LOOPS) and _is_unbounded(schema):
+    for rule in schema.get(RULES, ()):
+        text = _NAME_SEARCH.sub("", rule["rule"], count=1)
+        if any(loop in text for loop in _LOOPS) and _is_unbounded(schema):
             yield path
             break
     for name, field in schema.get("properties", {}).items():

@@ -302,3 +302,19 @@ def test_cel_rules_over_unbounded_values_are_reported_as_costly(type_, rule, is_
     """The API server estimates the cost from the maximum size of a value."""
     found = field(Annotated[type_, schema.rule(rule)]).schema
     assert list(unbounded_rules(found, "Spec")) == (["Spec.f"] if is_costly else [])
+
+
+@pytest.mark.parametrize(
+    ("rule", "is_costly"),
+    [
+        ("size(self.metadata.name) <= 52 && !self.metadata.name.contains('.')", False),
+        ('self.metadata.name.matches("^[a-z]+$")', False),
+        pytest.param(f"self.metadata.name.matches('{'a' * 124}')", False, id="longest-pattern"),
+        pytest.param(f"self.metadata.name.matches('{'a' * 125}')", True, id="too-long-pattern"),
+        ("self.metadata.name.contains(self.text)", True),
+        ("self.metadata.name.contains('.') || self.text.matches('a')", True),
+    ],
+)
+def test_a_search_of_the_name_is_not_costly(rule, is_costly):
+    root = {"type": "object", "properties": {"text": {"type": "string"}}, "x-kubernetes-validations": [{"rule": rule}]}
+    assert list(unbounded_rules(root, "Shop")) == (["Shop"] if is_costly else [])
