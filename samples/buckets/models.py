@@ -9,12 +9,13 @@ import opkit
 IMMUTABLE = opkit.schema.rule("self == oldSelf", "is immutable")
 
 Name = Annotated[str, Field(max_length=63, pattern="^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$")]
+Namespace = Annotated[str, Field(max_length=63, pattern="^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")]
 
 
 class SecretReference(BaseModel):
     """The Secret with the account's API key, in the entry `apiKey`."""
 
-    namespace: Name
+    namespace: Namespace
     name: Name
 
 
@@ -22,7 +23,9 @@ class ProviderConfigSpec(BaseModel):
     """Settings that only an administrator may change."""
 
     credentials: SecretReference
-    copyNamespaces: Annotated[list[Name], Field(description="The namespaces that Buckets may name in copyTo.")] = []
+    copyNamespaces: Annotated[
+        list[Namespace], Field(description="The namespaces that Buckets may name in copyTo.")
+    ] = []
 
 
 @opkit.resource("providerconfigs.v1.example.com", namespaced=False)
@@ -39,7 +42,9 @@ class BucketSpec(BaseModel):
     deletionPolicy: Annotated[
         Literal["Delete", "Retain"], Field(description="Whether deleting this object deletes the bucket and its data.")
     ] = "Delete"
-    copyTo: Annotated[list[Name], Field(description="The namespaces that get a copy of the connection Secret.")] = []
+    copyTo: Annotated[
+        list[Namespace], Field(description="The namespaces that get a copy of the connection Secret.")
+    ] = []
 
 
 class BucketStatus(BaseModel):
@@ -57,6 +62,8 @@ class BucketStatus(BaseModel):
         opkit.column("Reason", '.status.conditions[?(@.type=="Ready")].reason'),
     ],
 )
+# The name of the Secret adds "-bucket", and may have 253 characters.
+@opkit.schema.rule("size(self.metadata.name) <= 246", "the name must have at most 246 characters")
 class Bucket(opkit.Object):
     """A bucket in the storage service, and a Secret with which to connect to it."""
 

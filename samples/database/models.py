@@ -13,15 +13,24 @@ CHECK_VERSION = (
     r"""psql -Atc 'SHOW server_version' | grep "^$PG_MAJOR\." || { echo "not version $PG_MAJOR"; exit 1; }"""
 )
 
+# CEL's `quantity()` needs a newer Kubernetes than 1.25.
+POSITIVE = opkit.schema.rule("type(self) == int ? self > 0 : self.matches('^[+]?[0.]*[1-9]')", "must be more than zero")
+
+NonEmpty = Annotated[str, Field(min_length=1)]
+
 
 class DatabaseSpec(BaseModel):
     """Desired state."""
 
-    image: Annotated[str, Field(description="The PostgreSQL image. A change waits for a migration.")] = "postgres:17"
+    image: Annotated[NonEmpty, Field(description="The PostgreSQL image. A change waits for a migration.")] = (
+        "postgres:17"
+    )
     migrationCommand: Annotated[
         list[str], Field(description="What a Job runs in the new image, against the old server.", min_length=1)
     ] = ["sh", "-c", CHECK_VERSION]
-    storage: Annotated[Quantity, Field(description="The size of the data volume. It can only grow.")] = Quantity("1Gi")
+    storage: Annotated[Quantity, Field(description="The size of the data volume. It can only grow."), POSITIVE] = (
+        Quantity("1Gi")
+    )
     configSecret: Annotated[str | None, Field(description="A Secret with environment variables.")] = None
     resources: Annotated[V1ResourceRequirements | None, Field(description="The server's CPU and memory.")] = None
     tolerations: Annotated[list[V1Toleration] | None, Field(description="The tolerations of all Pods.")] = None
@@ -30,7 +39,9 @@ class DatabaseSpec(BaseModel):
     ] = None
     disruptionBudget: Annotated[bool, Field(description="Whether to block evictions of the Pod.")] = False
     finalBackup: Annotated[bool, Field(description="Whether deletion waits for a backup.")] = True
-    backupClaim: Annotated[str, Field(description="The PersistentVolumeClaim that receives the backup.")] = "backups"
+    backupClaim: Annotated[NonEmpty, Field(description="The PersistentVolumeClaim that receives the backup.")] = (
+        "backups"
+    )
 
 
 class DatabaseStatus(BaseModel):
@@ -50,8 +61,11 @@ class DatabaseStatus(BaseModel):
         opkit.column("Upgrade", '.status.conditions[?(@.type=="Upgraded")].reason'),
     ],
 )
-# A StatefulSet with a longer name can't create Pods.
-@opkit.schema.rule("size(self.metadata.name) <= 52", "the name must have at most 52 characters")
+# The Service and the StatefulSet get this name. A StatefulSet with a longer one can't create Pods.
+@opkit.schema.rule(
+    "self.metadata.name.matches('^[a-z][-a-z0-9]{0,51}$')",
+    "the name must start with a letter, and have at most 52 characters and no dots",
+)
 class Database(opkit.Object):
     """A PostgreSQL server that is migrated before an upgrade, and backed up before it is deleted."""
 

@@ -33,7 +33,7 @@ spec:
                 properties:
                   namespace:
                     maxLength: 63
-                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   name:
                     maxLength: 63
@@ -48,7 +48,7 @@ spec:
                 description: The namespaces that Buckets may name in copyTo.
                 items:
                   maxLength: 63
-                  pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                   type: string
                 type: array
             required:
@@ -123,7 +123,7 @@ spec:
                 description: The namespaces that get a copy of the connection Secret.
                 items:
                   maxLength: 63
-                  pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                   type: string
                 type: array
             required:
@@ -178,6 +178,9 @@ spec:
         required:
         - spec
         type: object
+        x-kubernetes-validations:
+        - rule: size(self.metadata.name) <= 246
+          message: the name must have at most 246 characters
     served: true
     storage: true
     subresources:

@@ -47,6 +47,7 @@ spec:
               image:
                 default: postgres:17
                 description: The PostgreSQL image. A change waits for a migration.
+                minLength: 1
                 type: string
               migrationCommand:
                 default:
@@ -66,6 +67,9 @@ spec:
                 description: The size of the data volume. It can only grow.
                 pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                 x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be more than zero
+                  rule: 'type(self) == int ? self > 0 : self.matches(''^[+]?[0.]*[1-9]'')'
               configSecret:
                 description: A Secret with environment variables.
                 type: string
@@ -143,6 +147,7 @@ spec:
               backupClaim:
                 default: backups
                 description: The PersistentVolumeClaim that receives the backup.
+                minLength: 1
                 type: string
             type: object
           status:
@@ -196,8 +201,8 @@ spec:
             type: object
         type: object
         x-kubernetes-validations:
-        - rule: size(self.metadata.name) <= 52
-          message: the name must have at most 52 characters
+        - rule: self.metadata.name.matches('^[a-z][-a-z0-9]{0,51}$')
+          message: the name must start with a letter, and have at most 52 characters and no dots
     served: true
     storage: true
     subresources:

@@ -39,6 +39,7 @@ spec:
                 default: 1
                 description: The number of Memcached servers.
                 format: int64
+                maximum: 2147483647
                 minimum: 0
                 type: integer
               memory:
@@ -106,6 +107,9 @@ spec:
                 x-kubernetes-list-type: map
             type: object
         type: object
+        x-kubernetes-validations:
+        - rule: self.metadata.name.matches('^[a-z][-a-z0-9]{0,62}$')
+          message: the name must start with a letter, and have at most 63 characters and no dots
     served: true
     storage: true
     subresources:
@@ -128,6 +132,7 @@ spec:
                 default: 1
                 description: The number of Memcached servers.
                 format: int64
+                maximum: 2147483647
                 minimum: 0
                 type: integer
               megabytes:
@@ -181,6 +186,9 @@ spec:
                 x-kubernetes-list-type: map
             type: object
         type: object
+        x-kubernetes-validations:
+        - rule: self.metadata.name.matches('^[a-z][-a-z0-9]{0,62}$')
+          message: the name must start with a letter, and have at most 63 characters and no dots
     served: true
     storage: false
     subresources:

@@ -33,6 +33,14 @@ spec:
         openAPIV3Schema:
           type: object
           properties:
+            metadata:
+              type: object
+              properties:
+                # The Service gets this name, so it must start with a letter and have no dots.
+                name:
+                  type: string
+                  maxLength: 63
+                  pattern: ^[a-z][-a-z0-9]*$
             spec:
               type: object
               properties:
@@ -42,14 +50,20 @@ spec:
                 replicas:
                   type: integer
                   minimum: 0
+                  maximum: 2147483647  # a Deployment's limit
                 host:
                   description: The external DNS name of the application.
                   type: string
+                  minLength: 1
                 settings:
                   description: Environment variables of the application.
                   type: object
                   additionalProperties:
                     type: string
+                  maxProperties: 1000  # bounds the cost of the rule
+                  x-kubernetes-validations:
+                    - rule: self.all(key, key.matches('^[-._a-zA-Z0-9]{1,253}$') && key != '.' && !key.startsWith('..'))
+                      message: each key must be valid in a ConfigMap, with only letters, digits, '-', '_' and '.'
                 contact:
                   description: A contact for this application. The operator ignores it.
                   type: string

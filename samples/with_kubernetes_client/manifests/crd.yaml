@@ -33,7 +33,8 @@ spec:
               properties:
                 size:
                   type: string
-                  pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|Ei)?$
+                  # A claim must request more than zero.
+                  pattern: ^([1-9][0-9]*(\.[0-9]+)?|0\.0*[1-9][0-9]*)(Ki|Mi|Gi|Ti|Pi|Ei)?$
             status:
               type: object
               properties:

@@ -17,6 +17,7 @@ from tests.support import ROOT
 from .audit import verbs
 
 SAMPLES = ROOT / "samples"
+CEL_RULES = "x-kubernetes-validations"
 
 
 def generate(*arguments):
@@ -24,6 +25,13 @@ def generate(*arguments):
     done = click.testing.CliRunner().invoke(main, ["generate", *map(str, arguments)])
     assert done.exit_code == 0, done.output
     return done.stdout
+
+
+def without_cel_rules(value):
+    """Return a copy of manifests without their CEL rules."""
+    if isinstance(value, dict):
+        return {key: without_cel_rules(item) for key, item in value.items() if key != CEL_RULES}
+    return [without_cel_rules(item) for item in value] if isinstance(value, list) else value
 
 
 class Site:
@@ -34,18 +42,24 @@ class Site:
         self.audit = audit
 
     def kubectl(self, *words, text=None, status=0):
+        # kubectl rejects a field that the server does not know. Turning its validation off would hide other such fields.
+        if text and CEL_RULES in text and not self._knows_cel_rules():
+            text = yaml.safe_dump_all(without_cel_rules(list(yaml.safe_load_all(text))))
         command = ["kubectl", "--kubeconfig", str(self.server.kubeconfig), *map(str, words)]
         done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=60)
         assert done.returncode == status, f"{words}: {done.stdout}{done.stderr}"
         return done.stdout
 
+    def _knows_cel_rules(self):
+        version = yaml.safe_load(self.kubectl("get", "--raw", "/version"))["gitVersion"]
+        return int(version.split(".")[1]) >= 23
+
     def define(self, *samples):
         """Install the CRDs of these samples."""
-        places = [f"{sample}/{place}" for sample in samples for place in ("manifests/crd.yaml", "deploy/crds")]
-        paths = [path for place in places for path in SAMPLES.glob(place)]
-        files = [option for path in paths for option in ("-f", path)]
-        self.kubectl("apply", *files)
-        self.kubectl("wait", "--for=condition=Established", *files)
+        places = [f"{sample}/{place}" for sample in samples for place in ("manifests/crd.yaml", "deploy/crds/*")]
+        text = "---\n".join(path.read_text() for place in places for path in SAMPLES.glob(place))
+        self.kubectl("apply", "-f", "-", text=text)
+        self.kubectl("wait", "--for=condition=Established", "-f", "-", text=text)
 
     def account(self, namespace, name, folder):
         """Write a kubeconfig with a token of the ServiceAccount, and return its path."""

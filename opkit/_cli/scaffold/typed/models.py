@@ -9,7 +9,7 @@ from pydantic import BaseModel, Field
 class ShopSpec(BaseModel):
     """The desired state of the Shop."""
 
-    image: str = "registry.k8s.io/pause:3.10"
+    image: Annotated[str, Field(min_length=1)] = "registry.k8s.io/pause:3.10"
     replicas: Annotated[int, Field(ge=0, le=100)] = 1
 
 

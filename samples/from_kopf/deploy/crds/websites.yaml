@@ -25,7 +25,15 @@ spec:
       schema:
         openAPIV3Schema:
           type: object
+          required: [spec]
           properties:
+            metadata:
+              type: object
+              properties:
+                # A page has this name as the value of a label.
+                name:
+                  type: string
+                  maxLength: 63
             spec:
               type: object
               required: [title, host]
@@ -34,6 +42,8 @@ spec:
                   type: string
                 host:
                   type: string
+                  maxLength: 253
+                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
             status:
               type: object
               properties:

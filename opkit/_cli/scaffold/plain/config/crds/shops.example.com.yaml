@@ -20,6 +20,14 @@ spec:
         openAPIV3Schema:
           type: object
           properties:
+            metadata:
+              type: object
+              properties:
+                # Children reuse it: a StatefulSet allows 52 characters, a Service no dots.
+                name:
+                  type: string
+                  maxLength: 52
+                  pattern: ^[^.]*$
             spec:
               description: Desired state.
               type: object
@@ -27,6 +35,7 @@ spec:
               properties:
                 image:
                   type: string
+                  minLength: 1
                   default: registry.k8s.io/pause:3.10
                 replicas:
                   type: integer
