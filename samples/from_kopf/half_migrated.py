@@ -19,20 +19,31 @@ core = kubernetes.client.CoreV1Api()
 custom = kubernetes.client.CustomObjectsApi()
 
 
-# These two replace kopf's field and delete handlers.
+# These replace kopf's field and delete handlers.
 
 
 @opkit.reconcile("websites.v1.example.com")
-def reconcile(name, spec, status, cluster, patch):
-    hosts = {status["host"]: None} if status.get("host") else {}
-    cluster.patch("configmaps", "hosts", None, {"data": {**hosts, spec["host"]: name}})
+def reconcile(name, spec, cluster, patch):
+    set_host(name, spec["host"], cluster)
     patch.status["host"] = spec["host"]
 
 
 @opkit.finalizer("websites.v1.example.com")
-def leave(spec, status, cluster):
-    hosts = {host: None for host in (spec["host"], status.get("host")) if host}
-    cluster.patch("configmaps", "hosts", None, {"data": hosts})
+def leave(name, cluster):
+    set_host(name, None, cluster)
+
+
+def set_host(name, host, cluster):
+    """Make `host` the Website's only entry in the ConfigMap `hosts`, or remove its entries if `host` is `None`."""
+    hosts = cluster.get("configmaps", "hosts")
+    owners = hosts.get("data", {})
+    if owners.get(host, name) != name:
+        raise opkit.TemporaryError(f"the host {host} belongs to the Website {owners[host]}", delay=60)
+    released = {former: None for former, owner in owners.items() if owner == name}
+    claimed = {host: name} if host else {}
+    # If another run has changed the ConfigMap since, the patch fails and opkit retries.
+    precondition = {"resourceVersion": hosts.metadata["resourceVersion"]}
+    cluster.patch("configmaps", "hosts", None, {"metadata": precondition, "data": released | claimed})
 
 
 # The rest is unchanged from `kopf_handlers.py`.
@@ -55,12 +66,16 @@ def pages(namespace, name, labels, **_):
     return {(namespace, labels["website"]): name}
 
 
+def index_text(name, namespace, spec, memo, pages, **_):
+    names = sorted(pages.get((namespace, name), []))
+    return "\n".join([f"# {spec['title']}", *(f"- {page}" for page in names), memo.footer])
+
+
 @kopf.on.resume(*WEBSITES)
 @kopf.on.create(*WEBSITES)
 @kopf.on.update(*WEBSITES)
 def write_index(name, namespace, spec, memo, pages, **_):
-    names = sorted(pages.get((namespace, name), []))
-    text = "\n".join([f"# {spec['title']}", *(f"- {page}" for page in names), memo.footer])
+    text = index_text(name, namespace, spec, memo, pages)
     index = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{name}-index"}, "data": {"text": text}}
     kopf.adopt(index)
     try:
@@ -127,17 +142,17 @@ def count_pages(name, namespace, pages, patch, **_):
     patch.status["pages"] = len(pages.get((namespace, name), []))
 
 
-def has_index(name, namespace):
+def is_index_current(name, namespace, **kwargs):
     try:
-        core.read_namespaced_config_map(f"{name}-index", namespace)
+        index = core.read_namespaced_config_map(f"{name}-index", namespace)
     except kubernetes.client.ApiException as error:
         return error.status != 404
-    return True
+    return (index.data or {}).get("text") == index_text(name, namespace, **kwargs)
 
 
 @kopf.daemon(*WEBSITES)
-async def guard_index(stopped, name, namespace, body, **kwargs):
-    """Recreate the index if it is deleted."""
+async def guard_index(stopped, body, **kwargs):
+    """Repair the index. kopf does not call `write_index` again while another handler of the Website waits to retry."""
     while not await stopped.wait(60):
-        if not await asyncio.to_thread(has_index, name, namespace) and not stopped:
-            await asyncio.to_thread(write_index, name=name, namespace=namespace, **kwargs)
+        if not await asyncio.to_thread(is_index_current, **kwargs) and not stopped:
+            await asyncio.to_thread(write_index, **kwargs)

@@ -31,13 +31,12 @@ def website_of(labels: dict[str, str]) -> str | None:
 def reconcile(
     website: Body,
     spec: dict[str, Any],
-    status: dict[str, Any],
     memo: opkit.Memo,
     secondary: Callable[[str], list[Body]],
     cluster: opkit.BlockingCluster,
     patch: opkit.Patch,
 ) -> None:
-    pages = sorted(one.name for one in secondary("configmaps") if "website" in one.labels)
+    pages = sorted(page.name for page in secondary("configmaps") if "website" in page.labels)
     text = "\n".join([f"# {spec['title']}", *(f"- {page}" for page in pages), memo.footer])
     index = {
         "apiVersion": "v1",
@@ -46,14 +45,25 @@ def reconcile(
         "data": {"text": text},
     }
     cluster.apply(index, owner=website, force=True)
+    patch.status["pages"] = len(pages)
 
-    hosts = {status["host"]: None} if status.get("host") else {}
-    cluster.patch("configmaps", "hosts", None, {"data": {**hosts, spec["host"]: website.name}})
-    patch.status.update(host=spec["host"], pages=len(pages))
+    set_host(website.name, spec["host"], cluster)
+    patch.status["host"] = spec["host"]
 
 
 @opkit.finalizer(WEBSITES)
-def leave(spec: dict[str, Any], status: dict[str, Any], cluster: opkit.BlockingCluster) -> None:
-    cluster.patch(
-        "configmaps", "hosts", None, {"data": {host: None for host in (spec["host"], status.get("host")) if host}}
-    )
+def leave(name: str, cluster: opkit.BlockingCluster) -> None:
+    set_host(name, None, cluster)
+
+
+def set_host(name: str, host: str | None, cluster: opkit.BlockingCluster) -> None:
+    """Make `host` the Website's only entry in the ConfigMap `hosts`, or remove its entries if `host` is `None`."""
+    hosts = cluster.get("configmaps", "hosts")
+    owners = hosts.get("data", {})
+    if owners.get(host, name) != name:
+        raise opkit.TemporaryError(f"the host {host} belongs to the Website {owners[host]}", delay=60)
+    released = {former: None for former, owner in owners.items() if owner == name}
+    claimed = {host: name} if host else {}
+    # If another run has changed the ConfigMap since, the patch fails and opkit retries.
+    precondition = {"resourceVersion": hosts.metadata["resourceVersion"]}
+    cluster.patch("configmaps", "hosts", None, {"metadata": precondition, "data": released | claimed})

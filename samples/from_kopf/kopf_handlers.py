@@ -34,12 +34,16 @@ def pages(namespace, name, labels, **_):
     return {(namespace, labels["website"]): name}
 
 
+def index_text(name, namespace, spec, memo, pages, **_):
+    names = sorted(pages.get((namespace, name), []))
+    return "\n".join([f"# {spec['title']}", *(f"- {page}" for page in names), memo.footer])
+
+
 @kopf.on.resume(*WEBSITES)
 @kopf.on.create(*WEBSITES)
 @kopf.on.update(*WEBSITES)
 def write_index(name, namespace, spec, memo, pages, **_):
-    names = sorted(pages.get((namespace, name), []))
-    text = "\n".join([f"# {spec['title']}", *(f"- {page}" for page in names), memo.footer])
+    text = index_text(name, namespace, spec, memo, pages)
     index = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{name}-index"}, "data": {"text": text}}
     kopf.adopt(index)
     try:
@@ -102,15 +106,35 @@ async def stop_resyncs(**_):
 
 
 @kopf.on.field(*WEBSITES, field="spec.host")
-def move(old, new, name, namespace, patch, **_):
-    hosts = {**({old: None} if old else {}), **({new: name} if new else {})}
-    core.patch_namespaced_config_map("hosts", namespace, {"data": hosts})
+def move(new, name, namespace, reason, patch, **_):
+    if reason == "delete":  # kopf also calls a field handler during a deletion, which would wait for the host
+        return
+    set_host(name, namespace, new)
     patch.status["host"] = new
 
 
 @kopf.on.delete(*WEBSITES)
-def leave(spec, namespace, **_):
-    core.patch_namespaced_config_map("hosts", namespace, {"data": {spec["host"]: None}})
+def leave(name, namespace, **_):
+    set_host(name, namespace, None)
+
+
+def set_host(name, namespace, host):
+    """Make `host` the Website's only entry in the ConfigMap `hosts`, or remove its entries if `host` is `None`."""
+    while True:
+        hosts = core.read_namespaced_config_map("hosts", namespace)
+        owners = hosts.data or {}
+        if owners.get(host, name) != name:
+            raise kopf.TemporaryError(f"the host {host} belongs to the Website {owners[host]}", delay=60)
+        released = {former: None for former, owner in owners.items() if owner == name}
+        claimed = {host: name} if host else {}
+        # If another handler has changed the ConfigMap since, the patch fails and the loop reads it again.
+        precondition = {"resourceVersion": hosts.metadata.resource_version}
+        try:
+            core.patch_namespaced_config_map("hosts", namespace, {"metadata": precondition, "data": released | claimed})
+            return
+        except kubernetes.client.ApiException as error:
+            if error.status != 409:
+                raise
 
 
 @kopf.timer(*WEBSITES, interval=60)
@@ -118,17 +142,17 @@ def count_pages(name, namespace, pages, patch, **_):
     patch.status["pages"] = len(pages.get((namespace, name), []))
 
 
-def has_index(name, namespace):
+def is_index_current(name, namespace, **kwargs):
     try:
-        core.read_namespaced_config_map(f"{name}-index", namespace)
+        index = core.read_namespaced_config_map(f"{name}-index", namespace)
     except kubernetes.client.ApiException as error:
         return error.status != 404
-    return True
+    return (index.data or {}).get("text") == index_text(name, namespace, **kwargs)
 
 
 @kopf.daemon(*WEBSITES)
-async def guard_index(stopped, name, namespace, body, **kwargs):
-    """Recreate the index if it is deleted."""
+async def guard_index(stopped, body, **kwargs):
+    """Repair the index. kopf does not call `write_index` again while another handler of the Website waits to retry."""
     while not await stopped.wait(60):
-        if not await asyncio.to_thread(has_index, name, namespace) and not stopped:
-            await asyncio.to_thread(write_index, name=name, namespace=namespace, **kwargs)
+        if not await asyncio.to_thread(is_index_current, **kwargs) and not stopped:
+            await asyncio.to_thread(write_index, **kwargs)
