@@ -17,6 +17,13 @@ CHECK_VERSION = (
 POSITIVE = opkit.schema.rule("type(self) == int ? self > 0 : self.matches('^[+]?[0.]*[1-9]')", "must be more than zero")
 
 NonEmpty = Annotated[str, Field(min_length=1)]
+Toleration = Annotated[
+    V1Toleration,
+    opkit.schema.rule(
+        "has(self.key) && self.key != '' || has(self.operator) && self.operator == 'Exists'",
+        "a toleration without a key needs the operator Exists",
+    ),
+]
 
 
 class DatabaseSpec(BaseModel):
@@ -33,7 +40,7 @@ class DatabaseSpec(BaseModel):
     )
     configSecret: Annotated[str | None, Field(description="A Secret with environment variables.")] = None
     resources: Annotated[V1ResourceRequirements | None, Field(description="The server's CPU and memory.")] = None
-    tolerations: Annotated[list[V1Toleration] | None, Field(description="The tolerations of all Pods.")] = None
+    tolerations: Annotated[list[Toleration] | None, Field(description="The tolerations of all Pods.")] = None
     exporterImage: Annotated[
         str | None, Field(description="An image of postgres_exporter, for a sidecar and a ServiceMonitor.")
     ] = None

@@ -82,6 +82,7 @@ def test_a_website_needs_a_spec(create):
         ("databases", {}, "image", ["a"], [""]),
         ("databases", {}, "backupClaim", ["a"], [""]),
         ("databases", {}, "storage", [1, "0.5Gi", "10Gi"], ["large", 0, -1, "0Gi", "0.0e3", "-1Gi"]),
+        ("databases", {}, "tolerations", [[{"key": "a"}], [{"operator": "Exists"}]], [[{}], [{"key": ""}]]),
         ("disks", {}, "size", ["0.05Gi", "10Gi"], ["0", "0.0Gi"]),
         ("buckets", BUCKET, "copyTo", [["a-b"]], [["a.b"]]),
         ("websites", WEBSITE, "host", ["a", "a" * 253], ["", "a b", "..", "a" * 254]),

@@ -132,6 +132,9 @@ spec:
                       description: Value is the taint value the toleration matches to. If the operator is Exists, the value should be empty, otherwise just a regular string.
                       type: string
                   type: object
+                  x-kubernetes-validations:
+                  - message: a toleration without a key needs the operator Exists
+                    rule: has(self.key) && self.key != '' || has(self.operator) && self.operator == 'Exists'
                 type: array
               exporterImage:
                 description: An image of postgres_exporter, for a sidecar and a ServiceMonitor.

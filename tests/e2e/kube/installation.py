@@ -42,7 +42,7 @@ class Site:
         self.audit = audit
 
     def kubectl(self, *words, text=None, status=0):
-        # kubectl rejects a field that the server does not know. Turning its validation off would hide other such fields.
+        # kubectl rejects a field that the server does not know. --validate=false would hide other such fields.
         if text and CEL_RULES in text and not self._knows_cel_rules():
             text = yaml.safe_dump_all(without_cel_rules(list(yaml.safe_load_all(text))))
         command = ["kubectl", "--kubeconfig", str(self.server.kubeconfig), *map(str, words)]
