@@ -230,3 +230,10 @@ def test_a_foreign_secret_is_left_alone(op, service, namespace):
     op.settle()
     assert published_id(op, secret) == "theirs"
     assert service.buckets == {}
+
+
+def test_schema(op):
+    spec = {"provider": "default", "copyTo": ["reports"]}
+    example = {"apiVersion": "example.com/v1", "kind": "Bucket", "metadata": {"name": "photos"}, "spec": spec}
+    # Of two Buckets with the same name, only the first gets a copy in a given namespace.
+    op.check_schema(example, allow=["collision"])

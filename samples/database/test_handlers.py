@@ -252,3 +252,12 @@ def test_the_service_monitor_waits_for_its_crd(op):
     assert op.exists("servicemonitors", "orders")
     change(op, db, exporterImage=None)
     assert not op.exists("servicemonitors", "orders")
+
+
+def test_schema(op):
+    pytest.importorskip("cel")  # evaluates the rules of the CRD
+    op.add("secrets", "config", stringData={"TZ": "UTC"})
+    spec = {"configSecret": "config", "disruptionBudget": True}
+    example = {"apiVersion": "example.com/v1", "kind": "Database", "metadata": {"name": "orders"}, "spec": spec}
+    # A running migration is finished first, even if the image is changed back.
+    op.check_schema(example, allow=["rollback"])

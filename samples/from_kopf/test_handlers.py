@@ -75,6 +75,16 @@ def test_deletion_releases_the_host(op, shop):
     assert not hosts(op)
 
 
+def test_a_taken_host_is_registered_once_it_is_free(op, shop):
+    rival = op.add("websites", "rival", spec=SHOP)
+    op.advance(A_WHILE)
+    assert hosts(op) == {"shop.example.com": "shop"}
+    assert "host" not in op.get(rival).status
+    op.delete(shop)
+    op.advance(A_WHILE)
+    assert hosts(op) == {"shop.example.com": "rival"}
+
+
 def test_releases_the_host_of_a_website_that_only_kopf_knew(op):
     """It was deleted before this stage started, so it never gets opkit's finalizer."""
     with op.burst():
@@ -87,7 +97,7 @@ def test_releases_the_host_of_a_website_that_only_kopf_knew(op):
 
 @pytest.mark.parametrize("op", ["handlers.py"], indirect=True)
 def test_reverts_an_edit_of_its_index(op, shop):
-    """kopf's daemon notices only a deleted index."""
+    """kopf's daemon takes up to a minute."""
     op.modify(("configmaps", "shop-index"), {"data": {"text": "edited"}})
     op.drain()
     assert index(op)[0] == "# The shop"
@@ -96,3 +106,7 @@ def test_reverts_an_edit_of_its_index(op, shop):
 @pytest.mark.parametrize("op", ["handlers.py"], indirect=True)
 def test_is_idempotent(op, shop):
     op.check_idempotent(shop)
+
+
+def test_schema(op):
+    op.check_schema({"apiVersion": "example.com/v1", "kind": "Website", "metadata": {"name": "shop"}, "spec": SHOP})

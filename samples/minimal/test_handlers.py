@@ -21,3 +21,8 @@ def test_a_spec_change_triggers_a_run_and_a_label_does_not(event_injector):
     op.drain()
     assert op.get(greeting).status["message"] == "Hello, them!"
     assert len(op.calls("greet")) == 2
+
+
+def test_schema(event_injector):
+    op = event_injector(HANDLERS)
+    op.check_schema(HANDLERS.parent / "manifests/greeting.yaml")

@@ -183,3 +183,7 @@ def test_concurrent_objects_converge_in_any_order(op, dns):
         op.add("webapps", f"shop-{number}", spec={"replicas": 0})
     op.settle()
     assert len(op.list("deployments")) == len(op.list("services")) == 10
+
+
+def test_schema(op, dns):
+    op.check_schema(HANDLERS.parent / "manifests/webapp.yaml")

@@ -70,3 +70,8 @@ def test_claims_again_when_the_claim_is_deleted(op, core):
     op.delete(created)
     op.drain()
     core.create_namespaced_persistent_volume_claim.assert_called_once()
+
+
+def test_schema(event_injector):
+    op = event_injector(HANDLERS)  # without mocks, the client reaches the simulated cluster
+    op.check_schema(HANDLERS.parent / "manifests/disk.yaml")

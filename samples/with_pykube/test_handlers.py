@@ -47,3 +47,8 @@ def test_creates_a_deleted_secret_again(op, secret):
     op.delete(created)
     op.drain()
     secret.return_value.create.assert_called_once()
+
+
+def test_schema(event_injector):
+    op = event_injector(HANDLERS)  # without mocks, pykube reaches the simulated cluster
+    op.check_schema(HANDLERS.parent / "manifests/password.yaml")

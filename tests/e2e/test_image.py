@@ -60,7 +60,7 @@ def test_readme_of_a_new_project_installs_its_test_dependencies(tmp_path):
     opkit(tmp_path, "init", "shop", "--plain")
     run(tmp_path, sys.executable, "-m", "venv", "venv")
     (command,) = (line for line in (tmp_path / "shop/README.md").read_text().splitlines() if "pip install" in line)
-    assert "3 passed" in run(tmp_path / "shop", "sh", "-ec", f". ../venv/bin/activate; {command}; pytest")
+    assert "4 passed" in run(tmp_path / "shop", "sh", "-ec", f". ../venv/bin/activate; {command}; pytest")
 
 
 @pytest.mark.parametrize(

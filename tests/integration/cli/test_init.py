@@ -59,7 +59,7 @@ def test_project_has_all_files_and_no_template_names(project):
 def test_project_passes_its_tests_and_checks(project):
     for options, searched in (((), "1 test"), (("--opkit-faults",), "3 tests")):
         output = run(project, "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio", *options)
-        assert "3 passed" in output and f"attempts in {searched}: 0 failed" in output
+        assert "4 passed" in output and f"attempts in {searched}: 0 failed" in output
     assert "1 resource, 1 controller" in run(project, "opkit", "check")
     run(project, "opkit", "generate", "--check")
     assert max(len(line) for file in project.glob("*.py") for line in file.read_text().splitlines()) <= 88
@@ -87,7 +87,7 @@ def test_project_runs_with_opkit_dev_without_options(project, default_page_port)
 @pytest.mark.parametrize("kind", ["Cluster", "None", "Any", "Dict", "Pytest", "Role", "OpenTelemetryCollectorConfig"])
 def test_project_with_an_awkward_kind_passes_its_tests(tmp_path, kind, options):
     run(tmp_path, "opkit", "init", "project", "--kind", kind, *options)
-    assert "3 passed" in run(tmp_path / "project", "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio")
+    assert "4 passed" in run(tmp_path / "project", "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio")
 
 
 def test_non_empty_directory_is_rejected_and_unchanged(folder, opkit_command):

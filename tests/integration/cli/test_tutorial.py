@@ -21,4 +21,4 @@ def test_the_tutorials_edits_pass_its_test(tmp_path):
     edit_as_in_the_tutorial(tmp_path / "shop")
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:asyncio"]
     done = subprocess.run(command, cwd=tmp_path / "shop", capture_output=True, text=True)
-    assert "4 passed" in done.stdout, done.stdout
+    assert "5 passed" in done.stdout, done.stdout

@@ -40,3 +40,10 @@ def test_reverts_manual_changes(event_injector: Injector) -> None:
     op.modify(("deployments", "first"), {"spec": {"replicas": 0}})
     op.drain()
     assert op.get("deployments", "first").spec["replicas"] == 2
+
+
+# Changes the sample's name and each field within the CRD's schema, and fails if a
+# handler crashes, a child is rejected, or an edit has the wrong result.
+def test_schema(event_injector: Injector) -> None:
+    op = event_injector(HANDLERS)
+    op.check_schema(HANDLERS.with_name("sample.yaml"))
