@@ -70,6 +70,8 @@ class Load:
         the next time that handlers are loaded, or their decorators would register nothing.
         """
         for name, module in list(sys.modules.items()):
+            if name == "__mp_main__":  # importing multiprocessing gives the running script this second name
+                continue
             if before.get(name) is not module and (
                 name.partition(".")[0] in self._packages or is_user_module(module) or file_of(module) in declaring
             ):
