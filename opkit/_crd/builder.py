@@ -10,7 +10,7 @@ from typing import Any
 from opkit._core.api.body import clone
 from opkit._crd.columns import Column, Scale
 from opkit._crd.json_schemas import json_schema
-from opkit._crd.markers import PRESERVE, RULES, rules_of
+from opkit._crd.markers import PRESERVE, RULES, name_schema_of, rules_of
 from opkit._crd.objects import Object, ObjectField, is_model
 from opkit._crd.structural import StructuralSchema, unbounded_rules
 
@@ -64,6 +64,8 @@ class Outline:
 def outline(cls: type[Object], *, has_value_checks: bool = True) -> Outline:
     """Build the CRD schema of an `opkit.Object` subclass, and collect the warnings and errors about its fields."""
     properties: dict[str, Any] = dict(_METADATA)
+    if name_schema := name_schema_of(cls):
+        properties["metadata"] = {"properties": {"name": name_schema}, "type": "object"}
     found = Outline({}, [], [])
     required = []
     for name, part in cls.__opkit_parts__.items():

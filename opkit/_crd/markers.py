@@ -261,3 +261,40 @@ def rule(
 def rules_of(cls: type) -> list[dict[str, str]]:
     """Return the CEL rules of a class and its base classes."""
     return [dict(one.keys) for base in cls.__mro__ for one in vars(base).get(_RULES_OF, ())]
+
+
+_NAME_SCHEMA = "__opkit_name_schema__"
+
+
+def metadata_name(*, max_length: int | None = None, pattern: str | None = None) -> Callable[[T], T]:
+    """
+    Restrict the names of an `opkit.Object`'s objects, which may otherwise have 253 characters and dots.
+
+    Children that reuse a name need this: a Service allows 63 characters and no dots, and a StatefulSet 52 characters.
+    Unlike a CEL rule, it works on every Kubernetes version.
+
+    ```python
+    @opkit.resource("shops.v1.example.com")
+    @opkit.schema.metadata_name(max_length=52, pattern="^[a-z][-a-z0-9]*$")
+    class Shop(opkit.Object):
+        pass
+    ```
+    """
+    if max_length is not None and (type(max_length) is not int or not 1 <= max_length <= 253):
+        raise ValueError(f"max_length must be an integer from 1 to 253, not {max_length!r}")
+    if pattern is not None and not isinstance(pattern, str):
+        raise TypeError(f"pattern must be a regular expression as a string, not {pattern!r}")
+    given = {key: value for key, value in (("maxLength", max_length), ("pattern", pattern)) if value is not None}
+
+    def decorate(cls: T) -> T:
+        if not hasattr(cls, "__opkit_parts__"):
+            raise TypeError(f"metadata_name() decorates the opkit.Object subclass, not {cls.__name__}")
+        setattr(cls, _NAME_SCHEMA, {**getattr(cls, _NAME_SCHEMA, {}), **given, "type": "string"})
+        return cls
+
+    return decorate
+
+
+def name_schema_of(cls: type) -> JsonSchema:
+    """Return the schema that a class or its base class declares for `metadata.name`, or an empty one."""
+    return dict(sorted(getattr(cls, _NAME_SCHEMA, {}).items()))

@@ -63,7 +63,7 @@ class BucketStatus(BaseModel):
     ],
 )
 # The name of the Secret adds "-bucket", and may have 253 characters.
-@opkit.schema.rule("size(self.metadata.name) <= 246", "the name must have at most 246 characters")
+@opkit.schema.metadata_name(max_length=246)
 class Bucket(opkit.Object):
     """A bucket in the storage service, and a Secret with which to connect to it."""
 

@@ -69,10 +69,7 @@ class DatabaseStatus(BaseModel):
     ],
 )
 # The Service and the StatefulSet get this name. A StatefulSet with a longer one can't create Pods.
-@opkit.schema.rule(
-    "self.metadata.name.matches('^[a-z][-a-z0-9]{0,51}$')",
-    "the name must start with a letter, and have at most 52 characters and no dots",
-)
+@opkit.schema.metadata_name(max_length=52, pattern="^[a-z][-a-z0-9]*$")
 class Database(opkit.Object):
     """A PostgreSQL server that is migrated before an upgrade, and backed up before it is deleted."""
 

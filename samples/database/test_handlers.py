@@ -259,5 +259,4 @@ def test_schema(op):
     op.add("secrets", "config", stringData={"TZ": "UTC"})
     spec = {"configSecret": "config", "disruptionBudget": True}
     example = {"apiVersion": "example.com/v1", "kind": "Database", "metadata": {"name": "orders"}, "spec": spec}
-    # A running migration is finished first, even if the image is changed back.
-    op.check_schema(example, allow=["rollback"])
+    op.check_schema(example)

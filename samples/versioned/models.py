@@ -7,10 +7,7 @@ from pydantic import BaseModel, Field
 import opkit
 
 # The Service gets the Memcached's name.
-NAME_RULE = opkit.schema.rule(
-    "self.metadata.name.matches('^[a-z][-a-z0-9]{0,62}$')",
-    "the name must start with a letter, and have at most 63 characters and no dots",
-)
+SERVICE_NAME = opkit.schema.metadata_name(max_length=63, pattern="^[a-z][-a-z0-9]*$")
 
 Replicas = Annotated[int, Field(ge=0, le=2**31 - 1, description="The number of Memcached servers.")]
 Megabytes = Annotated[int, Field(ge=16, description="The memory for items on each server, in MiB.")]
@@ -46,7 +43,7 @@ class MemcachedStatus(BaseModel):
 @opkit.resource(
     "memcacheds.v1.example.com", columns=[opkit.column("Ready", '.status.conditions[?(@.type=="Ready")].status')]
 )
-@NAME_RULE
+@SERVICE_NAME
 class Memcached(opkit.Object):
     """A group of Memcached servers."""
 
@@ -55,7 +52,7 @@ class Memcached(opkit.Object):
 
 
 @opkit.resource("memcacheds.v1alpha1.example.com", kind="Memcached", storage=False)
-@NAME_RULE
+@SERVICE_NAME
 class AlphaMemcached(opkit.Object):
     """A group of Memcached servers."""
 

@@ -65,7 +65,6 @@ def test_an_object_above_a_lowered_budget_can_shrink_but_not_grow(op):
 
 
 def test_schema(op):
-    pytest.importorskip("cel")  # evaluates the rules of the CRD
     spec = {"replicas": 2, "memory": {"megabytes": 128, "whenFull": "Reject"}}
     op.check_schema(
         {"apiVersion": "example.com/v1", "kind": "Memcached", "metadata": {"name": "sessions"}, "spec": spec}

@@ -97,10 +97,14 @@ def test_a_field_rejects_invalid_values(create, resource, spec, field, valid, in
             create(resource, "shop", {**spec, field: value})
 
 
-def test_a_typed_project_rejects_an_empty_image(event_injector, tmp_path):
+@pytest.mark.parametrize(
+    ("name", "image", "field"),
+    [("first", "", "spec.image"), ("a.b", "a", "metadata.name"), ("n" * 53, "a", "metadata.name")],
+)
+def test_a_typed_project_has_the_same_limits(event_injector, tmp_path, name, image, field):
     project = project_files(ResourceNames.of("shop", "example.com"), typed=True)
-    for name in ("handlers.py", "models.py"):
-        (tmp_path / name).write_text(project[name])
+    for file in ("handlers.py", "models.py"):
+        (tmp_path / file).write_text(project[file])
     op = event_injector(tmp_path / "handlers.py")
-    with pytest.raises(opkit.Invalid, match=r"spec\.image"):
-        op.add("shops", "first", spec={"image": ""})
+    with pytest.raises(opkit.Invalid, match=field):
+        op.add("shops", name, spec={"image": image})

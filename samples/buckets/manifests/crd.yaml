@@ -99,6 +99,10 @@ spec:
           kind:
             type: string
           metadata:
+            properties:
+              name:
+                maxLength: 246
+                type: string
             type: object
           spec:
             description: Desired state.
@@ -178,9 +182,6 @@ spec:
         required:
         - spec
         type: object
-        x-kubernetes-validations:
-        - rule: size(self.metadata.name) <= 246
-          message: the name must have at most 246 characters
     served: true
     storage: true
     subresources:

@@ -40,6 +40,11 @@ spec:
           kind:
             type: string
           metadata:
+            properties:
+              name:
+                maxLength: 52
+                pattern: ^[a-z][-a-z0-9]*$
+                type: string
             type: object
           spec:
             description: Desired state.
@@ -203,9 +208,6 @@ spec:
                 x-kubernetes-list-type: map
             type: object
         type: object
-        x-kubernetes-validations:
-        - rule: self.metadata.name.matches('^[a-z][-a-z0-9]{0,51}$')
-          message: the name must start with a letter, and have at most 52 characters and no dots
     served: true
     storage: true
     subresources:

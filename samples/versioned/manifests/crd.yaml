@@ -31,6 +31,11 @@ spec:
           kind:
             type: string
           metadata:
+            properties:
+              name:
+                maxLength: 63
+                pattern: ^[a-z][-a-z0-9]*$
+                type: string
             type: object
           spec:
             description: Desired state.
@@ -107,9 +112,6 @@ spec:
                 x-kubernetes-list-type: map
             type: object
         type: object
-        x-kubernetes-validations:
-        - rule: self.metadata.name.matches('^[a-z][-a-z0-9]{0,62}$')
-          message: the name must start with a letter, and have at most 63 characters and no dots
     served: true
     storage: true
     subresources:
@@ -124,6 +126,11 @@ spec:
           kind:
             type: string
           metadata:
+            properties:
+              name:
+                maxLength: 63
+                pattern: ^[a-z][-a-z0-9]*$
+                type: string
             type: object
           spec:
             description: Desired state.
@@ -186,9 +193,6 @@ spec:
                 x-kubernetes-list-type: map
             type: object
         type: object
-        x-kubernetes-validations:
-        - rule: self.metadata.name.matches('^[a-z][-a-z0-9]{0,62}$')
-          message: the name must start with a letter, and have at most 63 characters and no dots
     served: true
     storage: false
     subresources:

@@ -27,7 +27,7 @@ spec:
                 name:
                   type: string
                   maxLength: 52
-                  pattern: ^[^.]*$
+                  pattern: ^[a-z][-a-z0-9]*$
             spec:
               description: Desired state.
               type: object
