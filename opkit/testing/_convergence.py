@@ -204,10 +204,21 @@ def check(history: History, wanted: State, fresh: Callable[[], Replayable], igno
                 )
 
 
-def _play(injector: Replayable, steps: list[Step], ignore: Collection[str]) -> State:
+def play(injector: Replayable, steps: list[Step]) -> None:
+    """Repeat a test's steps on another injector."""
     names: dict[Target, str] = {}
     for step in steps:
         step.play(injector, names)
+
+
+def vary_random_values(injector: Replayable, salt: int) -> None:
+    """Make a new injector choose other UIDs, generated names and resource versions."""
+    injector._random.seed(f"sample {salt}")
+    injector.store.version += 1000 * salt
+
+
+def _play(injector: Replayable, steps: list[Step], ignore: Collection[str]) -> State:
+    play(injector, steps)
     return injector._request(lambda: state(injector.store, ignore))
 
 
@@ -223,8 +234,7 @@ def _learn_random_values(steps: list[Step], fresh: Callable[[], Replayable], ign
         restarted = _play(injector, [_KILL, steps[-1]], ignore)
     for salt in range(1, _SAMPLES):
         with fresh() as injector:
-            injector._random.seed(f"sample {salt}")
-            injector.store.version += 1000 * salt
+            vary_random_values(injector, salt)
             sample = _play(injector, steps, ignore)
         random_values.learn([first], [sample])
         if random_values.differences(first, sample):

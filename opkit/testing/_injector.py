@@ -19,10 +19,11 @@ from opkit._core.config.settings import Settings
 from opkit._core.reconcile.triggers import Trigger
 from opkit.testing._cluster_edits import as_received, describe
 from opkit.testing._connection import ProcessConnection
-from opkit.testing._convergence import check, recorded, state
+from opkit.testing._convergence import check, play, recorded, state, vary_random_values
 from opkit.testing._failures import REQUEUE_HINT, NotSettled
 from opkit.testing._gates import Gate, Gates
 from opkit.testing._harness import STARTUP_TIMEOUT, Harness
+from opkit.testing._manifests import Manifests
 from opkit.testing._observations import Observations
 from opkit.testing._process import PERIODIC, RESYNCS, Process, copy_of
 from opkit.testing._recorder import KOPF
@@ -433,26 +434,68 @@ class FakeEventInjector(Harness, Observations):
 
     def _check_replays(self, ignore: Collection[str]) -> None:
         wanted = self._request(lambda: state(self.store, ignore))
+        with self._code.preserving_modules():
+            check(self.history, wanted, lambda: self._for_replay(collect_garbage=self._collect_garbage), ignore)
 
-        def fresh() -> FakeEventInjector:
-            self._code.restart()
-            injector = FakeEventInjector(
-                self._code,
-                copy_of(self._settings),
-                self.seed,
-                self._start,
-                namespaces=self._namespaces,
-                clients=self._clients,
-                collect_garbage=self._collect_garbage,
-                crds=self._crds,
-                production_pruning=self._production_pruning,
-                installation=self._initial_installation,
-            )
-            injector._owns_code = False
-            return injector
+    def check_schema(
+        self, example: Manifests, *, ignore: Collection[str] = (), allow: Collection[str] = (), limit: int = 200
+    ) -> str:
+        """
+        Look for bugs by changing an example's name, or one of its fields at a time, within the schema of its CRD.
+
+        Each variant is created, reached by an edit, undone and deleted, in new clusters that replay the test's steps so
+        far. Raises `AssertionError` with a report if a handler crashes, a child is rejected, an edit has the wrong
+        result or replaces data, two objects collide, or a deletion hangs or leaves something behind. Otherwise returns
+        the report, which may have notes. Raises `ValueError` if the example or its CRD is unusable.
+
+        - `example`: a whole manifest, or the path of a file with one.
+        - `ignore`: dotted paths that are neither varied nor compared.
+        - `allow`: the checks whose findings are intended, by the names in the report, such as `"collision"`.
+        - `limit`: the number of variants to try. If there are more, the check warns.
+        """
+        from opkit.testing._schema_check.check import check_schema
+
+        @contextlib.contextmanager
+        def replay(salt: int) -> Iterator[tuple[Harness, Callable[[float, bool], bool]]]:
+            with self._for_replay(collect_garbage=True) as injector:
+                if salt:
+                    vary_random_values(injector, salt)
+                    injector._start += datetime.timedelta(hours=25 * salt, seconds=61 * salt)
+                play(injector, self.history.steps)
+                yield injector, injector._run_until_activity
 
         with self._code.preserving_modules():
-            check(self.history, wanted, fresh, ignore)
+            return check_schema(replay, example, ignore, allow, limit)
+
+    def _run_until_activity(self, deadline: float, ends_when_idle: bool) -> bool:
+        """Run the operator until it calls a handler or the cluster changes, and return whether that happened."""
+        before = (self.store.version, len(self._recorder.calls))
+
+        def is_unchanged() -> bool:
+            return (self.store.version, len(self._recorder.calls)) == before
+
+        with self._running():
+            self._loop.run_now()
+            self._run_while(lambda: is_unchanged() and (not ends_when_idle or self._is_busy(RESYNCS)), deadline)
+        return not is_unchanged()
+
+    def _for_replay(self, *, collect_garbage: bool) -> FakeEventInjector:
+        """Return an injector with this one's options, an empty cluster and new module globals."""
+        self._code.restart()
+        injector = FakeEventInjector(
+            self._code,
+            copy_of(self._settings),
+            self.seed,
+            self._start,
+            namespaces=self._namespaces,
+            clients=self._clients,
+            collect_garbage=collect_garbage,
+            crds=self._crds,
+            production_pruning=self._production_pruning,
+            installation=self._initial_installation,
+        )
+        injector._owns_code = False
+        return injector
 
 
 def _versions(store: ClusterStore) -> dict[str, int]:

@@ -203,6 +203,10 @@ class RecordingInjector(TracedInjector):
         with super().pause(handler):
             yield
 
+    def check_schema(self, *args: Any, **options: Any) -> str:
+        self.recording.obstacle = "it calls check_schema(), which has its own search"
+        return super().check_schema(*args, **options)
+
     def end_tracing(self) -> None:
         super().end_tracing()
         if own := [_OWN_FAULTS[one.kind] for one in self._recorder.moments if one.kind in _OWN_FAULTS]:

@@ -1,0 +1,213 @@
+"""Validate the arguments of `check_schema`, choose the variants, and confirm and report the findings."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib.util
+import json
+import logging
+import re
+import warnings
+from collections.abc import Callable, Collection, Iterator
+
+from opkit._apiserver.schemas import cel_rules
+from opkit._apiserver.schemas.schema import Schema
+from opkit._core.api.body import Raw
+from opkit.errors import ApiError, OpkitError
+from opkit.testing._callers import is_user_code
+from opkit.testing._cluster_state import MISSING, RandomValues
+from opkit.testing._harness import Harness
+from opkit.testing._manifests import Manifests, read_manifests
+from opkit.testing._schema_check.attempts import Attempts, NewTrial, create
+from opkit.testing._schema_check.report import CHECKS, Finding, causes, format_report
+from opkit.testing._schema_check.results import problem_of
+from opkit.testing._schema_check.trial import Trial, Wait
+from opkit.testing._schema_check.variants import NAME, Path, Variant, changed, declared_fields, value_at, variants_of
+
+Replay = Callable[[int], contextlib.AbstractContextManager[tuple[Harness, Wait]]]
+"""Opens a new cluster, and replays the test's steps there. The number selects other UIDs and times."""
+
+# The runs that show which values are random. With fewer, a choice among a few values often looks constant.
+_SAMPLES = 5
+_MAX_CHILDREN = 100
+
+
+def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], allow: Collection[str], limit: int) -> str:
+    """Run the check, and return the report. Raises `AssertionError` with the report if there are problems."""
+    ignore = [re.sub(r"\[(\d+)]", r".\1", path) for path in ([ignore] if isinstance(ignore, str) else ignore)]
+    allow = {allow} if isinstance(allow, str) else set(allow)
+    if unknown := sorted(allow - CHECKS.keys()):
+        raise ValueError(f"allow takes the names {', '.join(CHECKS)}, not {unknown[0]!r}")
+    if limit < 1:
+        raise ValueError(f"limit is the number of variants to try, and must be at least 1, not {limit}")
+
+    with _logged_errors() as logged:
+        with replay(0) as (op, _):
+            example, schema = _read_example(op, source)
+            has_only_webhooks = not (op._plan.resources or op._plan.kopf_handlers)
+
+        @contextlib.contextmanager
+        def new_trial(is_thorough: bool, salt: int) -> Iterator[Trial]:
+            with replay(salt) as (op, wait):
+                yield Trial(op, wait, example, logged, ignore, is_thorough=is_thorough)
+
+        subject = f"{example['kind']} {example['metadata']['name']}"
+        attempts, findings = _try_example(new_trial, example, subject, has_only_webhooks)
+        variants, remarks = _choose_variants(example, schema, ignore)
+        findings += _try_variants(attempts, variants[:limit], allow, remarks)
+        for twin in _twins(example, schema) if "collision" not in allow else ():
+            findings += attempts.add_second(twin)
+
+    findings = [finding for finding in findings if finding.problem.check not in allow]
+    if (left_out := len(variants) - limit) > 0:
+        remarks.append(f"limit={limit} left out {left_out} of {len(variants)} variants; raise it to try them all.")
+    report = format_report(subject, min(len(variants), limit), findings, remarks)
+    if not all(finding.is_note for finding in findings):
+        raise AssertionError(report)
+    if left_out > 0:
+        warnings.warn(f"check_schema: {remarks[-1]}", stacklevel=3)
+    return report
+
+
+def _read_example(op: Harness, source: Manifests) -> tuple[Raw, Schema]:
+    """Return the example with its defaults and without what the server sets, and its schema."""
+    manifests = read_manifests([source])
+    if len(manifests) != 1:
+        raise ValueError(
+            f"check_schema takes one example, not {len(manifests)}; create other objects with apply() first"
+        )
+    (manifest,) = manifests
+    endpoint = op._names.endpoint_for(manifest)
+    kind = endpoint.kind
+    schema = endpoint.version.schema
+    if kind.is_builtin or schema is None:
+        raise ValueError(f"check_schema needs a custom resource with a schema, but {kind.kind} is built in")
+    if op._guesses.is_placeholder(kind.qualified):
+        raise ValueError(f"check_schema needs the schema of {kind.qualified}, but found no CRD; pass it as crds=")
+    parts = list(declared_fields(schema.source).values()) or [schema.source]
+    if all(part.get("x-kubernetes-preserve-unknown-fields") and not declared_fields(part) for part in parts):
+        raise ValueError(f"check_schema needs a schema, but the CRD {kind.qualified} declares no fields; add them")
+    meta = {
+        key: manifest["metadata"][key] for key in ("name", "labels", "annotations") if manifest["metadata"].get(key)
+    }
+    if kind.namespaced:
+        meta["namespace"] = manifest["metadata"].get("namespace") or "default"
+    manifest.pop("status", None)
+    unknown: list[str] = []
+    example = schema.complete({**manifest, "metadata": meta}, unknown)
+    if unknown:
+        raise ValueError(f"the example is invalid: the CRD {kind.qualified} has no field {', '.join(unknown)}")
+    example.pop("status", None)  # it may have a default
+    return example, schema
+
+
+def _try_example(
+    new_trial: NewTrial, example: Raw, subject: str, has_only_webhooks: bool
+) -> tuple[Attempts, list[Finding]]:
+    """Create the example twice, to learn what the variants are compared with. Raises an error if it does not work."""
+    try:
+        first = create(new_trial, True, Variant(example))
+    except ApiError as error:
+        raise ValueError(f"the example is invalid, so nothing can be checked: {error}") from None
+    except OpkitError as error:
+        finding = Finding(problem_of(error), "the example", "on creation or deletion")
+        raise AssertionError(format_report(subject, 0, [finding], [])) from error
+    result = first.result
+    if result.error:
+        raise AssertionError(format_report(subject, 0, first.findings, []))
+    if not result.was_handled and not has_only_webhooks:
+        raise ValueError("no handler was called for the example; check its values, its namespace and the filters")
+    status, reason = result.conditions.get("Ready", (None, None))
+    refusal = result.missing.text if result.missing else result.refusal
+    if refusal := refusal or (f"Ready=False ({reason})" if status == "False" and not first.has_effect else ""):
+        fix = "Before the check, create the objects and mocks that it needs"
+        raise ValueError(f"the operator declines the example, so nothing can be checked: {refusal}. {fix}")
+
+    quick = create(new_trial, False, Variant(example), salt=1)
+    outcomes = [(len(c.result.state), c.result.conditions, c.result.refusal, len(c.findings)) for c in (first, quick)]
+    is_slow = outcomes[0] != outcomes[1]
+    random_values = RandomValues()
+    if not is_slow:
+        random_values.learn([result.state], [quick.result.state])
+    return Attempts(example, result, new_trial, is_slow, random_values), first.findings
+
+
+def _choose_variants(example: Raw, schema: Schema, ignore: Collection[str]) -> tuple[list[Variant], list[str]]:
+    """Return the distinct valid variants, shallow ones first, and remarks about what can't be tried."""
+    variants = {json.dumps(example, sort_keys=True): Variant(example)}
+    untried: dict[Path, str] = {}
+    ignored = _ignored_values(example, ignore)
+    for variant in variants_of(example, schema.source, lambda manifest: not schema.causes(manifest)):
+        manifest = schema.complete(variant.manifest, [])
+        manifest.pop("status", None)
+        if (text := json.dumps(manifest, sort_keys=True)) in variants or _ignored_values(manifest, ignore) != ignored:
+            continue
+        if not schema.causes(manifest):
+            variants[text] = variant._replace(manifest=manifest)
+        elif value_at(example, variant.path) is MISSING and value_at(example, variant.path[:-1]) is not MISSING:
+            untried[variant.path] = variant.field
+    chosen = sorted(list(variants.values())[1:], key=lambda variant: max(len(variant.path), len(NAME)))
+    remarks = []
+    if fields := [untried[path] for path in untried if all(variant.path[: len(path)] != path for variant in chosen)]:
+        remarks.append(f"No valid value was found for {', '.join(fields)}; set each in the example to have it tried.")
+    if cel_rules.KEYWORD in json.dumps(schema.source) and importlib.util.find_spec("cel") is None:
+        remarks.append("The CRD's CEL rules were skipped, and may reject these values; install opkit's extra `cel`.")
+    return chosen, remarks
+
+
+def _ignored_values(value: object, ignore: Collection[str], path: str = "") -> list[tuple[str, object]]:
+    """Return the values at the dotted paths in `ignore`. A path without an index means all items of a list."""
+    if path in ignore or re.sub(r"\.\d+", "", path) in ignore:
+        return [(path, value)]
+    items = sorted(value.items()) if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
+    return [found for key, item in items for found in _ignored_values(item, ignore, f"{path}.{key}".removeprefix("."))]
+
+
+def _try_variants(attempts: Attempts, variants: list[Variant], allow: set[str], remarks: list[str]) -> list[Finding]:
+    """Try each variant. A finding with a new cause must show again in thorough attempts."""
+    findings: list[Finding] = []
+    counting_fields = set()
+    for variant in variants:
+        if variant.path in counting_fields and type(variant.value) is int and variant.value > _MAX_CHILDREN:
+            remarks.append(f"{variant} was not tried, because that field changes the number of children.")
+            continue
+        tried = attempts.vary(variant)
+        if len(tried.result.state) != len(attempts.reference.state):
+            counting_fields.add(variant.path)
+        if checks := {check for check, _ in causes(tried.findings) - causes(findings)} - allow:
+            tried = attempts.thorough(variant, _SAMPLES if checks & {"edit", "rollback"} else 0).vary(variant)
+        findings += tried.findings
+    return findings
+
+
+def _twins(example: Raw, schema: Schema) -> Iterator[Variant]:
+    """Yield the example under another valid name, and in another namespace."""
+    name = example["metadata"]["name"]
+    for other in ("second", f"{name}2", f"{name[:-1]}x"):
+        if other != name and not schema.causes(manifest := changed(example, NAME, other)):
+            yield Variant(manifest, NAME, other)
+            break
+    if namespace := example["metadata"].get("namespace"):
+        path = ("metadata", "namespace")
+        other = "second" if namespace != "second" else "third"
+        yield Variant(changed(example, path, other), path, other)
+
+
+@contextlib.contextmanager
+def _logged_errors() -> Iterator[list[BaseException]]:
+    """Collect the exceptions that opkit and kopf log in a block, and keep hundreds of runs out of the test's log."""
+    errors: list[BaseException] = []
+
+    class Collector(logging.Handler):
+        def emit(self, record: logging.LogRecord) -> None:
+            error = record.exc_info[1] if record.exc_info else None
+            if error and record.name.startswith(("opkit", "kopf")) and not is_user_code(record.pathname):
+                errors.append(error)
+
+    root = logging.getLogger()
+    handlers = root.handlers
+    root.handlers = [Collector()]
+    try:
+        yield errors
+    finally:
+        root.handlers = handlers
