@@ -110,10 +110,12 @@ class _Loader(SourceFileLoader):
         return self._module
 
     def exec_module(self, module: ModuleType) -> None:
+        # The module refers to this loader, which would keep every earlier execution alive.
+        before, self._before = self._before, {}
         super().exec_module(module)
         # Restore the patches now, so that modules that import from this one see them.
-        carry_over(self._before, module)
-        for name, value in self._before.items():
+        carry_over(before, module)
+        for name, value in before.items():
             if (f"{self.name}.{name}" in self._kept or f"*.{name}" in self._kept) and _is_shared(name, value):
                 vars(module)[name] = value
         vars(module).update(self._patches)
