@@ -16,7 +16,7 @@ from opkit.testing._schema_check.comparisons import collisions, leftovers, overw
 from opkit.testing._schema_check.report import Finding
 from opkit.testing._schema_check.results import Problem, Result, problem_of
 from opkit.testing._schema_check.trial import DELETION_TIMEOUT, Trial
-from opkit.testing._schema_check.variants import ALL_ERRORS, NAME, Variant, value_at
+from opkit.testing._schema_check.variants import ALL_ERRORS, NAME, Variant
 
 NewTrial = Callable[[bool, int], contextlib.AbstractContextManager[Trial]]
 """Opens a quick or a thorough trial. The number selects other UIDs, times and generations."""
@@ -87,7 +87,7 @@ class Attempts:
         if not (edited := trial.edit(handle, self.example, variant.manifest)):
             return
         changes_pods = len(trial.templates) > templates
-        is_declined = self._is_declined(variant, new)
+        is_declined = self.is_declined(variant, new)
         is_applied = not (is_declined or edited.has_failed or edited.turned_false(new.result))
         # Renaming a list item, or naming another Secret, asks for a new object.
         renames = variant.counted_errors == ALL_ERRORS and all(isinstance(key, str) for key in variant.path)
@@ -111,18 +111,17 @@ class Attempts:
         if is_applied and changes_pods and not is_refused and not problems:
             failing = trial.edit(handle, self.example, variant.manifest, has_failing_pods=True)
             if failing and (restored := trial.edit(handle, variant.manifest, self.example)):
-                for problem in (
-                    [failing.error] if failing.error else self._recovery("rollback", undone, restored, failing)
-                ):
-                    yield Finding(problem, str(variant), "after undoing an edit whose Pods never become ready")
+                problems = [failing.error] if failing.error else self._recovery("rollback", undone, restored, failing)
+                step = "after undoing an edit whose Pods never become ready"
+                yield from (Finding(problem, str(variant), step) for problem in problems)
 
-    def _is_declined(self, variant: Variant, new: Creation) -> bool:
+    def is_declined(self, variant: Variant, new: Creation) -> bool:
         """Return whether a new object with a variant's spec fails, is refused, or stops all work, as `paused` does."""
         turned_false = new.result.turned_false(self.reference)
         if new.result.has_failed or not new.result.was_handled or any(t.startswith("Ready=") for t in turned_false):
             return True
         # Without its last item, an object has no children either, but the old ones must go.
-        is_removal = variant.value in (MISSING, [], {}) and not isinstance(value_at(self.example, variant.path), bool)
+        is_removal = variant.value in (MISSING, [], {}) and not isinstance(variant.old_value, bool)
         return not new.has_effect and (bool(turned_false) or not is_removal)
 
     def _recovery(self, check: str, first: Result, undone: Result, edited: Result) -> list[Problem]:
@@ -178,5 +177,5 @@ def _finding(variant: Variant, step: str, problem: Problem) -> Finding:
         return Finding(problem, str(variant), step, variant.rule.replace("{field}", variant.field), is_note)
     rule = f"make {variant.field.partition('[')[0]} immutable with the rule `self == oldSelf`"
     # That rule is evaluated only if the field has a value before and after.
-    is_replacement = len(variant.path) > 1 and variant.value is not MISSING and variant.rule
+    is_replacement = len(variant.path) > 1 and MISSING not in (variant.value, variant.old_value)
     return Finding(problem, str(variant), step, rule if is_replacement and problem.check != "crash" else "")

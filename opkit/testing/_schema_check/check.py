@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import heapq
 import importlib.util
 import json
 import logging
@@ -13,16 +14,28 @@ from collections.abc import Callable, Collection, Iterator
 from opkit._apiserver.schemas import cel_rules
 from opkit._apiserver.schemas.schema import Schema
 from opkit._core.api.body import Raw
+from opkit._core.api.patches import merged
+from opkit._crd.type_caches import clear_type_caches
 from opkit.errors import ApiError, OpkitError
 from opkit.testing._callers import is_user_code
 from opkit.testing._cluster_state import MISSING, RandomValues
 from opkit.testing._harness import Harness
 from opkit.testing._manifests import Manifests, read_manifests
 from opkit.testing._schema_check.attempts import Attempts, NewTrial, create
+from opkit.testing._schema_check.comparisons import summary
 from opkit.testing._schema_check.report import CHECKS, Finding, causes, format_report
 from opkit.testing._schema_check.results import problem_of
 from opkit.testing._schema_check.trial import Trial, Wait
-from opkit.testing._schema_check.variants import NAME, Path, Variant, changed, declared_fields, value_at, variants_of
+from opkit.testing._schema_check.variants import (
+    NAME,
+    Path,
+    Variant,
+    changed,
+    changes_ignored,
+    declared_fields,
+    value_at,
+    variants_of,
+)
 
 Replay = Callable[[int], contextlib.AbstractContextManager[tuple[Harness, Wait]]]
 """Opens a new cluster, and replays the test's steps there. The number selects other UIDs and times."""
@@ -50,21 +63,29 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
         def new_trial(is_thorough: bool, salt: int) -> Iterator[Trial]:
             with replay(salt) as (op, wait):
                 yield Trial(op, wait, example, logged, ignore, is_thorough=is_thorough)
+            clear_type_caches()  # each replay defines the operator's classes again
+            if op._remote_hosts:  # each variant could create something there
+                raise ValueError(
+                    f"check_schema stops, because a handler connects to {min(op._remote_hosts)}; mock that"
+                )
 
         subject = f"{example['kind']} {example['metadata']['name']}"
         attempts, findings = _try_example(new_trial, example, subject, has_only_webhooks)
-        variants, remarks = _choose_variants(example, schema, ignore)
-        findings += _try_variants(attempts, variants[:limit], allow, remarks)
+        variants, left_out, untried = _choose_variants(example, schema, ignore, limit)
+        remarks = [f"No valid value was found for {summary(untried)}; set one in the example."] if untried else []
+        findings += _try_variants(attempts, variants, allow, remarks)
         for twin in _twins(example, schema) if "collision" not in allow else ():
             findings += attempts.add_second(twin)
 
     findings = [finding for finding in findings if finding.problem.check not in allow]
-    if (left_out := len(variants) - limit) > 0:
-        remarks.append(f"limit={limit} left out {left_out} of {len(variants)} variants; raise it to try them all.")
-    report = format_report(subject, min(len(variants), limit), findings, remarks)
+    if cel_rules.KEYWORD in json.dumps(schema.source) and importlib.util.find_spec("cel") is None:
+        remarks.append("The CRD's CEL rules were skipped, and may reject these values; install opkit's extra `cel`.")
+    if left_out:
+        remarks.append(f"limit={limit} left out {left_out} of {limit + left_out} variants; raise it to try them all.")
+    report = format_report(subject, len(variants), findings, remarks)
     if not all(finding.is_note for finding in findings):
         raise AssertionError(report)
-    if left_out > 0:
+    if left_out:
         warnings.warn(f"check_schema: {remarks[-1]}", stacklevel=3)
     return report
 
@@ -92,13 +113,11 @@ def _read_example(op: Harness, source: Manifests) -> tuple[Raw, Schema]:
     }
     if kind.namespaced:
         meta["namespace"] = manifest["metadata"].get("namespace") or "default"
-    manifest.pop("status", None)
     unknown: list[str] = []
-    example = schema.complete({**manifest, "metadata": meta}, unknown)
+    example = schema.complete(merged({**manifest, "metadata": meta}, {"status": None}), unknown)
     if unknown:
         raise ValueError(f"the example is invalid: the CRD {kind.qualified} has no field {', '.join(unknown)}")
-    example.pop("status", None)  # it may have a default
-    return example, schema
+    return merged(example, {"status": None}), schema  # the status may have a default
 
 
 def _try_example(
@@ -124,7 +143,9 @@ def _try_example(
         raise ValueError(f"the operator declines the example, so nothing can be checked: {refusal}. {fix}")
 
     quick = create(new_trial, False, Variant(example), salt=1)
-    outcomes = [(len(c.result.state), c.result.conditions, c.result.refusal, len(c.findings)) for c in (first, quick)]
+    outcomes = [
+        (len(run.result.state), run.result.conditions, run.result.refusal, len(run.findings)) for run in (first, quick)
+    ]
     is_slow = outcomes[0] != outcomes[1]
     random_values = RandomValues()
     if not is_slow:
@@ -132,51 +153,51 @@ def _try_example(
     return Attempts(example, result, new_trial, is_slow, random_values), first.findings
 
 
-def _choose_variants(example: Raw, schema: Schema, ignore: Collection[str]) -> tuple[list[Variant], list[str]]:
-    """Return the distinct valid variants, shallow ones first, and remarks about what can't be tried."""
-    variants = {json.dumps(example, sort_keys=True): Variant(example)}
+def _choose_variants(
+    example: Raw, schema: Schema, ignore: Collection[str], limit: int
+) -> tuple[list[Variant], int, list[str]]:
+    """Return the shallowest distinct valid variants, the number of the others, and the fields with no valid value."""
+    seen = {hash(json.dumps(example, sort_keys=True))}
     untried: dict[Path, str] = {}
-    ignored = _ignored_values(example, ignore)
-    for variant in variants_of(example, schema.source, lambda manifest: not schema.causes(manifest)):
-        manifest = schema.complete(variant.manifest, [])
-        manifest.pop("status", None)
-        if (text := json.dumps(manifest, sort_keys=True)) in variants or _ignored_values(manifest, ignore) != ignored:
-            continue
-        if not schema.causes(manifest):
-            variants[text] = variant._replace(manifest=manifest)
-        elif value_at(example, variant.path) is MISSING and value_at(example, variant.path[:-1]) is not MISSING:
-            untried[variant.path] = variant.field
-    chosen = sorted(list(variants.values())[1:], key=lambda variant: max(len(variant.path), len(NAME)))
-    remarks = []
-    if fields := [untried[path] for path in untried if all(variant.path[: len(path)] != path for variant in chosen)]:
-        remarks.append(f"No valid value was found for {', '.join(fields)}; set each in the example to have it tried.")
-    if cel_rules.KEYWORD in json.dumps(schema.source) and importlib.util.find_spec("cel") is None:
-        remarks.append("The CRD's CEL rules were skipped, and may reject these values; install opkit's extra `cel`.")
-    return chosen, remarks
+    tried: set[Path] = set()
 
+    def valid_variants() -> Iterator[Variant]:
+        for variant in variants_of(example, schema.source, lambda manifest: not schema.causes(manifest)):
+            manifest = merged(schema.complete(variant.manifest, []), {"status": None})
+            digest = hash(json.dumps(manifest, sort_keys=True))
+            if digest in seen or changes_ignored(example, manifest, ignore):
+                continue
+            old_value = value_at(example, variant.path)
+            if not schema.causes(manifest):
+                seen.add(digest)
+                tried.update(variant.path[:end] for end in range(1, len(variant.path) + 1))
+                yield variant._replace(manifest=manifest, old_value=old_value)
+            elif old_value is MISSING and value_at(example, variant.path[:-1]) is not MISSING:
+                untried[variant.path] = variant.field
 
-def _ignored_values(value: object, ignore: Collection[str], path: str = "") -> list[tuple[str, object]]:
-    """Return the values at the dotted paths in `ignore`. A path without an index means all items of a list."""
-    if path in ignore or re.sub(r"\.\d+", "", path) in ignore:
-        return [(path, value)]
-    items = sorted(value.items()) if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
-    return [found for key, item in items for found in _ignored_values(item, ignore, f"{path}.{key}".removeprefix("."))]
+    chosen = heapq.nsmallest(limit, valid_variants(), key=lambda variant: max(len(variant.path), len(NAME)))
+    return chosen, len(seen) - 1 - len(chosen), [field for path, field in untried.items() if path not in tried]
 
 
 def _try_variants(attempts: Attempts, variants: list[Variant], allow: set[str], remarks: list[str]) -> list[Finding]:
     """Try each variant. A finding with a new cause must show again in thorough attempts."""
     findings: list[Finding] = []
+    declined: list[Variant] = []
     counting_fields = set()
     for variant in variants:
         if variant.path in counting_fields and type(variant.value) is int and variant.value > _MAX_CHILDREN:
             remarks.append(f"{variant} was not tried, because that field changes the number of children.")
             continue
         tried = attempts.vary(variant)
-        if len(tried.result.state) != len(attempts.reference.state):
+        if len(tried.result.state) > len(attempts.reference.state):
             counting_fields.add(variant.path)
         if checks := {check for check, _ in causes(tried.findings) - causes(findings)} - allow:
             tried = attempts.thorough(variant, _SAMPLES if checks & {"edit", "rollback"} else 0).vary(variant)
+        if not tried.findings and attempts.reference.was_handled and attempts.is_declined(variant, tried):
+            declined.append(variant)
         findings += tried.findings
+    if declined:
+        remarks.append(f"The operator declined these variants, so they were not compared: {summary(declined)}.")
     return findings
 
 

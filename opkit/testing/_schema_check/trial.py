@@ -90,23 +90,25 @@ class Trial:
         """Change an object, unless the server rejects that. With `has_failing_pods`, new Pod templates never work."""
         first_call = len(self._op.calls())
         working = {template for _, template in self._workloads()} if has_failing_pods else None
-        with contextlib.suppress(ApiError):
+        try:
             self._op.modify(handle, _merge_patch(old, new))
-            self._run(working_templates=working)
-            return self._result(handle, first_call)
-        return None
+        except ApiError:
+            return None
+        self._run(working_templates=working)
+        return self._result(handle, first_call)
 
     def delete(self, handle: Handle) -> Result | None:
         """Delete an object, unless a webhook denies that."""
         first_call = len(self._op.calls())
         self._failing_templates.clear()
-        with contextlib.suppress(ApiError):
+        try:
             self._op.delete(handle)
-            self._run()
-            if self._is_thorough and self._op.exists(handle):
-                self._run(DELETION_TIMEOUT - TIMEOUT)
-            return self._result(handle, first_call)
-        return None
+        except ApiError:
+            return None
+        self._run()
+        if self._is_thorough and self._op.exists(handle):
+            self._run(DELETION_TIMEOUT - TIMEOUT)
+        return self._result(handle, first_call)
 
     def copy_namespace(self, source: str, target: str) -> None:
         """Copy a namespace with the objects that the test has put there, as far as the server allows."""

@@ -6,7 +6,7 @@ import bisect
 import functools
 import json
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Any, NamedTuple
 
 from opkit._apiserver.schemas.checks import NOTHING, SchemaValidator
@@ -42,6 +42,7 @@ class Variant(NamedTuple):
     rule: str = ""
     counted_errors: str = ALL_ERRORS
     """A pattern for the errors on creation and deletion that are findings. The others are notes."""
+    old_value: Any = MISSING
 
     @property
     def field(self) -> str:
@@ -66,6 +67,20 @@ def variants_of(example: Raw, schema: Raw, is_valid: Callable[[Raw], bool]) -> I
     yield from _names(example, is_valid)
     for key, field_schema in declared_fields(schema).items():
         yield from _variants(example, (key,), field_schema, ALL_ERRORS, is_declared=True)
+
+
+def changes_ignored(example: Any, manifest: Any, ignore: Collection[str], path: str = "") -> bool:
+    """Return whether two manifests differ at a dotted path in `ignore`. A path without an index means each item."""
+    if example == manifest or not ignore:
+        return False
+    if path in ignore or re.sub(r"\.\d+", "", path) in ignore:
+        return True
+    old, new = (
+        dict(enumerate(v)) if isinstance(v, list) else v if isinstance(v, dict) else {} for v in (example, manifest)
+    )
+    return any(
+        changes_ignored(old.get(key), new.get(key), ignore, f"{path}.{key}".removeprefix(".")) for key in old | new
+    )
 
 
 def _names(example: Raw, is_valid: Callable[[Raw], bool]) -> Iterator[Variant]:

@@ -1,6 +1,7 @@
 """Call `check_schema` with its options, unusable input, typed resources, webhooks and kopf handlers."""
 
 import logging
+import socket
 import subprocess
 import sys
 from typing import Annotated
@@ -135,6 +136,16 @@ def test_fields_that_were_not_tried_are_named(event_injector):
     assert "spec.shards = 50000 was not tried" in report
 
 
+def test_declined_variants_are_named(event_injector):
+    async def reconcile(name, spec, cluster):
+        if spec["tls"]:
+            raise opkit.PermanentError("unsupported")
+        await correct(name, spec, cluster)
+
+    report = start(event_injector, fields("tls", tls=FLAG), reconcile).check_schema(shop(tls=False))
+    assert "declined these variants, so they were not compared: spec.tls = true." in report
+
+
 @pytest.mark.parametrize(
     ("example", "options", "message"),
     [
@@ -181,6 +192,18 @@ def is_not_ready(conditions):
 def test_an_example_without_an_effect_does_not_pass(event_injector, reconcile, options, message):
     with pytest.raises(ValueError, match=message):
         start(event_injector, SCHEMA, reconcile, options=options).check_schema(EXAMPLE)
+
+
+def test_a_connection_to_a_real_service_stops_the_check(event_injector, monkeypatch):
+    def reconcile():
+        with socket.socket() as connection:
+            connection.connect(("192.0.2.1", 443))
+
+    addresses = []
+    monkeypatch.setattr(socket.socket, "connect", lambda _, address: addresses.append(address))  # sends nothing
+    with pytest.raises(ValueError, match=r"connects to 192\.0\.2\.1:443; mock that"):
+        start(event_injector, SCHEMA, reconcile).check_schema(EXAMPLE)
+    assert len(addresses) == 1
 
 
 def test_a_crash_on_the_example_cannot_be_allowed(event_injector):
