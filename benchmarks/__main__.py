@@ -27,7 +27,8 @@ from benchmarks.table import render
 
 # Benchmarks that need no shared server.
 _SERVERLESS = frozenset(
-    {"queue", "sync", "memory", "ownership", "shared", "typed", "page", "first", "steady", "steady-scale", "faults"}
+    {"queue", "sync", "memory", "ownership", "shared", "typed", "page", "first", "steady", "steady-scale"}
+    | {"faults", "schema"}
 )
 
 _PEERS = (*PEERS, *OPERATORS[1:], CREATE_OR_UPDATE)

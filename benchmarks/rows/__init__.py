@@ -48,4 +48,5 @@ ROWS = {
     "page": _of("page"),
     "processes": _of("processes"),
     "faults": _of("faults"),
+    "schema": _of("schema"),
 }
