@@ -289,6 +289,8 @@ def metadata_name(*, max_length: int | None = None, pattern: str | None = None) 
     def decorate(cls: T) -> T:
         if not hasattr(cls, "__opkit_parts__"):
             raise TypeError(f"metadata_name() decorates the opkit.Object subclass, not {cls.__name__}")
+        if _NAME_SCHEMA in vars(cls):
+            raise TypeError(f"{cls.__name__} has metadata_name() twice; put both arguments into one call")
         setattr(cls, _NAME_SCHEMA, {**getattr(cls, _NAME_SCHEMA, {}), **given, "type": "string"})
         return cls
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 
 from opkit._core.api.body import Raw
 from opkit.errors import ApiError, OpkitError
-from opkit.testing._cluster_state import MISSING, RandomValues, differences
+from opkit.testing._cluster_state import MISSING, Difference, RandomValues, differences
 from opkit.testing._references import Handle
 from opkit.testing._schema_check.comparisons import collisions, leftovers, overwritten, replaced, stale, summary
 from opkit.testing._schema_check.report import Finding
@@ -24,10 +24,10 @@ NewTrial = Callable[[bool, int], contextlib.AbstractContextManager[Trial]]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Creation:
-    """Hold the result of a creation, whether any other object changed, and the findings up to the deletion."""
+    """Hold the result of a creation, what it did to other objects, and the findings up to the deletion."""
 
     result: Result
-    has_effect: bool
+    changes: list[Difference]
     findings: list[Finding]
 
 
@@ -38,8 +38,8 @@ def create(new_trial: NewTrial, is_thorough: bool, variant: Variant, salt: int =
         handle, new = trial.create(variant.manifest, generation=1 + 10 * salt)
         findings = [_finding(variant, "on creation", new.error)] if new.error else []
         findings += [_finding(variant, "on deletion", problem) for problem in _deletion(trial, handle, before)]
-    has_effect = any(difference.key != new.key for difference in differences(before.state, new.state))
-    return Creation(new, has_effect, findings)
+    changes = [difference for difference in differences(before.state, new.state) if difference.key != new.key]
+    return Creation(new, changes, findings)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -63,13 +63,13 @@ class Attempts:
 
     def vary(self, variant: Variant) -> Creation:
         """Create a variant, and edit the example into it. The findings are those of both."""
-        creation = Creation(dataclasses.replace(self.reference, refusal="denied"), False, [])
+        creation = Creation(dataclasses.replace(self.reference, refusal="denied"), [], [])
         step = "on creation"
         try:
             with contextlib.suppress(ApiError):  # the webhook that denies it may allow the edit
                 creation = create(self.new_trial, self.is_thorough, variant)
             step = "after an edit"
-            if variant.path != NAME:
+            if variant.path != NAME and variant.value is not None:  # a merge patch can't set a null
                 with self.new_trial(self.is_thorough, 0) as trial:
                     before = trial.prepare()
                     handle, first = trial.create(self.example)
@@ -122,7 +122,7 @@ class Attempts:
             return True
         # Without its last item, an object has no children either, but the old ones must go.
         is_removal = variant.value in (MISSING, [], {}) and not isinstance(variant.old_value, bool)
-        return not new.has_effect and (bool(turned_false) or not is_removal)
+        return not new.changes and (bool(turned_false) or not is_removal)
 
     def _recovery(self, check: str, first: Result, undone: Result, edited: Result) -> list[Problem]:
         error = undone.error or undone.missing
@@ -175,7 +175,14 @@ def _finding(variant: Variant, step: str, problem: Problem) -> Finding:
     if step in ("on creation", "on deletion"):
         is_note = not re.search(variant.counted_errors, problem.text)
         return Finding(problem, str(variant), step, variant.rule.replace("{field}", variant.field), is_note)
-    rule = f"make {variant.field.partition('[')[0]} immutable with the rule `self == oldSelf`"
-    # That rule is evaluated only if the field has a value before and after.
-    is_replacement = len(variant.path) > 1 and MISSING not in (variant.value, variant.old_value)
-    return Finding(problem, str(variant), step, rule if is_replacement and problem.check != "crash" else "")
+    if problem.check == "crash" or len(variant.path) == 1:
+        return Finding(problem, str(variant), step)
+    field = variant.field.partition("[")[0]
+    if "can not be less than" in problem.text:
+        rule = f"let {field} only grow, as the rule `self >= oldSelf` does for a number"
+    elif MISSING in (variant.value, variant.old_value) and field == variant.field:
+        parent, _, key = field.rpartition(".")
+        rule = f"give {parent} the rule `has(self.{key}) == has(oldSelf.{key})`"
+    else:
+        rule = f"make {field} immutable with the rule `self == oldSelf`"
+    return Finding(problem, str(variant), step, rule)

@@ -21,7 +21,7 @@ from opkit.testing._callers import is_user_code
 from opkit.testing._cluster_state import MISSING, RandomValues
 from opkit.testing._harness import Harness
 from opkit.testing._manifests import Manifests, read_manifests
-from opkit.testing._schema_check.attempts import Attempts, NewTrial, create
+from opkit.testing._schema_check.attempts import Attempts, Creation, NewTrial, create
 from opkit.testing._schema_check.comparisons import summary
 from opkit.testing._schema_check.report import CHECKS, Finding, causes, format_report
 from opkit.testing._schema_check.results import problem_of
@@ -35,6 +35,7 @@ from opkit.testing._schema_check.variants import (
     declared_fields,
     value_at,
     variants_of,
+    with_own_choices,
 )
 
 Replay = Callable[[int], contextlib.AbstractContextManager[tuple[Harness, Wait]]]
@@ -51,8 +52,8 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
     allow = {allow} if isinstance(allow, str) else set(allow)
     if unknown := sorted(allow - CHECKS.keys()):
         raise ValueError(f"allow takes the names {', '.join(CHECKS)}, not {unknown[0]!r}")
-    if limit < 1:
-        raise ValueError(f"limit is the number of variants to try, and must be at least 1, not {limit}")
+    if not isinstance(limit, int) or limit < 1:
+        raise ValueError(f"limit is the number of variants to try, and must be at least 1, not {limit!r}")
 
     with _logged_errors() as logged:
         with replay(0) as (op, _):
@@ -70,11 +71,11 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
                 )
 
         subject = f"{example['kind']} {example['metadata']['name']}"
-        attempts, findings = _try_example(new_trial, example, subject, has_only_webhooks)
+        attempts, first = _try_example(new_trial, example, subject, has_only_webhooks)
         variants, left_out, untried = _choose_variants(example, schema, ignore, limit)
-        remarks = [f"No valid value was found for {summary(untried)}; set one in the example."] if untried else []
-        findings += _try_variants(attempts, variants, allow, remarks)
-        for twin in _twins(example, schema) if "collision" not in allow else ():
+        remarks = [f"No valid value was found for {summary(untried)}; try an example that has it."] if untried else []
+        findings = first.findings + _try_variants(attempts, variants, allow, remarks)
+        for twin in _twins(example, schema, first) if "collision" not in allow else ():
             findings += attempts.add_second(twin)
 
     findings = [finding for finding in findings if finding.problem.check not in allow]
@@ -92,7 +93,12 @@ def check_schema(replay: Replay, source: Manifests, ignore: Collection[str], all
 
 def _read_example(op: Harness, source: Manifests) -> tuple[Raw, Schema]:
     """Return the example with its defaults and without what the server sets, and its schema."""
-    manifests = read_manifests([source])
+    try:
+        manifests = read_manifests([source])
+    except TypeError as error:
+        raise TypeError(
+            f"the example must be a manifest, as op.get() returns it, or a file's path: {source!r}"
+        ) from error
     if len(manifests) != 1:
         raise ValueError(
             f"check_schema takes one example, not {len(manifests)}; create other objects with apply() first"
@@ -120,9 +126,7 @@ def _read_example(op: Harness, source: Manifests) -> tuple[Raw, Schema]:
     return merged(example, {"status": None}), schema  # the status may have a default
 
 
-def _try_example(
-    new_trial: NewTrial, example: Raw, subject: str, has_only_webhooks: bool
-) -> tuple[Attempts, list[Finding]]:
+def _try_example(new_trial: NewTrial, example: Raw, subject: str, has_only_webhooks: bool) -> tuple[Attempts, Creation]:
     """Create the example twice, to learn what the variants are compared with. Raises an error if it does not work."""
     try:
         first = create(new_trial, True, Variant(example))
@@ -138,7 +142,7 @@ def _try_example(
         raise ValueError("no handler was called for the example; check its values, its namespace and the filters")
     status, reason = result.conditions.get("Ready", (None, None))
     refusal = result.missing.text if result.missing else result.refusal
-    if refusal := refusal or (f"Ready=False ({reason})" if status == "False" and not first.has_effect else ""):
+    if refusal := refusal or (f"Ready=False ({reason})" if status == "False" and not first.changes else ""):
         fix = "Before the check, create the objects and mocks that it needs"
         raise ValueError(f"the operator declines the example, so nothing can be checked: {refusal}. {fix}")
 
@@ -150,7 +154,7 @@ def _try_example(
     random_values = RandomValues()
     if not is_slow:
         random_values.learn([result.state], [quick.result.state])
-    return Attempts(example, result, new_trial, is_slow, random_values), first.findings
+    return Attempts(example, result, new_trial, is_slow, random_values), first
 
 
 def _choose_variants(
@@ -197,13 +201,17 @@ def _try_variants(attempts: Attempts, variants: list[Variant], allow: set[str], 
             declined.append(variant)
         findings += tried.findings
     if declined:
-        remarks.append(f"The operator declined these variants, so they were not compared: {summary(declined)}.")
+        remarks.append(f"Not compared, because the operator declined them or wrote nothing: {summary(declined)}.")
     return findings
 
 
-def _twins(example: Raw, schema: Schema) -> Iterator[Variant]:
+def _twins(example: Raw, schema: Schema, first: Creation) -> Iterator[Variant]:
     """Yield the example under another valid name, and in another namespace."""
     name = example["metadata"]["name"]
+    fields = {key: example[key] for key in declared_fields(schema.source) if key in example}
+    child_names = {change.key.name for change in first.changes if not change.path} - {name}
+    distinct = example | with_own_choices(fields, child_names)
+    example = example if schema.causes(distinct) else distinct
     for other in ("second", f"{name}2", f"{name[:-1]}x"):
         if other != name and not schema.causes(manifest := changed(example, NAME, other)):
             yield Variant(manifest, NAME, other)

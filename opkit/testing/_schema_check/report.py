@@ -50,6 +50,8 @@ def format_report(subject: str, tried: int, findings: Sequence[Finding], remarks
     scope = f"{tried} variant{'' if tried == 1 else 's'} of {subject}" if tried else f"{subject}, and tried no variant"
     parts = [f"check_schema found {count} in {scope}."]
     parts += ["\n   ".join(_lines(f"{number}.", group)) for number, group in enumerate(problems, 1)]
+    if problems and tried:
+        parts.append("If this is intended, pass the field in ignore=[...], or the name in brackets in allow=[...].")
     if notes:
         parts.append("These notes concern values that users are unlikely to set, and do not fail the check:")
         parts += ["\n   ".join(_lines("Note:", group)) for group in notes]
@@ -72,5 +74,10 @@ def _lines(label: str, group: Sequence[Finding]) -> Iterator[str]:
     if others := list(dict.fromkeys(finding.variant for finding in group))[1:]:
         more = f"; and {len(others) - _SHOWN} more" if len(others) > _SHOWN else ""
         yield f"Also with: {'; '.join(others[:_SHOWN])}{more}"
-    for rule in list(dict.fromkeys(finding.rule for finding in group if finding.rule))[:3]:
-        yield f"To prevent it in the schema, {rule}"
+    # Of `minimum: 1` and `minimum: 0`, keep the first, which is the stricter one.
+    rules: dict[str, str] = {}
+    for finding in group:
+        if finding.rule:
+            rules.setdefault(finding.rule.partition(":")[0], finding.rule)
+    for rule in list(rules.values())[:3]:
+        yield f"Fix the handler, or in the schema, {rule}"

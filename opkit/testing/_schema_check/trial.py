@@ -63,9 +63,10 @@ class Trial:
     def prepare(self) -> Result:
         """Let the operator finish the test's steps, and delete the example if the test has created it."""
         op = self._op
-        self._run()
         endpoint = op._names.endpoint_for(self._example)
         place = (self._example["metadata"]["name"], self._example["metadata"].get("namespace"))
+        op._ensure_namespace(place[1] or "default")
+        self._run()
         record = op.store.find(endpoint, *place)
         handle = Handle(endpoint.resource(), *place, record.uid if record else "")
         if record:

@@ -21,6 +21,7 @@ NAME: Path = ("metadata", "name")
 # A value that nobody would use can cause errors that nobody would meet. These patterns select the errors that count.
 ALL_ERRORS = ""
 NO_ERRORS = "(?!)"
+_TYPE_ERRORS = "^(TypeError|AttributeError|ValueError)"
 _LENGTH_ERRORS = "no more than|Too long"
 _MISSING_FIELD_ERRORS = "^(?!.*example)(KeyError|TypeError|NameError|UnboundLocalError|.*Required value)"
 
@@ -30,6 +31,7 @@ _TEXTS = (
     *("https://example.com", "me@example.com", "192.0.2.1", "192.0.2.0/24", "2031-01-01", "2031-01-01T00:00:00Z"),
 )
 _ITEMS = 3  # how many items of each list and map are varied
+_NODE_PORTS = range(30000, 32768)
 _LARGEST = 100_000  # a handler may loop up to a number
 
 
@@ -67,6 +69,17 @@ def variants_of(example: Raw, schema: Raw, is_valid: Callable[[Raw], bool]) -> I
     yield from _names(example, is_valid)
     for key, field_schema in declared_fields(schema).items():
         yield from _variants(example, (key,), field_schema, ALL_ERRORS, is_declared=True)
+
+
+def with_own_choices(value: Any, child_names: Collection[str]) -> Any:
+    """Return a spec with other values where it names a child or a node port, which two objects can't share."""
+    if isinstance(value, dict):
+        return {key: with_own_choices(item, child_names) for key, item in value.items()}
+    if isinstance(value, list):
+        return [with_own_choices(item, child_names) for item in value]
+    if type(value) is int and value in _NODE_PORTS:
+        return _NODE_PORTS[value - _NODE_PORTS.start - 100]
+    return f"other-{value}" if value in child_names else value
 
 
 def changes_ignored(example: Any, manifest: Any, ignore: Collection[str], path: str = "") -> bool:
@@ -129,6 +142,10 @@ def _variants(manifest: Raw, path: Path, schema: Raw, errors: str, *, is_declare
 
 def _other_values(value: Any, schema: Raw) -> Iterator[tuple[Any, str, str]]:
     """Yield values for a field, each with the schema keyword that excludes it, and the errors that count."""
+    if schema.get("nullable"):
+        yield None, "`nullable: false`", ALL_ERRORS
+    if schema.get("x-kubernetes-int-or-string"):
+        yield 1 if isinstance(value, str) else _text(schema, preferred="50%"), "a single `type`", _TYPE_ERRORS
     if "enum" in schema:
         yield from ((new, f"an `enum` without {json.dumps(new)}", ALL_ERRORS) for new in schema["enum"])
     elif isinstance(value, bool):
@@ -138,7 +155,8 @@ def _other_values(value: Any, schema: Raw) -> Iterator[tuple[Any, str, str]]:
         lowest, highest = _bounds(schema)
         for new in (value + step, value - step, lowest, highest, 0, -1):
             if new is not None and abs(new) <= max(_LARGEST, abs(value) + step):
-                keyword = f"`minimum: {new + step}`" if new < value else f"a `maximum` below {new}"
+                minimum = f"a `minimum` above {new}" if schema.get("type") == "number" else f"`minimum: {new + step}`"
+                keyword = minimum if new < value else f"a `maximum` below {new}"
                 yield new, keyword, NO_ERRORS if new <= 0 and lowest is None else ALL_ERRORS
     elif isinstance(value, str):
         restriction = "a `pattern` or an `enum` that excludes this value"
@@ -191,10 +209,10 @@ def _bounds(schema: Raw) -> tuple[Any, Any]:
     )
 
 
-def _text(schema: Raw, current: str = "") -> str:
+def _text(schema: Raw, current: str = "", preferred: str = "") -> str:
     """Return a string other than `current`, if possible a valid one."""
     validator = SchemaValidator(schema)
-    texts = (schema.get("example"), *_TEXTS, current + current[-1:], _TEXTS[0].ljust(schema.get("minLength", 0), "x"))
+    texts = (preferred, schema.get("example"), *_TEXTS, current + current[-1:], "x" * schema.get("minLength", 1))
     valid = (text for text in texts if text and text != current and not validator.validate(text, "", NOTHING)[0])
     return next(valid, _TEXTS[0])
 

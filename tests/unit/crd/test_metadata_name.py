@@ -35,3 +35,9 @@ def test_an_impossible_length_is_rejected(max_length):
 def test_a_spec_has_no_name():
     with pytest.raises(TypeError, match=r"decorates the opkit\.Object subclass, not Spec"):
         metadata_name(max_length=5)(pydantic.create_model("Spec"))
+
+
+def test_a_second_limit_does_not_silently_replace_the_first():
+    limited = metadata_name(max_length=5)(type("Shop", (opkit.Object,), {}))
+    with pytest.raises(TypeError, match="twice; put both arguments into one call"):
+        metadata_name(max_length=9)(limited)

@@ -12,6 +12,7 @@ import opkit
 from .operators import (
     FLAG,
     IMAGE,
+    NAME,
     SIZE,
     TEXT,
     child,
@@ -148,6 +149,16 @@ def embedded_types(make):
     return make(schema, reconcile), shop(service={"ports": [{"port": 80}]})
 
 
+def name_and_port_chosen_in_the_spec(make):
+    async def reconcile(name, spec, cluster):
+        exposed = service(name)
+        exposed["spec"] |= {"type": "NodePort", "ports": [{"port": 80, "nodePort": spec["port"]}]}
+        await cluster.sync([secret(spec["secret"]), exposed])
+
+    schema = fields("secret", "port", secret=NAME, port=number(30000, 32767))
+    return make(schema, reconcile), shop(secret="login", port=30080)
+
+
 def cluster_scoped(make):
     async def reconcile(body, name, spec, cluster):
         role = child("rbac.authorization.k8s.io/v1", "ClusterRole", name)
@@ -171,6 +182,7 @@ def cluster_scoped(make):
         slow_rollout,
         slow_deletion,
         embedded_types,
+        name_and_port_chosen_in_the_spec,
         cluster_scoped,
     ],
 )

@@ -74,6 +74,34 @@ def empty_list(make, is_buggy):
     return make(fields("hosts", hosts={"type": "array", "items": TEXT}), reconcile), shop(hosts=["a"])
 
 
+@seeded("crash", r"spec.title = null, on creation: AttributeError")
+def nullable_field(make, is_buggy):
+    async def reconcile(name, spec, cluster):
+        title = spec.get("title", "") if is_buggy else spec.get("title") or ""
+        await cluster.sync([config_map(name, title=title.upper())])
+
+    return make(fields(title={**TEXT, "nullable": True}), reconcile), shop(title="Hello")
+
+
+@seeded("crash", r"spec.spare = \"50%\", on creation: ValueError")
+def percentage_for_a_number(make, is_buggy):
+    async def reconcile(name, spec, cluster):
+        await cluster.sync([config_map(name, spare=int(spec["spare"]) if is_buggy else spec["spare"])])
+
+    return make(fields("spare", spare={"x-kubernetes-int-or-string": True}), reconcile), shop(spare=1)
+
+
+@seeded("rejected", r"spec.size = \"2Gi\", after the edit is undone: .*\n.*let spec.size only grow")
+def volume_that_is_shrunk(make, is_buggy):
+    async def reconcile(name, spec, cluster):
+        try:
+            await cluster.sync([claim(name, spec["size"])])
+        except opkit.Invalid as error:
+            raise error if is_buggy else opkit.PermanentError("a volume can't shrink") from None
+
+    return make(fields("size", size=SIZE), reconcile), shop(size="1Gi")
+
+
 @seeded("rejected", r"metadata.name = \"first.v2\", on creation: .*must not contain dots.*\n.*`pattern: ")
 def dotted_name(make, is_buggy):
     async def reconcile(name, cluster):
@@ -237,7 +265,7 @@ def cleanup_of_an_absent_child(make, is_buggy):
     return make(fields("exposed", exposed=FLAG), reconcile, finalizer=leave), shop(exposed=True)
 
 
-@seeded("leftover", r"the example, on deletion: the cluster still has ConfigMap first\n?$")
+@seeded("leftover", r"the example, on deletion: the cluster still has ConfigMap first\n")
 def child_without_an_owner(make, is_buggy):
     async def reconcile(body, name, cluster):
         await cluster.apply(config_map(name), **({} if is_buggy else {"owner": body}))

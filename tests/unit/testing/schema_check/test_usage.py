@@ -67,6 +67,11 @@ def test_the_tests_cluster_and_log_are_unchanged(event_injector, caplog):
     assert op.get("configmaps", "first")["data"]["port"] == "81"
 
 
+def test_the_examples_namespace_need_not_exist(event_injector):
+    example = shop() | {"metadata": {"name": "first", "namespace": "production"}}
+    assert "no problems" in start(event_injector, fields(), correct).check_schema(example)
+
+
 def test_failures_of_the_tests_own_objects_are_not_findings(event_injector):
     async def reconcile(name, spec, cluster):
         assert name != "broken"
@@ -143,7 +148,7 @@ def test_declined_variants_are_named(event_injector):
         await correct(name, spec, cluster)
 
     report = start(event_injector, fields("tls", tls=FLAG), reconcile).check_schema(shop(tls=False))
-    assert "declined these variants, so they were not compared: spec.tls = true." in report
+    assert "declined them or wrote nothing: spec.tls = true." in report
 
 
 @pytest.mark.parametrize(
