@@ -31,7 +31,7 @@ collect_ignore = ["compat"]
 # The defaults waste time on young objects, and those of `opkit run` keep the clusters of too many finished tests.
 GC_THRESHOLDS = (20_000, 5, 5)
 
-# Their fault searches and schema checks take as long as a thousand other tests.
+# Their fault searches take as long as a thousand other tests.
 SLOW_SAMPLES = ("samples/buckets/", "samples/database/")
 
 LEFT_TO_FULL_RUN = "Tests marked `full` do not run, unless you set OPKIT_TEST_FULL=1 or name one as FILE::TEST."
@@ -91,8 +91,8 @@ def pytest_collection_modifyitems(config, items):
     for item in items:
         keeps = [marker.kwargs.get("keep", 0) for marker in item.iter_markers("full")]
         # Users copy the samples, and their pytest does not know the marker.
-        is_search = item.get_closest_marker("opkit_faults") or item.name == "test_schema"
-        if is_search and item.nodeid.startswith(SLOW_SAMPLES):
+        is_slow_search = item.get_closest_marker("opkit_faults") and item.nodeid.startswith(SLOW_SAMPLES)
+        if is_slow_search or (item.nodeid.startswith("samples/") and item.originalname == "test_schema"):
             keeps.append(0)
         if keeps and item.path not in named:
             marked[item.parent, item.originalname, min(keeps)].append(item)

@@ -76,7 +76,8 @@ class Attempts:
                     creation.findings.extend(self._edit(trial, handle, first, variant, creation))
                     # This also removes the object from the test's fakes, which all trials share.
                     problems = [problem for problem in _deletion(trial, handle, before) if problem.check != "leftover"]
-                    creation.findings.extend(_finding(variant, "on deletion after an edit", p) for p in problems)
+                    step = "on deletion after an edit"
+                    creation.findings.extend(_finding(variant, step, problem) for problem in problems)
         except OpkitError as error:  # such as `Endless`, or a crash of a webhook
             creation.findings.append(_finding(variant, step, problem_of(error)))
         return creation
@@ -118,7 +119,8 @@ class Attempts:
     def is_declined(self, variant: Variant, new: Creation) -> bool:
         """Return whether a new object with a variant's spec fails, is refused, or stops all work, as `paused` does."""
         turned_false = new.result.turned_false(self.reference)
-        if new.result.has_failed or not new.result.was_handled or any(t.startswith("Ready=") for t in turned_false):
+        is_not_ready = any(condition.startswith("Ready=") for condition in turned_false)
+        if new.result.has_failed or not new.result.was_handled or is_not_ready:
             return True
         # Without its last item, an object has no children either, but the old ones must go.
         is_removal = variant.value in (MISSING, [], {}) and not isinstance(variant.old_value, bool)

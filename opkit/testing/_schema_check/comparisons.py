@@ -97,14 +97,13 @@ def overwritten(before: Result, first: Result, later: Result) -> Iterator[str]:
 
 def leftovers(before: Result, deleted: Result) -> list[Problem]:
     """Return a problem for the objects and fields that appeared with an object, and outlast its deletion."""
-    left = {
-        f"{'.'.join(path)} of {key}" if path else str(key): key.kind
+    left = [
+        (key, path)
         for key, path, wanted, _ in differences(before.state, deleted.state)
         if wanted is MISSING and not _is_kept(key, deleted.state[key])
-    }
-    return (
-        [Problem("leftover", f"the cluster still has {summary(list(left))}", *list(left.values())[:1])] if left else []
-    )
+    ]
+    names = [f"{'.'.join(path)} of {key}" if path else key for key, path in left]
+    return [Problem("leftover", f"the cluster still has {summary(names)}", key.kind) for key, _ in left[:1]]
 
 
 def summary(found: Sequence[object]) -> str:

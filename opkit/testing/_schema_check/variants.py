@@ -18,7 +18,7 @@ from opkit.testing._cluster_state import MISSING
 Path = tuple[str | int, ...]
 NAME: Path = ("metadata", "name")
 
-# A value that nobody would use can cause errors that nobody would meet. These patterns select the errors that count.
+# An unlikely value causes errors that users would not see. These patterns select the errors that still count.
 ALL_ERRORS = ""
 NO_ERRORS = "(?!)"
 _TYPE_ERRORS = "^(TypeError|AttributeError|ValueError)"
@@ -88,12 +88,15 @@ def changes_ignored(example: Any, manifest: Any, ignore: Collection[str], path: 
         return False
     if path in ignore or re.sub(r"\.\d+", "", path) in ignore:
         return True
-    old, new = (
-        dict(enumerate(v)) if isinstance(v, list) else v if isinstance(v, dict) else {} for v in (example, manifest)
-    )
+    old = _as_map(example)
+    new = _as_map(manifest)
     return any(
         changes_ignored(old.get(key), new.get(key), ignore, f"{path}.{key}".removeprefix(".")) for key in old | new
     )
+
+
+def _as_map(value: Any) -> dict[Any, Any]:
+    return dict(enumerate(value)) if isinstance(value, list) else value if isinstance(value, dict) else {}
 
 
 def _names(example: Raw, is_valid: Callable[[Raw], bool]) -> Iterator[Variant]:
@@ -221,7 +224,8 @@ def _is_embedded(schema: Raw) -> bool:
     """Return whether a field holds a Kubernetes type, such as a Pod spec, whose schema lacks the server's rules."""
     schema = schema.get("items", schema)
     fields = frozenset(schema.get("properties") or ())
-    if not schema or schema.get("x-kubernetes-preserve-unknown-fields") or fields >= {"limits", "requests"}:
+    is_free_form = not schema or (schema.get("x-kubernetes-preserve-unknown-fields") and not fields)
+    if is_free_form or schema.get("x-kubernetes-embedded-resource") or fields >= {"limits", "requests"}:
         return True
     # Small types must match exactly. Large ones differ between Kubernetes versions.
     return len(fields) >= 3 and any(

@@ -186,6 +186,7 @@ def cluster_scoped(make):
         cluster_scoped,
     ],
 )
+@pytest.mark.full(keep=3)
 def test_passes(event_injector, case):
     op, example = case(partial(start, event_injector))
     assert op.check_schema(example).startswith("check_schema found no problems")
