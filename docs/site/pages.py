@@ -5,6 +5,7 @@ import re
 from pathlib import Path
 from typing import Any
 
+import reference
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files, InclusionLevel
 from mkdocs.structure.pages import Page
@@ -24,7 +25,7 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
         for path in sorted(ROOT.glob(pattern)):
             files.append(File(path.relative_to(ROOT).as_posix(), str(ROOT), config.site_dir, config.use_directory_urls))
     for page in files.documentation_pages():
-        for link in LINK.findall(page.content_string + _sample_files(page)):
+        for link in LINK.findall(reference.on_page_markdown(page.content_string) + _sample_files(page)):
             name = _target(page, link)
             if (ROOT / name).is_file() and not {name, f"{name}.md"} & files.src_uris.keys():
                 content = _source_page(name)

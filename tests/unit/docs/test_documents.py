@@ -2,7 +2,6 @@
 
 import functools
 import inspect
-import json
 import re
 import runpy
 
@@ -13,6 +12,7 @@ import opkit
 from opkit._registry.loader import kopf_handlers
 from opkit.testing import FakeEventInjector
 from tests.support import ROOT
+from tests.support.transcripts import FILE_NAME
 
 from .blocks import run_block
 
@@ -23,13 +23,15 @@ REFERENCE = runpy.run_path(str(ROOT / "docs/site/reference.py"))
 
 def blocks(path):
     """Yield the Python blocks of a document, with their line numbers as test IDs."""
-    text = path.read_text()
+    # test_examples.py runs the generated blocks, which come from docstrings.
+    text = REFERENCE["GENERATED"].sub(lambda block: "\n" * block[0].count("\n"), path.read_text())
     for match in re.finditer(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE):
         line = text[: match.start()].count("\n") + 2
         yield pytest.param(match.group(1), id=f"{path.name}:{line}")
 
 
-BLOCKS = [block for path in DOCUMENTS for block in blocks(path)]
+# tests/e2e/manual runs the blocks that are whole files.
+BLOCKS = [block for path in DOCUMENTS for block in blocks(path) if not FILE_NAME.match(block.values[0])]
 TESTS = [block for block in BLOCKS if re.search(r"^def test_", block.values[0], re.MULTILINE)]
 DECLARATIONS = [block for block in BLOCKS if "@opkit." in block.values[0]]
 
@@ -73,13 +75,11 @@ def test_readme_example_creates_and_repairs_its_configmap(event_injector):
 
 @functools.cache
 def anchors(path):
-    """Return the anchors that GitHub gives to a document's headings, and those that the site adds to the reference."""
-    text = REFERENCE["on_page_markdown"](path.read_text())
+    """Return the anchors that GitHub gives to a document's headings, and its explicit ones."""
+    text = re.sub(r"^```.*?^```$", "", path.read_text(), flags=re.MULTILINE | re.DOTALL)
     headings = re.findall(r"^#+ \[?(.*?)(?:\]\(.*\))?$", text, re.MULTILINE)
     found = {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
-    for name, options in re.findall(r"^::: (.*)\n +options: (.*)", text, re.MULTILINE):
-        found |= {name, *(f"{name}.{member}" for member in json.loads(options).get("members") or ())}
-    return found
+    return found | set(re.findall(r'<a id="(.*?)">', text))
 
 
 @pytest.mark.parametrize("path", DOCUMENTS + READMES, ids=lambda path: str(path.relative_to(ROOT)))
