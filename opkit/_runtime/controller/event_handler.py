@@ -9,7 +9,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import EVERYONE, Change, ChangeType
 from opkit._runtime.controller.delete_queue import DeleteQueue
-from opkit._runtime.controller.error_condition import ErrorCondition
+from opkit._runtime.controller.error_tracker import ErrorTracker
 from opkit._runtime.controller.reporter import Reporter
 from opkit._runtime.controller.results import Results
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -29,7 +29,7 @@ class EventHandler:
         predicates: PredicateChain,
         scheduler: Scheduler,
         deletions: DeleteQueue | None,
-        errors: ErrorCondition,
+        errors: ErrorTracker,
         results: Results,
         secondaries: Secondaries,
         pollers: Sequence[Poller],

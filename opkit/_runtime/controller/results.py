@@ -15,7 +15,8 @@ from opkit._core.api.body import identity
 from opkit._core.api.conditions import applied, are_changed
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.reconcile.report import Outcome, Report, Subject
-from opkit._runtime.controller.error_condition import ErrorCondition, ErrorEdit
+from opkit._runtime.controller.error_edit import ErrorEdit, edit_for
+from opkit._runtime.controller.error_tracker import ErrorTracker
 from opkit._runtime.controller.failure_events import FailureEvents
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, is_free_retry
@@ -46,7 +47,7 @@ class Results:
         now: Callable[[], float],
         random: random.Random,
         failures: FailureEvents | None = None,
-        errors: ErrorCondition | None = None,
+        errors: ErrorTracker | None = None,
         unsent: UnsentPatches | None = None,
         throttle: Throttle | None = None,
     ) -> None:
@@ -94,7 +95,7 @@ class Results:
         """
         edit = None
         if self._errors is not None and self._errors.group.by_type:  # a controller of the kind has an error condition
-            edit = self._errors.edit_for(request, report, saw_failure=request.key in self.failing)
+            edit = edit_for(self._errors, request, report, saw_failure=request.key in self.failing)
         if edit is not None:
             await self._write_with_error(report, edit)
         elif (report.patch is not None or report.conditions is not None) and report.outcome is not Outcome.CANCELLED:

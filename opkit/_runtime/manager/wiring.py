@@ -27,7 +27,7 @@ from opkit._runtime.cache.view import View
 from opkit._runtime.children import cross_namespace
 from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.delete_queue import DeleteQueue
-from opkit._runtime.controller.error_condition import ErrorCondition, ErrorConditions
+from opkit._runtime.controller.error_tracker import ErrorTracker, ErrorTrackers
 from opkit._runtime.controller.event_handler import EventHandler
 from opkit._runtime.controller.failure_events import FailureEvents
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
@@ -81,7 +81,7 @@ class Wiring:
         self._runtime = runtime
         self._mode = mode
         self._kinds: dict[tuple[str, str], KindState] = {}
-        self._error_conditions: dict[KindState, ErrorConditions] = {}
+        self._error_trackers: dict[KindState, ErrorTrackers] = {}
         self._low_runs = LowPriorityRuns()
         self.usage = ObjectUsage(runtime.settings.name, runtime.cluster, runtime.writer)
         self.wait_reports = WaitReports(self.usage.describe_cycle, runtime.events, runtime.clock.now)
@@ -184,7 +184,7 @@ class Wiring:
                 leader_state=runtime.leader_state,
             ),
         )
-        self._error_conditions[kind] = ErrorConditions()
+        self._error_trackers[kind] = ErrorTrackers()
         return kind
 
     def _stats(self, plan: ControllerPlan) -> ControllerCounters:
@@ -252,10 +252,10 @@ class Wiring:
             decision_log=kind.decision_log,
             now=now,
         )
-        errors = ErrorCondition(
+        errors = ErrorTracker(
             plan.name,
             plan.error_condition,
-            self._error_conditions[kind],
+            self._error_trackers[kind],
             resource=resource,
             selector=selector,
             scheduler=scheduler,
