@@ -174,9 +174,6 @@ class SimulatedCluster:
         schema = self._endpoint(resource).version.schema
         return schema.source if schema is not None else None
 
-    def has_injected_fault(self, verb: str, resource: Resource) -> bool:
-        return self.faults.affects(verb, resource.plural)
-
     async def patch(
         self,
         resource: Resource,

@@ -168,9 +168,6 @@ class RemoteCluster(Connection):
         except (AttributeError, KeyError, TypeError):
             return None  # not an OpenAPI document
 
-    def has_injected_fault(self, verb: str, resource: Resource) -> bool:
-        return False
-
     async def patch(
         self,
         resource: Resource,

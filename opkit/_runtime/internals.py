@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
-from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._crd.objects import resource_args_of
 
 if TYPE_CHECKING:
@@ -34,6 +34,8 @@ class Internals:
         """The name from a generated Deployment, which tells operators with the default `settings.name` apart."""
         self.is_only_operator = False
         """Whether no other operator can use the cluster, as in a test."""
+        self.must_send_apply: Callable[[Resource], bool] = lambda resource: False
+        """A function that returns whether to send even an apply that changes nothing, as to meet a test's fault."""
 
     @property
     def queue_client(self) -> QueueClient | None:

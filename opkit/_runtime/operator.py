@@ -367,6 +367,7 @@ class Operator:
             webhooks=self._internals.webhooks,
             installation=self._internals.installation,
             is_only_operator=self._internals.is_only_operator,
+            must_send_apply=self._internals.must_send_apply,
         )
         # Another thread or a signal may have called `stop` before the manager existed.
         if self._stop_called:

@@ -44,6 +44,10 @@ class ProcessConnection(SimulatedCluster):
         if self._guesses is not None:
             self._guesses.learn(selector)
 
+    def has_injected_fault(self, verb: str, resource: Resource) -> bool:
+        """Return whether the test has injected a fault that such a request would meet, so that it must be sent."""
+        return self.faults.affects(verb, resource.plural)
+
     async def resolve(self, selector: ResourceSelector) -> Resource:
         self.learn(selector)
         return await super().resolve(selector)

@@ -202,9 +202,6 @@ class ClusterApi(Protocol):
     async def schema(self, resource: Resource) -> Raw | None:
         """Return the OpenAPI v3 schema of a resource, or `None` if the server has not published one."""
 
-    def has_injected_fault(self, verb: str, resource: Resource) -> bool:
-        """Return whether a test has injected a fault that such a request would meet, so that it must be sent."""
-
     async def patch(
         self,
         resource: Resource,

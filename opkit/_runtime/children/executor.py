@@ -226,7 +226,7 @@ class Executor:
             owner=self.handled.uid,
             handled=applier.handled,
             caches=caches,
-            may_skip=self.may_skip and not self.server.has_injected_fault("apply", resource),
+            may_skip=self.may_skip and not self.state.must_send_apply(resource),
             seen=self.targets.seen.get((resource.kind_name, meta.get("namespace"), meta["name"]), 0),
             changes_ownership=functools.partial(_changes_ownership, self.state, applier.handled, claim),
         )

@@ -42,6 +42,8 @@ class ChildrenState:
     """Whether another operator may have the same name and field managers."""
     is_only_operator: bool = False
     """Whether a test has declared that none has."""
+    must_send_apply: Callable[[Resource], bool] = lambda resource: False
+    """A function that returns whether a test needs even the applies to a resource that change nothing."""
     has_name_conflict: bool = False
     """Whether such an operator has claimed a child."""
     reports: Reports = dataclasses.field(default_factory=Reports)

@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from opkit._client.transport.kopf_settings import ignored_settings
 from opkit._core.api.children import group_label_value
 from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import Resource
 from opkit._core.config.settings import LeaderElectionMode, Role, Settings
 from opkit._core.counters import Counters
 from opkit._core.reconcile.results import seconds
@@ -292,6 +293,7 @@ class Manager:
         webhooks: WebhookHost | None = None,
         installation: str | None = None,
         is_only_operator: bool = False,
+        must_send_apply: Callable[[Resource], bool] = lambda resource: False,
     ) -> None:
         """
         Create the manager. `moment` returns the time on the clock that leader election uses.
@@ -321,6 +323,7 @@ class Manager:
         self._webhooks = webhooks
         self._installation = installation
         self._is_only_operator = is_only_operator
+        self._must_send_apply = must_send_apply
         self._election: Election | None = None
         self._queue_task: asyncio.Task[None] | None = None
         """The task that runs the shared queue client."""
@@ -564,6 +567,7 @@ class Manager:
             now=self.clock.now,
             has_default_name=has_default_name,
             is_only_operator=self._is_only_operator,
+            must_send_apply=self._must_send_apply,
         )
         writer = Writer(cluster, self._observer, leader_state, self._counters.writes)
         self.runtime = runtime = Runtime(

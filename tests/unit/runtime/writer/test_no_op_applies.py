@@ -78,7 +78,7 @@ def scene(registry, event_injector):
 @pytest.fixture
 def lag(monkeypatch):
     """Make a held watch look like one that lags on a cluster, where opkit can't know about it."""
-    monkeypatch.setattr(SimulatedCluster, "has_injected_fault", lambda *_: False)
+    monkeypatch.setattr(ProcessConnection, "has_injected_fault", lambda *_: False)
 
 
 @pytest.fixture
