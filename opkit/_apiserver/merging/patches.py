@@ -1,4 +1,4 @@
-"""Apply merge patches (RFC 7386) and JSON patches (RFC 6902) in place, with the errors of kube-apiserver."""
+"""Apply merge patches (RFC 7386) and JSON patches (RFC 6902), with the errors of kube-apiserver."""
 
 from __future__ import annotations
 
@@ -10,41 +10,24 @@ import jsonpointer
 
 from opkit._apiserver import errors
 from opkit._apiserver.storage.records import encode
-from opkit._core.api.body import Raw, without_nulls
+from opkit._core.api.body import Raw
+from opkit._core.api.patches import merged
 
 # The limits of kube-apiserver.
 _OPERATIONS_LIMIT = 10_000
 _SIZE_LIMIT = 3 * 1024 * 1024
 
 
-def merge(document: Any, patch: Any) -> Any:
-    """
-    Apply a JSON merge patch (RFC 7386): null deletes a field, objects are merged, and other values replace the old one.
-
-    As in kube-apiserver, nulls are also removed from objects in a new list, unless the list replaces an object.
-    """
-    if not isinstance(document, dict):
-        return without_nulls(patch)
-    if not isinstance(patch, dict):
-        return patch
-    for key, value in patch.items():
-        if value is None:
-            document.pop(key, None)
-        else:
-            document[key] = merge(document.get(key), value)
-    return document
-
-
 def apply_merge_patch(document: Raw, patch: Any) -> Raw:
     """Apply a merge patch. Raises 422 if it is not an object."""
     if not isinstance(patch, dict):
         raise errors.invalid_patch("a merge patch must be an object")
-    merged: Raw = merge(document, patch)
-    return merged
+    patched: Raw = merged(document, patch, keeps_nulls=True)
+    return patched
 
 
 def apply_json_patch(document: Raw, patch: Any) -> Raw:
-    """Apply a JSON patch. Raises 400 if it is not a list of operations, and 422 if an operation fails."""
+    """Apply a JSON patch in place. Raises 400 if it is not a list of operations, and 422 if an operation fails."""
     if not isinstance(patch, list) or not all(isinstance(operation, dict) for operation in patch):
         raise errors.bad_request("a JSON patch must be a list of operations")
     if len(patch) > _OPERATIONS_LIMIT:

@@ -10,12 +10,24 @@ from opkit._core.api.body import without_nulls
 _MISSING = object()
 
 
-def merged(body: Any, patch: Any) -> Any:
-    """Return a copy of a body with a merge patch applied."""
-    if not isinstance(body, dict) or not isinstance(patch, dict):
+def merged(body: Any, patch: Any, *, keeps_nulls: bool = False) -> Any:
+    """
+    Return a copy of a body with a merge patch applied: null deletes a field, maps merge, and other values replace.
+
+    The result has no nulls in the maps that the patch reaches, nor in its values. With `keeps_nulls`, two kinds stay as
+    in kube-apiserver: those of the body, and those inside a list that replaces a map.
+    """
+    if not isinstance(body, dict):
         return without_nulls(patch)
-    fields = body | {key: merged(body.get(key), value) for key, value in patch.items()}
-    return {key: value for key, value in fields.items() if patch.get(key, value) is not None}
+    if not isinstance(patch, dict):
+        return patch if keeps_nulls else without_nulls(patch)
+    fields = dict(body)
+    for key, value in patch.items():
+        if value is None:
+            fields.pop(key, None)
+        else:
+            fields[key] = merged(body.get(key), value, keeps_nulls=keeps_nulls)
+    return fields if keeps_nulls else {key: value for key, value in fields.items() if value is not None}
 
 
 def combined(first: Any, second: Any) -> Any:

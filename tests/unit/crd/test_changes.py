@@ -15,7 +15,7 @@ from pydantic import BaseModel
 
 import opkit
 from opkit import schema
-from opkit._apiserver.merging.patches import merge
+from opkit._apiserver.merging.patches import apply_merge_patch
 from opkit._crd.changes import changes
 from opkit._crd.models import may_alias_input, read
 from tests.support.sizes import cases
@@ -76,7 +76,7 @@ def test_patch_has_only_changed_or_explicitly_set_fields(stored, change, patch):
 
 def test_invalid_stored_values_are_replaced_and_unknown_fields_stay():
     stored = {"replicas": "many", "foreign": 1, "labels": {"old": 1}, "names": ["a"]}
-    after = merge(stored, changes(stored, Status(replicas=3, labels={"new": "1"}, names=["a"])))
+    after = apply_merge_patch(stored, changes(stored, Status(replicas=3, labels={"new": "1"}, names=["a"])))
     assert after == {
         "replicas": 3,
         "foreign": 1,
@@ -188,7 +188,7 @@ def test_round_trip_patches_only_the_changed_field(data):
     wanted = read(type_, {**stored, name: other[name]}, "spec")
     patch = changes(stored, wanted)
     assert set(patch) <= {name} and stored == before
-    after = merge(stored, patch)
+    after = apply_merge_patch(stored, patch)
     assert read(type_, after, "spec") == wanted
     assert with_strangers(type_, after) == after
 
@@ -227,7 +227,7 @@ class Rollout(BaseModel):
 @pytest.mark.parametrize("stored", [None, {}, {"ready": None, "progress": {}, "ports": [{"name": "a"}]}])
 def test_defaults_are_written_once(stored):
     wanted = Rollout(ports=[Port(name="a")])
-    after = merge(stored or {}, changes(stored, wanted))
+    after = apply_merge_patch(stored or {}, changes(stored, wanted))
     assert after == {"ready": False, "progress": {"phase": "Pending"}, "ports": [{"name": "a", "port": 80}]}
     assert changes(after, wanted) == {}
 

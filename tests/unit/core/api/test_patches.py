@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from opkit._core.api.body import clone
-from opkit._core.api.patches import accounts_for_changes, differing_paths, is_safe_to_resend, same, would_change
+from opkit._core.api.patches import accounts_for_changes, differing_paths, is_safe_to_resend, merged, same, would_change
 
 KEYS = st.sampled_from(["a", "b", "c", "e.io/x"])
 SCALARS = st.one_of(st.none(), st.booleans(), st.integers(0, 2), st.sampled_from(["", "x"]), st.just(1.0))
@@ -218,3 +218,17 @@ def test_equality_shortcut_hides_no_difference(old, write, others, is_twin):
 def test_dropped_json_patch_is_detected_only_if_it_is_safe_to_resend(operations, is_in_vain):
     body = {"status": {"n": 1, "list": ["a", "b"], "a/b": 3}}
     assert is_safe_to_resend(body, operations) is is_in_vain
+
+
+@pytest.mark.parametrize(
+    ("body", "patch", "without_nulls", "with_nulls"),
+    [
+        ({"a": 1, "b": {"c": 2}}, {"a": None, "b": {"d": 3}}, {"b": {"c": 2, "d": 3}}, {"b": {"c": 2, "d": 3}}),
+        ({"a": None}, {"b": 1}, {"b": 1}, {"a": None, "b": 1}),
+        ({"a": [1]}, {"a": [{"b": None}]}, {"a": [{}]}, {"a": [{}]}),
+        ({"a": {}}, {"a": [{"b": None}]}, {"a": [{}]}, {"a": [{"b": None}]}),
+    ],
+)
+def test_merge_patch_keeps_the_servers_nulls_only_on_request(body, patch, without_nulls, with_nulls):
+    assert merged(body, patch) == without_nulls
+    assert merged(body, patch, keeps_nulls=True) == with_nulls
