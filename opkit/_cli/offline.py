@@ -1,8 +1,7 @@
 """
 Keep the handlers' own API clients away from any cluster while a command loads the handlers.
 
-Whichever credentials a module loads, it gets placeholders, and each request is refused. No client library is imported
-here: a module is patched if it is loaded, or as soon as the handlers import it.
+Whichever credentials a module loads, it gets placeholders, and each request is refused.
 """
 
 from __future__ import annotations
@@ -14,7 +13,6 @@ import socket
 import sys
 import traceback
 from collections.abc import Callable, Iterator
-from importlib.machinery import ModuleSpec
 from pathlib import Path
 from types import ModuleType
 from typing import Any, NoReturn
@@ -22,6 +20,7 @@ from typing import Any, NoReturn
 from opkit._cli.environment import changed_environment
 from opkit._files import reader
 from opkit._registry.loader.errors import LoadError, problem_of
+from opkit._registry.loader.import_hook import patching_modules
 
 _KUBECONFIG = str(Path(__file__).with_name("offline.yaml"))
 _HOST = "no-cluster.invalid"
@@ -77,20 +76,7 @@ class _Patches:
         # These two steps cover other clients, and programs such as kubectl.
         stack.enter_context(changed_environment(KUBECONFIG=_KUBECONFIG))
         self._wrap(socket, "getaddrinfo", self._resolver)
-        sys.meta_path.insert(0, self)
-        stack.callback(sys.meta_path.remove, self)
-        for name, patch in _MODULES.items():
-            if isinstance(module := sys.modules.get(name), ModuleType):
-                patch(self, module)
-
-    def find_spec(self, name: str, path: Any = None, target: Any = None) -> ModuleSpec | None:
-        if name not in _MODULES:
-            return None
-        specs = (one.find_spec(name, path, target) for one in sys.meta_path if one is not self)
-        spec = next(filter(None, specs), None)
-        if spec is not None and spec.loader is not None:
-            spec.loader = _PatchingLoader(spec.loader, lambda module: _MODULES[name](self, module))  # type: ignore[assignment]
-        return spec
+        stack.enter_context(patching_modules(_MODULES, lambda name, module: _MODULES[name](self, module)))
 
     def _wrap(self, module: ModuleType, path: str, wrap: Callable[[Any], Any]) -> None:
         """Replace `name` or `Class.name` with `wrap(original)`, if this version of the library has it."""
@@ -174,23 +160,6 @@ class _Patches:
 
         self._set(module, "Api._check_version", check_version)
         self._refuse(module, "Api._create_session")
-
-
-class _PatchingLoader:
-    """Execute a module with its own loader, and then patch it."""
-
-    def __init__(self, loader: Any, patch: Callable[[ModuleType], None]) -> None:
-        self._loader = loader
-        self._patch = patch
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._loader, name)
-
-    def exec_module(self, module: ModuleType) -> None:
-        assert module.__spec__ is not None
-        module.__loader__ = module.__spec__.loader = self._loader
-        self._loader.exec_module(module)
-        self._patch(module)
 
 
 def _placeholder() -> Any:

@@ -1,9 +1,8 @@
 """
 Patch the client libraries while a test's handlers run, so that they use the simulated cluster.
 
-No library is imported here: each module is patched if it is loaded, or as soon as the handlers import it. The patches
-replace the default credentials, so that loading them needs no cluster, and the transport, so that a client that was
-created before the test does not reach the developer's cluster either.
+The patches replace the default credentials, so that loading them needs no cluster, and the transport, so that a client
+that was created before the test does not reach the developer's cluster either.
 """
 
 from __future__ import annotations
@@ -11,14 +10,12 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
-import sys
 from collections.abc import Callable, Iterator
-from importlib.abc import MetaPathFinder
-from importlib.machinery import ModuleSpec
 from pathlib import Path
 from types import ModuleType
 from typing import Any, NamedTuple
 
+from opkit._registry.loader.import_hook import patching_modules
 from opkit.testing._developer import KUBECONFIG, current_kubeconfig
 from opkit.testing._libraries.destination import SERVER, Destination, Process, delivering, no_connections
 
@@ -71,7 +68,7 @@ class Redirect:
             yield
 
 
-class _Patches(MetaPathFinder):
+class _Patches:
     """Patch the environment and the libraries' modules until `stack` is closed."""
 
     def __init__(self, stack: contextlib.ExitStack, takes_all: bool, defaults: dict[type, _Default]) -> None:
@@ -84,34 +81,13 @@ class _Patches(MetaPathFinder):
         if self._replaces_credentials:
             stack.callback(_set_kubeconfig, self._variable)
             _set_kubeconfig(_SIMULATED_KUBECONFIG)
-        sys.meta_path.insert(0, self)
-        stack.callback(sys.meta_path.remove, self)
-        for name, patch in _MODULES.items():
-            if isinstance(module := sys.modules.get(name), ModuleType):  # a test may have put a mock there
-                patch(self, module)
+        stack.enter_context(patching_modules(_MODULES, lambda name, module: _MODULES[name](self, module)))
 
     def _replaces(self, kubeconfig: str) -> bool:
         """Return whether to replace a kubeconfig, which is kept only if the test has provided it."""
         if self._takes_all or os.path.expanduser(kubeconfig) == os.path.expanduser(KUBECONFIG):
             return True
         return not any(os.path.exists(os.path.expanduser(path)) for path in kubeconfig.split(os.pathsep))
-
-    def find_spec(self, name: str, path: Any = None, target: Any = None) -> ModuleSpec | None:
-        if name not in _MODULES:
-            return None
-        specs = (one.find_spec(name, path, target) for one in sys.meta_path if not isinstance(one, _Patches))
-        spec = next(filter(None, specs), None)
-        if spec is not None and spec.loader is not None:
-            loader: Any = spec.loader
-
-            def exec_module(module: ModuleType) -> None:
-                del loader.exec_module
-                loader.exec_module(module)
-                if self in sys.meta_path:
-                    _MODULES[name](self, module)
-
-            loader.exec_module = exec_module
-        return spec
 
     def _set(self, owner: Any, name: str, value: Any) -> None:
         before = vars(owner).get(name, _MISSING)
