@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, Protocol
 
 from opkit._core.api.resource import Resource, plural_of
 from opkit._crd.type_caches import cached_by_type
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 
 
 class KubernetesModel(Protocol):
@@ -31,40 +32,16 @@ class PykubeObject(Protocol):
 
 LibraryObject = KubernetesModel | PykubeObject
 
-# A model's class name has its version and kind. Only the API classes know its group, and take seconds to import.
-_KINDS = {
-    "": "Binding ComponentStatus ConfigMap Endpoints Event LimitRange Namespace Node PersistentVolume "
-    "PersistentVolumeClaim Pod PodTemplate ReplicationController ResourceQuota Secret Service ServiceAccount",
-    "admissionregistration.k8s.io": "MutatingAdmissionPolicy MutatingAdmissionPolicyBinding "
-    "MutatingWebhookConfiguration ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding "
-    "ValidatingWebhookConfiguration",
-    "apiextensions.k8s.io": "CustomResourceDefinition",
-    "apiregistration.k8s.io": "APIService",
-    "apps": "ControllerRevision DaemonSet Deployment ReplicaSet StatefulSet",
-    "authentication.k8s.io": "SelfSubjectReview TokenRequest TokenReview",
-    "authorization.k8s.io": "LocalSubjectAccessReview SelfSubjectAccessReview SelfSubjectRulesReview "
-    "SubjectAccessReview",
-    "autoscaling": "HorizontalPodAutoscaler Scale",
-    "batch": "CronJob Job",
-    "certificates.k8s.io": "CertificateSigningRequest ClusterTrustBundle PodCertificateRequest",
-    "coordination.k8s.io": "Lease LeaseCandidate",
-    "discovery.k8s.io": "EndpointSlice",
-    "flowcontrol.apiserver.k8s.io": "FlowSchema PriorityLevelConfiguration",
-    "internal.apiserver.k8s.io": "StorageVersion",
-    "lifecycle.k8s.io": "EvictionRequest",
-    "networking.k8s.io": "IPAddress Ingress IngressClass NetworkPolicy ServiceCIDR",
-    "node.k8s.io": "RuntimeClass",
-    "policy": "Eviction PodDisruptionBudget",
-    "rbac.authorization.k8s.io": "ClusterRole ClusterRoleBinding Role RoleBinding",
-    "resource.k8s.io": "DeviceClass DeviceTaintRule ResourceClaim ResourceClaimTemplate ResourcePoolStatusRequest "
-    "ResourceSlice",
-    "scheduling.k8s.io": "CompositePodGroup PodGroup PriorityClass Workload",
-    "storage.k8s.io": "CSIDriver CSINode CSIStorageCapacity StorageClass VolumeAttachment VolumeAttributesClass",
-    "storagemigration.k8s.io": "StorageVersionMigration",
-}
-_GROUPS = {kind: group for group, kinds in _KINDS.items() for kind in kinds.split()}
-_IRREGULAR_PLURALS = {"Endpoints": "endpoints"}
 _SUBRESOURCE_KINDS = {"autoscaling": "Scale", "policy": "Eviction", "authentication.k8s.io": "TokenRequest"}
+
+# A model's class name has its version and kind. Only the API classes know its group, and take seconds to import.
+_GROUPS = {
+    **{resource.kind: resource.group for resource in BUILTIN_RESOURCES if resource.kind},
+    **{kind: group for group, kind in _SUBRESOURCE_KINDS.items()},
+    "Event": "",  # the model for events.k8s.io has a prefix
+    "EvictionRequest": "lifecycle.k8s.io",
+}
+_IRREGULAR_PLURALS = {"Endpoints": "endpoints"}
 
 _PACKAGES = ("kubernetes.client.models.", "kubernetes.aio.client.models.", "kubernetes_asyncio.client.models.")
 

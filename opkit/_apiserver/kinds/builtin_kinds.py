@@ -1,5 +1,5 @@
 """
-Define the built-in kinds that operators commonly use, and their version conversions.
+Define the simulated server's built-in kinds, and their version conversions.
 
 These kinds have no controllers here: a Deployment creates no Pods.
 """
@@ -10,56 +10,11 @@ from collections.abc import Iterator, Mapping
 
 from opkit._apiserver.kinds.kind import ALL_VERBS, METADATA_FIELDS, Conversion, Kind, KindVersion
 from opkit._core.api.body import Raw
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES, BuiltinResource
 
 # The verbs of resources without `deletecollection`.
 _NO_COLLECTION = tuple(verb for verb in ALL_VERBS if verb != "deletecollection")
 _REPLICAS = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
-
-# group, versions (best first), plural, kind, marks, short names
-# marks: c = cluster-scoped, s = status subresource, r = scale subresource, g = has a generation, a = in "all"
-# Kinds without a generation have none on a real server either, so the default filters accept all their updates.
-_TABLE = """
-- v1 configmaps ConfigMap - cm
-- v1 endpoints Endpoints - ep
-- v1 events Event - ev
-- v1 limitranges LimitRange - limits
-- v1 namespaces Namespace cs ns
-- v1 nodes Node cs no
-- v1 persistentvolumeclaims PersistentVolumeClaim s pvc
-- v1 persistentvolumes PersistentVolume cs pv
-- v1 pods Pod sga po
-- v1 podtemplates PodTemplate g -
-- v1 replicationcontrollers ReplicationController srga rc
-- v1 resourcequotas ResourceQuota s quota
-- v1 secrets Secret - -
-- v1 serviceaccounts ServiceAccount - sa
-- v1 services Service sa svc
-admissionregistration.k8s.io v1 mutatingwebhookconfigurations MutatingWebhookConfiguration cg -
-admissionregistration.k8s.io v1 validatingwebhookconfigurations ValidatingWebhookConfiguration cg -
-apiextensions.k8s.io v1 customresourcedefinitions CustomResourceDefinition csg crd,crds
-apps v1 controllerrevisions ControllerRevision - -
-apps v1 daemonsets DaemonSet sga ds
-apps v1 deployments Deployment srga deploy
-apps v1 replicasets ReplicaSet srga rs
-apps v1 statefulsets StatefulSet srga sts
-authorization.k8s.io v1 selfsubjectaccessreviews SelfSubjectAccessReview c -
-autoscaling v2,v1 horizontalpodautoscalers HorizontalPodAutoscaler sga hpa
-batch v1 cronjobs CronJob sga cj
-batch v1 jobs Job sga -
-coordination.k8s.io v1 leases Lease - -
-discovery.k8s.io v1 endpointslices EndpointSlice g -
-events.k8s.io v1 events Event - ev
-networking.k8s.io v1 ingressclasses IngressClass cg -
-networking.k8s.io v1 ingresses Ingress sg ing
-networking.k8s.io v1 networkpolicies NetworkPolicy g netpol
-policy v1 poddisruptionbudgets PodDisruptionBudget sg pdb
-rbac.authorization.k8s.io v1 clusterrolebindings ClusterRoleBinding c -
-rbac.authorization.k8s.io v1 clusterroles ClusterRole c -
-rbac.authorization.k8s.io v1 rolebindings RoleBinding - -
-rbac.authorization.k8s.io v1 roles Role - -
-scheduling.k8s.io v1 priorityclasses PriorityClass cg pc
-storage.k8s.io v1 storageclasses StorageClass c sc
-"""
 
 REQUIRES_RESOURCE_VERSION = frozenset(
     {"leases", "mutatingwebhookconfigurations", "poddisruptionbudgets", "validatingwebhookconfigurations"}
@@ -128,23 +83,23 @@ _FIELDS: Mapping[str, tuple[str, ...]] = {
 
 def builtin_kinds() -> Iterator[Kind]:
     """Yield a new `Kind` for each built-in kind, so that two simulated API servers share no state."""
-    for line in _TABLE.strip().splitlines():
-        group, versions, plural, kind, marks, short_names = line.split()
-        group = "" if group == "-" else group
+    for resource in BUILTIN_RESOURCES:
+        if not resource.is_simulated:
+            continue
         # Events are served in two groups, and stored in the core group.
-        is_foreign_event = (group, plural) == ("events.k8s.io", "events")
+        is_foreign_event = (resource.group, resource.plural) == ("events.k8s.io", "events")
         yield Kind(
-            group=group,
-            plural=plural,
-            kind=kind,
-            versions=tuple(_version(name, plural, marks, is_foreign_event) for name in versions.split(",")),
-            namespaced="c" not in marks,
-            singular=kind.lower(),
-            short_names=() if short_names == "-" else tuple(short_names.split(",")),
-            categories=("all",) if "a" in marks else (),
-            verbs=_VERBS.get(plural, ALL_VERBS),
-            has_generation="g" in marks,
-            fields=METADATA_FIELDS | frozenset(_FIELDS.get(plural, ())),
+            group=resource.group,
+            plural=resource.plural,
+            kind=resource.kind,
+            versions=tuple(_version(name, resource, is_foreign_event) for name in resource.versions),
+            namespaced=resource.namespaced,
+            singular=resource.kind.lower(),
+            short_names=resource.short_names,
+            categories=("all",) if resource.is_in_all else (),
+            verbs=_VERBS.get(resource.plural, ALL_VERBS),
+            has_generation=resource.has_generation,
+            fields=METADATA_FIELDS | frozenset(_FIELDS.get(resource.plural, ())),
             storage=("", "events") if is_foreign_event else ("", ""),
         )
 
@@ -158,14 +113,17 @@ def _conversions(name: str, plural: str, is_foreign_event: bool) -> tuple[Conver
     return None, None
 
 
-def _version(name: str, plural: str, marks: str, is_foreign_event: bool) -> KindVersion:
-    to_storage, from_storage = _conversions(name, plural, is_foreign_event)
-    subresources = {"s": "status", "r": "scale"}
-    names = {subresources[mark] for mark in marks if mark in subresources}
+def _version(name: str, resource: BuiltinResource, is_foreign_event: bool) -> KindVersion:
+    to_storage, from_storage = _conversions(name, resource.plural, is_foreign_event)
+    subresources = set(_OTHER_SUBRESOURCES.get(resource.plural, ()))
+    if resource.has_status:
+        subresources.add("status")
+    if resource.has_scale:
+        subresources.add("scale")
     return KindVersion(
         name,
-        subresources=frozenset(names | _OTHER_SUBRESOURCES.get(plural, set())),
-        scale=_REPLICAS if "r" in marks else None,
+        subresources=frozenset(subresources),
+        scale=_REPLICAS if resource.has_scale else None,
         to_storage=to_storage,
         from_storage=from_storage,
     )

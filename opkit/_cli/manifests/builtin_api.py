@@ -11,7 +11,7 @@ import re
 
 from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 from opkit._apiserver.kinds.kind import SUBRESOURCE_VERBS
-from opkit._cli.manifests.kinds import MORE_CLUSTER_SCOPED, MORE_NAMESPACED
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES, BuiltinResource
 from opkit._registry.plan.resource_names import singular_of
 
 CLOSED_GROUPS = {
@@ -23,27 +23,6 @@ CLOSED_GROUPS = {
     "policy": "v1 v1beta1",
 }
 """The versions of the groups in which no CRD can be defined, because their names have no dot."""
-
-# The resources that `Kinds` has no need to know, because they are removed or not stable.
-_FURTHER = {
-    "extensions": "daemonsets deployments ingresses networkpolicies podsecuritypolicies replicasets",
-    "networking.k8s.io": "clustercidrs",
-    "resource.k8s.io": "podschedulingcontexts resourceclaimparameters resourceclasses resourceclassparameters",
-    "scheduling.k8s.io": "compositepodgroups podgroups workloads",
-}
-
-# The short names of the resources that the simulated server lacks.
-_SHORT_NAMES = {
-    "certificatesigningrequests": "csr",
-    "componentstatuses": "cs",
-    "ingresses": "ing",
-    "ipaddresses": "ip",
-    "podsecuritypolicies": "psp",
-    "volumeattributesclasses": "vac",
-}
-
-# These exist only in RBAC rules.
-_NOT_SERVED = ("groups", "signers", "uids", "userextras", "users")
 
 REVIEWS = frozenset(
     {
@@ -64,15 +43,17 @@ UNWATCHABLE = REVIEWS | {"bindings", "componentstatuses"}
 def resources() -> dict[str, dict[str, frozenset[str]]]:
     """Return the lowercase names of each built-in resource, by group and plural."""
     found: dict[str, dict[str, frozenset[str]]] = {}
-    for table in (MORE_CLUSTER_SCOPED, MORE_NAMESPACED, _FURTHER):
-        for group, plurals in table.items():
-            for plural in (one for one in plurals.split() if one not in _NOT_SERVED):
-                names = {plural, singular_of(plural), plural.removesuffix("es"), _SHORT_NAMES.get(plural, plural)}
-                found.setdefault(group, {})[plural] = frozenset(names)
-    for kind in builtin_kinds():
-        found.setdefault(kind.group, {})[kind.plural] = frozenset({kind.plural, kind.singular, *kind.short_names})
-    del found["metrics.k8s.io"]  # an aggregated API, which may serve anything
+    for resource in BUILTIN_RESOURCES:
+        if resource.is_served and resource.group != "metrics.k8s.io":  # an aggregated API may serve anything
+            names = {resource.plural, *_singulars(resource), *resource.short_names}
+            found.setdefault(resource.group, {})[resource.plural] = frozenset(names)
     return found
+
+
+def _singulars(resource: BuiltinResource) -> set[str]:
+    if resource.is_simulated:
+        return {resource.kind.lower()}
+    return {singular_of(resource.plural), resource.plural.removesuffix("es")}
 
 
 def has_version(group: str, version: str) -> bool:

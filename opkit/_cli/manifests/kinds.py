@@ -11,40 +11,10 @@ import dataclasses
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import ResourceSelector, version_rank
 from opkit._files.crd_files import Warn
-
-# The built-in resources that the simulated server lacks, by group. `signers` and the subjects of impersonation are not
-# served, but are authorized like resources.
-MORE_CLUSTER_SCOPED = {
-    "": "componentstatuses groups users",
-    "admissionregistration.k8s.io": "mutatingadmissionpolicies mutatingadmissionpolicybindings "
-    "validatingadmissionpolicies validatingadmissionpolicybindings",
-    "apiregistration.k8s.io": "apiservices",
-    "authentication.k8s.io": "selfsubjectreviews tokenreviews uids userextras",
-    "authorization.k8s.io": "selfsubjectrulesreviews subjectaccessreviews",
-    "certificates.k8s.io": "certificatesigningrequests clustertrustbundles signers",
-    "flowcontrol.apiserver.k8s.io": "flowschemas prioritylevelconfigurations",
-    "internal.apiserver.k8s.io": "storageversions",
-    "metrics.k8s.io": "nodes",
-    "networking.k8s.io": "ipaddresses servicecidrs",
-    "node.k8s.io": "runtimeclasses",
-    "policy": "podsecuritypolicies",
-    "resource.k8s.io": "deviceclasses devicetaintrules resourcepoolstatusrequests resourceslices",
-    "storage.k8s.io": "csidrivers csinodes volumeattachments volumeattributesclasses",
-    "storagemigration.k8s.io": "storageversionmigrations",
-}
-MORE_NAMESPACED = {
-    "": "bindings",
-    "authorization.k8s.io": "localsubjectaccessreviews",
-    "certificates.k8s.io": "podcertificaterequests",
-    "coordination.k8s.io": "leasecandidates",
-    "metrics.k8s.io": "pods",
-    "resource.k8s.io": "resourceclaims resourceclaimtemplates",
-    "storage.k8s.io": "csistoragecapacities",
-}
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -142,18 +112,21 @@ class Kinds:
 
 
 def _listed(group: str, plural: str) -> RbacKind | None:
-    for table, namespaced in ((MORE_CLUSTER_SCOPED, False), (MORE_NAMESPACED, True)):
-        if plural in table.get(group, "").split():
-            return RbacKind(group, plural, namespaced)
+    """Return a stable built-in resource that the simulated server lacks, of which only the scope is known."""
+    for resource in BUILTIN_RESOURCES:
+        if (resource.group, resource.plural) == (group, plural) and resource.is_stable and not resource.is_simulated:
+            return RbacKind(group, plural, resource.namespaced)
     return None
 
 
 def _builtin() -> Iterator[RbacKind]:
-    for kind in builtin_kinds():
-        names = frozenset({kind.kind, kind.singular, *kind.short_names})
-        has_status = any(version.has_status for version in kind.versions)
-        versions = _by_preference(version.name for version in kind.versions)
-        yield RbacKind(kind.group, kind.plural, kind.namespaced, has_status, names, versions=versions)
+    for resource in BUILTIN_RESOURCES:
+        if resource.is_simulated:
+            names = frozenset({resource.kind, resource.kind.lower(), *resource.short_names})
+            versions = _by_preference(resource.versions)
+            yield RbacKind(
+                resource.group, resource.plural, resource.namespaced, resource.has_status, names, versions=versions
+            )
 
 
 def _by_preference(versions: Iterable[str]) -> tuple[str, ...]:

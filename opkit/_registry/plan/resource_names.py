@@ -6,57 +6,23 @@ import re
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.resource import plural_of as plural_of
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES, BuiltinResource
 
-# The names of each well-known kind as in kubectl, by API group.
-_WELL_KNOWN: dict[str, tuple[str, ...]] = {
-    "": (
-        "componentstatuses componentstatus cs",
-        "configmaps configmap cm",
-        "endpoints endpoint ep",
-        "events event ev",
-        "limitranges limitrange limits limit",
-        "namespaces namespace ns",
-        "nodes node no",
-        "persistentvolumeclaims persistentvolumeclaim pvc",
-        "persistentvolumes persistentvolume pv",
-        "pods pod po",
-        "podtemplates podtemplate",
-        "replicationcontrollers replicationcontroller rc",
-        "resourcequotas resourcequota quota",
-        "secrets secret",
-        "serviceaccounts serviceaccount sa",
-        "services service svc",
-    ),
-    "apps": (
-        "deployments deployment deploy",
-        "daemonsets daemonset ds",
-        "statefulsets statefulset sts",
-        "replicasets replicaset rs",
-        "controllerrevisions controllerrevision",
-    ),
-    "batch": ("jobs job", "cronjobs cronjob cj"),
-    "autoscaling": ("horizontalpodautoscalers horizontalpodautoscaler hpa",),
-    "networking.k8s.io": (
-        "ingresses ingress ing",
-        "networkpolicies networkpolicy netpol",
-        "ingressclasses ingressclass",
-    ),
-    "policy": ("poddisruptionbudgets poddisruptionbudget pdb",),
-    "storage.k8s.io": ("storageclasses storageclass sc",),
-    "scheduling.k8s.io": ("priorityclasses priorityclass pc",),
-    "certificates.k8s.io": ("certificatesigningrequests certificatesigningrequest csr",),
-    "apiextensions.k8s.io": ("customresourcedefinitions customresourcedefinition crd crds",),
-}
+_WELL_KNOWN = tuple(resource for resource in BUILTIN_RESOURCES if resource.is_well_known)
 
-CORE = frozenset(name for names in _WELL_KNOWN[""] for name in names.split()) - {"endpoint", "limit"}
-"""
-The names that kubectl resolves to a core resource.
+# Names for one object that kubectl does not resolve, so they may be the singular of a custom kind.
+_INFORMAL = {"endpoints": "endpoint", "limitranges": "limit"}
 
-`endpoint` and `limit` are left out, because they may be the singular of a custom kind.
-"""
+CORE = frozenset(
+    name
+    for resource in _WELL_KNOWN
+    if not resource.group
+    for name in (resource.plural, resource.kind.lower(), *resource.short_names)
+)
+"""The names that kubectl resolves to a core resource."""
 
 # kubectl's short names for core kinds.
-_SHORT = frozenset(names.split()[2] for names in _WELL_KNOWN[""] if len(names.split()) > 2)
+_SHORT = frozenset(name for resource in _WELL_KNOWN if not resource.group for name in resource.short_names)
 
 # Pairs of plural and singular endings.
 _ENDINGS = (
@@ -91,10 +57,10 @@ def parameter_names(selector: ResourceSelector) -> frozenset[str]:
     """Return the normalized parameter names that can refer to an object of the resource."""
     name = plain(selector.name)
     words = {name, *_singulars(name), *_plurals(name)}
-    for group, kinds in _WELL_KNOWN.items():
+    for resource in _WELL_KNOWN:
         # Without a group, the name may refer to a kind in any group.
-        if selector.group in (None, group):
-            words.update(word for names in kinds if name in names.split() for word in names.split())
+        if selector.group in (None, resource.group) and name in (names := _names(resource)):
+            words |= names
     # A handler copied from another core kind often keeps that kind's short name as its parameter.
     if selector.group == "":
         words |= _SHORT
@@ -104,16 +70,20 @@ def parameter_names(selector: ResourceSelector) -> frozenset[str]:
 def object_parameter_name(selector: ResourceSelector) -> str:
     """Return the likely singular of a resource's name, to suggest as the name of a handler's object parameter."""
     name = plain(selector.name)
-    for kinds in _WELL_KNOWN.values():
-        for names in kinds:
-            if name in names.split():
-                return names.split()[1]
+    for resource in _WELL_KNOWN:
+        if name in _names(resource):
+            return "endpoint" if resource.plural == "endpoints" else resource.kind.lower()
     return singular_of(name)
+
+
+def _names(resource: BuiltinResource) -> set[str]:
+    informal = _INFORMAL.get(resource.plural, resource.plural)
+    return {resource.plural, resource.kind.lower(), informal, *resource.short_names}
 
 
 def group_of(plural: str) -> str | None:
     """Return the API group of a well-known resource, or `None` if it is unknown."""
-    return next((group for group, kinds in _WELL_KNOWN.items() for one in kinds if one.split()[0] == plural), None)
+    return next((resource.group for resource in _WELL_KNOWN if resource.plural == plural), None)
 
 
 def rbac_name(group: str, resource: str) -> str:

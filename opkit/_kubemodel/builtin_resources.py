@@ -1,0 +1,200 @@
+"""
+List the built-in resources of the Kubernetes releases since 1.20.
+
+`tests/e2e/kube/test_builtin_api.py` compares the list with a real server.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+# Each group is followed by its resources: plural, kind, versions, flags and short names. `-` stands for none.
+# Only the resources of the simulated server have versions (best first), and the flags s, r, g and a. The others have a
+# kind if the `kubernetes` client has a model for it. A hint for a misspelled name suggests the first similar row.
+#
+#   c  cluster-scoped
+#   s  has a status subresource
+#   r  has a scale subresource
+#   g  has a generation; without one, the default filters accept every update
+#   a  in the category "all"
+#   w  well known: handlers may name it without its group, and a parameter after any of its names
+#   x  removed or not stable, so generated RBAC rules don't rely on its scope
+#   u  not served, but authorized like a resource
+_TABLE = """
+core
+  componentstatuses                  ComponentStatus                   -      cw     cs
+  groups                             -                                 -      cu     -
+  users                              -                                 -      cu     -
+  bindings                           Binding                           -      -      -
+  configmaps                         ConfigMap                         v1     w      cm
+  endpoints                          Endpoints                         v1     w      ep
+  events                             Event                             v1     w      ev
+  limitranges                        LimitRange                        v1     w      limits
+  namespaces                         Namespace                         v1     csw    ns
+  nodes                              Node                              v1     csw    no
+  persistentvolumeclaims             PersistentVolumeClaim             v1     sw     pvc
+  persistentvolumes                  PersistentVolume                  v1     csw    pv
+  pods                               Pod                               v1     sgaw   po
+  podtemplates                       PodTemplate                       v1     gw     -
+  replicationcontrollers             ReplicationController             v1     srgaw  rc
+  resourcequotas                     ResourceQuota                     v1     sw     quota
+  secrets                            Secret                            v1     w      -
+  serviceaccounts                    ServiceAccount                    v1     w      sa
+  services                           Service                           v1     saw    svc
+admissionregistration.k8s.io
+  mutatingadmissionpolicies          MutatingAdmissionPolicy           -      c      -
+  mutatingadmissionpolicybindings    MutatingAdmissionPolicyBinding    -      c      -
+  validatingadmissionpolicies        ValidatingAdmissionPolicy         -      c      -
+  validatingadmissionpolicybindings  ValidatingAdmissionPolicyBinding  -      c      -
+  mutatingwebhookconfigurations      MutatingWebhookConfiguration      v1     cg     -
+  validatingwebhookconfigurations    ValidatingWebhookConfiguration    v1     cg     -
+apiextensions.k8s.io
+  customresourcedefinitions          CustomResourceDefinition          v1     csgw   crd,crds
+apiregistration.k8s.io
+  apiservices                        APIService                        -      c      -
+apps
+  controllerrevisions                ControllerRevision                v1     w      -
+  daemonsets                         DaemonSet                         v1     sgaw   ds
+  deployments                        Deployment                        v1     srgaw  deploy
+  replicasets                        ReplicaSet                        v1     srgaw  rs
+  statefulsets                       StatefulSet                       v1     srgaw  sts
+authentication.k8s.io
+  selfsubjectreviews                 SelfSubjectReview                 -      c      -
+  tokenreviews                       TokenReview                       -      c      -
+  uids                               -                                 -      cu     -
+  userextras                         -                                 -      cu     -
+authorization.k8s.io
+  selfsubjectrulesreviews            SelfSubjectRulesReview            -      c      -
+  subjectaccessreviews               SubjectAccessReview               -      c      -
+  localsubjectaccessreviews          LocalSubjectAccessReview          -      -      -
+  selfsubjectaccessreviews           SelfSubjectAccessReview           v1     c      -
+autoscaling
+  horizontalpodautoscalers           HorizontalPodAutoscaler           v2,v1  sgaw   hpa
+batch
+  cronjobs                           CronJob                           v1     sgaw   cj
+  jobs                               Job                               v1     sgaw   -
+certificates.k8s.io
+  certificatesigningrequests         CertificateSigningRequest         -      cw     csr
+  clustertrustbundles                ClusterTrustBundle                -      c      -
+  signers                            -                                 -      cu     -
+  podcertificaterequests             PodCertificateRequest             -      -      -
+coordination.k8s.io
+  leasecandidates                    LeaseCandidate                    -      -      -
+  leases                             Lease                             v1     -      -
+discovery.k8s.io
+  endpointslices                     EndpointSlice                     v1     g      -
+events.k8s.io
+  events                             Event                             v1     -      ev
+extensions
+  daemonsets                         -                                 -      x      -
+  deployments                        -                                 -      x      -
+  ingresses                          -                                 -      x      ing
+  networkpolicies                    -                                 -      x      -
+  podsecuritypolicies                -                                 -      cx     psp
+  replicasets                        -                                 -      x      -
+flowcontrol.apiserver.k8s.io
+  flowschemas                        FlowSchema                        -      c      -
+  prioritylevelconfigurations        PriorityLevelConfiguration        -      c      -
+internal.apiserver.k8s.io
+  storageversions                    StorageVersion                    -      c      -
+metrics.k8s.io
+  nodes                              -                                 -      c      -
+  pods                               -                                 -      -      -
+networking.k8s.io
+  ipaddresses                        IPAddress                         -      c      ip
+  servicecidrs                       ServiceCIDR                       -      c      -
+  clustercidrs                       -                                 -      cx     -
+  ingressclasses                     IngressClass                      v1     cgw    -
+  ingresses                          Ingress                           v1     sgw    ing
+  networkpolicies                    NetworkPolicy                     v1     gw     netpol
+node.k8s.io
+  runtimeclasses                     RuntimeClass                      -      c      -
+policy
+  podsecuritypolicies                -                                 -      c      psp
+  poddisruptionbudgets               PodDisruptionBudget               v1     sgw    pdb
+rbac.authorization.k8s.io
+  clusterrolebindings                ClusterRoleBinding                v1     c      -
+  clusterroles                       ClusterRole                       v1     c      -
+  rolebindings                       RoleBinding                       v1     -      -
+  roles                              Role                              v1     -      -
+resource.k8s.io
+  deviceclasses                      DeviceClass                       -      c      -
+  devicetaintrules                   DeviceTaintRule                   -      c      -
+  resourcepoolstatusrequests         ResourcePoolStatusRequest         -      c      -
+  resourceslices                     ResourceSlice                     -      c      -
+  resourceclaims                     ResourceClaim                     -      -      -
+  resourceclaimtemplates             ResourceClaimTemplate             -      -      -
+  podschedulingcontexts              -                                 -      x      -
+  resourceclaimparameters            -                                 -      x      -
+  resourceclasses                    -                                 -      cx     -
+  resourceclassparameters            -                                 -      x      -
+scheduling.k8s.io
+  compositepodgroups                 CompositePodGroup                 -      x      -
+  podgroups                          PodGroup                          -      x      -
+  workloads                          Workload                          -      x      -
+  priorityclasses                    PriorityClass                     v1     cgw    pc
+storage.k8s.io
+  csidrivers                         CSIDriver                         -      c      -
+  csinodes                           CSINode                           -      c      -
+  volumeattachments                  VolumeAttachment                  -      c      -
+  volumeattributesclasses            VolumeAttributesClass             -      c      vac
+  csistoragecapacities               CSIStorageCapacity                -      -      -
+  storageclasses                     StorageClass                      v1     cw     sc
+storagemigration.k8s.io
+  storageversionmigrations           StorageVersionMigration           -      c      -
+"""
+
+
+class BuiltinResource(NamedTuple):
+    """Describe one row of the table."""
+
+    group: str
+    plural: str
+    kind: str
+    versions: tuple[str, ...]
+    short_names: tuple[str, ...]
+    namespaced: bool
+    has_status: bool
+    has_scale: bool
+    has_generation: bool
+    is_in_all: bool
+    is_well_known: bool
+    is_stable: bool
+    is_served: bool
+
+    @property
+    def is_simulated(self) -> bool:
+        """Return whether the simulated server has the resource."""
+        return bool(self.versions)
+
+
+def _parse(table: str) -> tuple[BuiltinResource, ...]:
+    resources = []
+    group = ""
+    for line in table.strip().splitlines():
+        if line.startswith(" "):
+            resources.append(_resource(group, *("" if cell == "-" else cell for cell in line.split())))
+        else:
+            group = "" if line == "core" else line
+    return tuple(resources)
+
+
+def _resource(group: str, plural: str, kind: str, versions: str, flags: str, short_names: str) -> BuiltinResource:
+    return BuiltinResource(
+        group=group,
+        plural=plural,
+        kind=kind,
+        versions=tuple(versions.split(",")) if versions else (),
+        short_names=tuple(short_names.split(",")) if short_names else (),
+        namespaced="c" not in flags,
+        has_status="s" in flags,
+        has_scale="r" in flags,
+        has_generation="g" in flags,
+        is_in_all="a" in flags,
+        is_well_known="w" in flags,
+        is_stable="x" not in flags,
+        is_served="u" not in flags,
+    )
+
+
+BUILTIN_RESOURCES = _parse(_TABLE)
