@@ -233,7 +233,12 @@ class SimulatedCluster:
         return await self._send("delete", resource, None, request, Sent(name, namespace, body))
 
     async def watch(
-        self, scope: WatchScope, *, since: str | None = None, cached: bool = False, patience: float | None = None
+        self,
+        scope: WatchScope,
+        *,
+        since: str | None = None,
+        cached: bool = False,
+        inactivity_timeout: float | None = None,
     ) -> AsyncGenerator[Batch, None]:
         selection = _selection(scope.namespace, scope.label_selector, scope.field_selector)
         if scope.shards is not None:
@@ -259,12 +264,14 @@ class SimulatedCluster:
             yield [(type_, body)]
             since = str(page.version)
         version = _parse_version(since)
-        async with contextlib.aclosing(self._changes(scope.resource, selection, version, patience)) as changes:
+        async with contextlib.aclosing(
+            self._changes(scope.resource, selection, version, inactivity_timeout)
+        ) as changes:
             async for batch in changes:
                 yield scope.trim(batch)
 
     async def _changes(
-        self, resource: Resource, selection: Selection, version: int, patience: float | None
+        self, resource: Resource, selection: Selection, version: int, inactivity_timeout: float | None
     ) -> AsyncGenerator[Batch, None]:
         wakeup = Wakeup()
 
@@ -278,7 +285,7 @@ class SimulatedCluster:
             yield ()  # the watch is accepted
             while True:
                 # The inactivity timeout applies only to an injected silence; otherwise, wait for the next bookmark.
-                is_woken = await wakeup.wait(patience if stream.is_silent else self._bookmark_interval)
+                is_woken = await wakeup.wait(inactivity_timeout if stream.is_silent else self._bookmark_interval)
                 if stream.is_silent:
                     watcher.drain()
                     if not is_woken:

@@ -273,7 +273,12 @@ class RemoteCluster(Connection):
                     response.close()
 
     async def watch(
-        self, scope: WatchScope, *, since: str | None = None, cached: bool = False, patience: float | None = None
+        self,
+        scope: WatchScope,
+        *,
+        since: str | None = None,
+        cached: bool = False,
+        inactivity_timeout: float | None = None,
     ) -> AsyncGenerator[Batch, None]:
         if since is None:
             first_meta: Raw = {}
@@ -301,11 +306,15 @@ class RemoteCluster(Connection):
             shown = {"shardInfo": first_meta["shardInfo"]} if "shardInfo" in first_meta else {}
             yield [(EventType.BOOKMARK, {"metadata": {"resourceVersion": since, **shown}})]
         timeout = self._server_timeout
-        if patience:
-            timeout = min(timeout, max(1.0, patience * _SHARE_OF_INACTIVITY_TIMEOUT))
+        if inactivity_timeout:
+            timeout = min(timeout, max(1.0, inactivity_timeout * _SHARE_OF_INACTIVITY_TIMEOUT))
         accept = _METADATA if scope.metadata_only else None
         send = functools.partial(
-            self.request, accept=accept, backoffs=_NO_RETRIES, total=timeout + _WATCH_GRACE, read_timeout=patience
+            self.request,
+            accept=accept,
+            backoffs=_NO_RETRIES,
+            total=timeout + _WATCH_GRACE,
+            read_timeout=inactivity_timeout,
         )
         async with contextlib.aclosing(kopf_adapter.watch(send, scope, since, timeout)) as batches:
             async for batch in batches:

@@ -19,7 +19,7 @@ class Watchable(Protocol):
     """Provide a `watch` method that lists and then watches objects, and raises `ApiError` on failure."""
 
     def watch(
-        self, scope: WatchScope, *, since: str | None = None, patience: float | None = None
+        self, scope: WatchScope, *, since: str | None = None, inactivity_timeout: float | None = None
     ) -> AsyncGenerator[Batch, None]: ...
 
 
@@ -35,7 +35,9 @@ async def resumable_watch(cluster: Watchable, scope: WatchScope) -> AsyncGenerat
     while True:
         started, has_responded = now(), False
         try:
-            async with contextlib.aclosing(cluster.watch(scope, since=version, patience=_INACTIVITY_TIMEOUT)) as watch:
+            async with contextlib.aclosing(
+                cluster.watch(scope, since=version, inactivity_timeout=_INACTIVITY_TIMEOUT)
+            ) as watch:
                 async for batch in watch:
                     has_responded = True
                     if not isinstance(batch, Mark) and batch and batch[-1][0] != EventType.LISTED:

@@ -275,7 +275,7 @@ class Counters:
         """The number of Kubernetes Events that the operator tried to post, by outcome."""
         self.requests = RequestCounters()
         self.lease = LeaseCounters()
-        self.backlog = BackendCounters()
+        self.shared_queue = BackendCounters()
         self.webhooks: dict[str, WebhookCounters] = {}
         """The counters of each webhook that is served over HTTP, by URL path."""
 

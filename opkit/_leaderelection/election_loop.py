@@ -294,7 +294,7 @@ class ElectionLoop:
         Raises `ApiError`.
         """
         listed: list[Raw] = []
-        watch = self._client.cluster.watch(self._client.scope, since=since, patience=_WATCH_TIMEOUT)
+        watch = self._client.cluster.watch(self._client.scope, since=since, inactivity_timeout=_WATCH_TIMEOUT)
         async with contextlib.aclosing(watch) as batches:
             async for batch in batches:
                 if batch is Mark.END_LIST:

@@ -45,7 +45,7 @@ def define(
         chosen.setdefault(str(body["metadata"]["name"]), (file, body))
     for name, (source, body) in chosen.items():
         try:
-            store.create(crds_of(store), _without_origin(body))
+            store.create(crds_of(store), _without_version(body))
         except ApiError as error:
             raise ManifestError(f"{f'{source}: ' if source else ''}the CRD {name} was rejected: {error}") from error
     missing = [one for one in used if not one.select(store.resources())]
@@ -65,7 +65,7 @@ def _usable(found: Iterable[tuple[Path, Raw]]) -> Iterator[tuple[Path, Raw]]:
             logger.warning("Ignoring a CRD in %s: it needs apiVersion apiextensions.k8s.io/v1 and a name", file)
 
 
-def _without_origin(body: Raw) -> Raw:
+def _without_version(body: Raw) -> Raw:
     """Return a CRD without the resourceVersion that `kubectl get` prints, with which it could not be created."""
     return {**body, "metadata": {key: value for key, value in body["metadata"].items() if key != "resourceVersion"}}
 

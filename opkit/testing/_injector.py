@@ -379,13 +379,13 @@ class FakeEventInjector(Harness, Observations):
             self._loop.run_now()
             operator = self._current.operator
 
-            def ask() -> None:
+            def queue_request() -> None:
                 answers.append(
                     operator.trigger(tuple(target.resource), target.name, target.namespace, after, controller)
                 )
 
             answers: list[bool] = []
-            self._loop.call_soon(ask)
+            self._loop.call_soon(queue_request)
             self._loop.run_now()
         return answers[0]
 

@@ -17,7 +17,7 @@ GROUP_LABEL = "opkit/group"
 INSTALLATION_LABEL = "opkit/installation"
 """The label that records which installation manages a child, if its operator has the default name."""
 
-ORIGIN_ANNOTATION = "opkit/origin"
+PROVENANCE_ANNOTATION = "opkit/origin"
 """The annotation that records which operator synced a child, and for which owner."""
 
 KEEP_ANNOTATION = "opkit/keep"
@@ -35,7 +35,7 @@ CHILDREN_FINALIZER = "opkit/children-of-"
 ANCHOR_LABEL = "opkit/anchor"
 """The label of the child whose owner reference shows whether its owner's deletion is an orphan deletion."""
 
-_MARKS = frozenset({GROUP_LABEL, INSTALLATION_LABEL, OWNER_LABEL, ORIGIN_ANNOTATION, KEEP_ANNOTATION})
+_MARKS = frozenset({GROUP_LABEL, INSTALLATION_LABEL, OWNER_LABEL, PROVENANCE_ANNOTATION, KEEP_ANNOTATION})
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -147,8 +147,8 @@ def labeled_owner_of(raw: Raw) -> str | None:
     labels = metadata(raw).get("labels")
     if not isinstance(labels, dict) or not (uid := labels.get(OWNER_LABEL)):
         return None
-    origin = annotation_of(raw, ORIGIN_ANNOTATION) or ""
-    return str(uid) if f":{reference(raw)}:" in origin and origin.endswith(f":{uid}") else None
+    provenance = annotation_of(raw, PROVENANCE_ANNOTATION) or ""
+    return str(uid) if f":{reference(raw)}:" in provenance and provenance.endswith(f":{uid}") else None
 
 
 def is_anchor(raw: Raw) -> bool:

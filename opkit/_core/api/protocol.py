@@ -243,7 +243,12 @@ class ClusterApi(Protocol):
         """
 
     def watch(
-        self, scope: WatchScope, *, since: str | None = None, cached: bool = False, patience: float | None = None
+        self,
+        scope: WatchScope,
+        *,
+        since: str | None = None,
+        cached: bool = False,
+        inactivity_timeout: float | None = None,
     ) -> AsyncGenerator[Batch, None]:
         """
         List and then watch the objects in `scope`, without reconnecting.
@@ -255,7 +260,7 @@ class ClusterApi(Protocol):
         `scope.metadata_only`, objects have only `apiVersion`, `kind` and `metadata`, whatever the server sends.
 
         The iterator ends when the server ends the watch, and closing it closes the connection. Raises `ApiError` with
-        status 410 if `since` is too old, and `Unreachable` if nothing arrives for `patience` seconds.
+        status 410 if `since` is too old, and `Unreachable` if nothing arrives for `inactivity_timeout` seconds.
         """
 
     def topology(

@@ -250,7 +250,7 @@ def _shared_queue(operator: Operator) -> Iterator[_Reading]:
     """Yield the metrics of the shared (Redis or PostgreSQL) work queue, if the operator uses one."""
     if (queue_client := operator._internals.queue_client) is None:
         return
-    stats = operator._internals.counters.backlog
+    stats = operator._internals.counters.shared_queue
     for place, counts in sorted(stats.counts.items()):
         due, scheduled, held = counts
         yield "opkit_backlog_waiting", (*place, "due"), due

@@ -162,7 +162,7 @@ class PredicateChain:
         Apply the event filters to a change, and return whether it needs a reconcile, or else which filter rejected it.
         """
         # A controller ignores only its own writes to the object that it was reconciling.
-        if change.origin is not None and change.origin in (EVERYONE, (self._evaluator.controller, change.uid)):
+        if change.written_by is not None and change.written_by in (EVERYONE, (self._evaluator.controller, change.uid)):
             return _BY_ECHO
         if change.type is ChangeType.DELETED:
             return self._evaluator.run(

@@ -194,7 +194,7 @@ class Reflector:
         cached = self._settings.cached_first_list and self._nothing_seen and not self._backoff.failures
         async with contextlib.aclosing(
             self._cluster.watch(
-                self._next_scope(), since=since, cached=cached, patience=self._settings.inactivity_timeout
+                self._next_scope(), since=since, cached=cached, inactivity_timeout=self._settings.inactivity_timeout
             )
         ) as batches:
             async for batch in batches:

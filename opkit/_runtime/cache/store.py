@@ -115,8 +115,8 @@ logger = logging.getLogger("opkit.store")
 Scope = str | None
 """The namespace of a watch, or `None` for all namespaces."""
 
-Origin = tuple[str, str]
-"""The origin of an API write: the controller that sent it, and the UID of the object that it was reconciling."""
+WrittenBy = tuple[str, str]
+"""The controller that sent an API write, and the UID of the object that it was reconciling."""
 
 _Name = tuple[str | None, str]
 
@@ -143,7 +143,7 @@ class Change:
     """The body before an update or a deletion."""
     final_state_unknown: bool = False
     """Whether the deletion was inferred, because the object was missing from a complete list."""
-    origin: Origin | None = None
+    written_by: WrittenBy | None = None
     """
     The controller and reconciled object whose API write caused this change, or `None` if another client caused it.
     """
@@ -155,8 +155,8 @@ class Change:
     """Whether a deletion may have happened while another replica was responsible for the object."""
 
 
-EVERYONE: Origin = ("*", "")
-"""The `Origin` of opkit's own API writes, such as finalizer updates, whose watch events trigger no controller."""
+EVERYONE: WrittenBy = ("*", "")
+"""The `WrittenBy` of opkit's own API writes, such as finalizer updates, whose watch events trigger no controller."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -164,10 +164,10 @@ class _OwnWrites:
     """
     Track this operator's writes to one object whose watch events have not arrived yet.
 
-    Each is stored as its resource version, its origin (controller and reconciled object) and the server's response.
+    Each is stored as its resource version, its `WrittenBy` and the server's response.
     """
 
-    expected: list[tuple[str, Origin | None, Raw]]
+    expected: list[tuple[str, WrittenBy | None, Raw]]
     precede_list: bool = False
     """Whether all responses arrived before the last list began, so that the list includes the writes."""
 
@@ -175,7 +175,7 @@ class _OwnWrites:
     def latest(self) -> Raw:
         return self.expected[-1][2]
 
-    def after_list(self, listed: Raw) -> list[tuple[str, Origin | None, Raw]]:
+    def after_list(self, listed: Raw) -> list[tuple[str, WrittenBy | None, Raw]]:
         """Return the writes that are newer than a listed body, because they were sent while the list was under way."""
         # A list that began later is newer even if its resource version is lower, as after a restore of etcd.
         if self.precede_list or (number := version_number(listed)) is None:
@@ -212,7 +212,7 @@ class Store:
         self._members: dict[Scope, set[str]] = {}
         self._listing: dict[Scope, set[str]] = {}
         self._own: dict[str, _OwnWrites] = {}
-        self._created: dict[str, tuple[str, Origin | None]] = {}
+        self._created: dict[str, tuple[str, WrittenBy | None]] = {}
         self._writing: dict[_Name, list[tuple[Scope, EventType | str, Raw]]] = {}
         self._writers: dict[_Name, int] = {}
         self.outdated: dict[str, str] = {}
@@ -431,33 +431,33 @@ class Store:
         """
         Apply a watch event to an object for which the events of this operator's own writes are still outstanding.
 
-        If the event has the resource version of such a write, the change is tagged with that write's origin.
+        If the event has the resource version of such a write, the change is tagged with its `written_by`.
         """
         own = self._own[uid]
         if relisted and (later := own.after_list(raw)):
             # The list is older than these writes. The watch that follows it delivers their events.
-            first_version, origin, _ = own.expected[0]
+            first_version, written_by, _ = own.expected[0]
             changes.append(
-                Change(ChangeType.UPDATED, uid, raw, seen, origin=origin if first_version == version else None)
+                Change(ChangeType.UPDATED, uid, raw, seen, written_by=written_by if first_version == version else None)
             )
             own.expected = later
             return
-        for position, (expected, origin, _) in enumerate(own.expected):
+        for position, (expected, written_by, _) in enumerate(own.expected):
             if expected == version:
                 if relisted:
                     # The echoes that the list skipped will never arrive, and are part of this change.
-                    origin = _common_origin(self._own.pop(uid))
+                    written_by = _common_writer(self._own.pop(uid))
                 else:
                     # Responses to concurrent writes may arrive in another order than their echoes.
                     del own.expected[position]
                     if not own.expected:
                         del self._own[uid]
-                changes.append(Change(ChangeType.UPDATED, uid, raw, seen, origin=origin))
+                changes.append(Change(ChangeType.UPDATED, uid, raw, seen, written_by=written_by))
                 return
         if relisted:
             # The list is newer than our writes, so their echoes will never arrive.
             del self._own[uid]
-            changes.append(Change(ChangeType.UPDATED, uid, own.latest, seen, origin=_common_origin(own)))
+            changes.append(Change(ChangeType.UPDATED, uid, own.latest, seen, written_by=_common_writer(own)))
             seen = own.latest
         changes.append(Change(ChangeType.UPDATED, uid, raw, seen))
 
@@ -467,10 +467,10 @@ class Store:
         self._seen.add(uid, raw)
         self._uids[name] = uid
         self._members.setdefault(scope, set()).add(uid)
-        version, origin = self._created.pop(uid, (None, None))
+        version, written_by = self._created.pop(uid, (None, None))
         if version != raw["metadata"].get("resourceVersion"):
-            origin = None  # another client changed it before the watch delivered it
-        changes.append(Change(ChangeType.ADDED, uid, raw, origin=origin))
+            written_by = None  # another client changed it before the watch delivered it
+        changes.append(Change(ChangeType.ADDED, uid, raw, written_by=written_by))
 
     def _delete(self, scope: Scope, uid: str, raw: Raw, changes: list[Change]) -> None:
         if not self._keep_managed_fields:
@@ -521,18 +521,18 @@ class Store:
         namespace: str | None,
         response: Raw | None,
         *,
-        origin: Origin | None = EVERYONE,
+        written_by: WrittenBy | None = EVERYONE,
         created: bool = False,
     ) -> list[Change]:
         """
         Record the response to a write (`None` if it failed), then apply the buffered events and return their changes.
 
-        The change that the write itself caused is tagged with `origin`. `created` means that the write created the
+        The change that the write itself caused is tagged with `written_by`. `created` means that it created the
         object, so that change is an addition.
         """
         key = (namespace, name)
         if response is not None:
-            self._expect(response, origin, created)
+            self._expect(response, written_by, created)
         else:
             self.mark_stale(name, namespace)
         self._writers[key] -= 1
@@ -548,7 +548,7 @@ class Store:
                 self._put(scope, type_, identity(raw), key, raw, changes)
         return changes
 
-    def _expect(self, response: Raw, origin: Origin | None, created: bool) -> None:
+    def _expect(self, response: Raw, written_by: WrittenBy | None, created: bool) -> None:
         """Store a write's response as the newest body, and expect a watch event with the same resource version."""
         uid, version = identity(response), metadata(response).get("resourceVersion")
         if version is None:
@@ -560,7 +560,7 @@ class Store:
         seen = self._seen.get(uid)
         if seen is None:
             if created:  # otherwise it is already deleted, and a response must not revive it
-                self._remember_creation(uid, version, origin)
+                self._remember_creation(uid, version, written_by)
             return
         self._applied.stale.discard(uid)
         self.freshness.confirm(response)
@@ -568,19 +568,19 @@ class Store:
             return  # the write changed nothing, so no event will come
         own = self._own.setdefault(uid, _OwnWrites([]))
         if all(version != expected for expected, _, _ in own.expected):
-            own.expected.append((version, origin, response))
+            own.expected.append((version, written_by, response))
             own.precede_list = False
 
-    def _remember_creation(self, uid: str, version: str, origin: Origin | None) -> None:
-        self._created[uid] = (version, origin)
+    def _remember_creation(self, uid: str, version: str, written_by: WrittenBy | None) -> None:
+        self._created[uid] = (version, written_by)
         while len(self._created) > 10_000:  # bounded, because objects outside the selector have no echo
             del self._created[next(iter(self._created))]
 
 
-def _common_origin(own: _OwnWrites) -> Origin | None:
-    """Return the origin (controller and reconciled object) that all these writes share, or `None` if they differ."""
-    origins = {origin for _, origin, _ in own.expected}
-    return origins.pop() if len(origins) == 1 else None
+def _common_writer(own: _OwnWrites) -> WrittenBy | None:
+    """Return the controller and reconciled object that all these writes share, or `None` if they differ."""
+    writers = {written_by for _, written_by, _ in own.expected}
+    return writers.pop() if len(writers) == 1 else None
 
 
 def describe(raw: Any) -> str:

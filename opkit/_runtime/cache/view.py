@@ -74,7 +74,7 @@ class View:
         now = self.matches(change.body)
         if was and now:
             return change
-        # Drop the origin: a controller that sets the label itself must still see the addition or deletion.
+        # Drop `written_by`: a controller that sets the label itself must still see the addition or deletion.
         if now:
             return Change(ChangeType.ADDED, change.uid, change.body)
         if was:

@@ -6,7 +6,13 @@ import dataclasses
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.children import GROUP_LABEL, INSTALLATION_LABEL, KEEP_ANNOTATION, ORIGIN_ANNOTATION, OWNER_LABEL
+from opkit._core.api.children import (
+    GROUP_LABEL,
+    INSTALLATION_LABEL,
+    KEEP_ANNOTATION,
+    OWNER_LABEL,
+    PROVENANCE_ANNOTATION,
+)
 from opkit._runtime.children.decisions import Intent, PruneAction, WriteAction, decide_write
 from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Provenance, Relation, owner_name, read_marks
 from opkit._runtime.children.owner_references import controller_of, has_same_name, references_of
@@ -17,7 +23,7 @@ _COMPARED = (
     ("labels", GROUP_LABEL),
     ("labels", INSTALLATION_LABEL),
     ("labels", OWNER_LABEL),
-    ("annotations", ORIGIN_ANNOTATION),
+    ("annotations", PROVENANCE_ANNOTATION),
     ("annotations", KEEP_ANNOTATION),
 )
 
@@ -105,7 +111,7 @@ class Claim:
             return {} if keep is None else {"annotations": {KEEP_ANNOTATION: keep}}
         if action is WriteAction.USE:
             labels: _Values = dict.fromkeys((GROUP_LABEL, INSTALLATION_LABEL, OWNER_LABEL))
-            return {"labels": labels, "annotations": {ORIGIN_ANNOTATION: None, KEEP_ANNOTATION: keep}}
+            return {"labels": labels, "annotations": {PROVENANCE_ANNOTATION: None, KEEP_ANNOTATION: keep}}
         has_owner_label = intent.is_retained or (intent.is_cross_namespace and action in _OWNING)
         uid = self.reference["uid"] if has_owner_label or action is not WriteAction.RELEASE else ""
         provenance = Provenance(self.author.operator, reference(child), owner_name(self.owner, child), uid)
@@ -114,7 +120,7 @@ class Claim:
             INSTALLATION_LABEL: self.author.installation,
             OWNER_LABEL: uid if has_owner_label else None,
         }
-        return {"labels": labels, "annotations": {ORIGIN_ANNOTATION: str(provenance), KEEP_ANNOTATION: keep}}
+        return {"labels": labels, "annotations": {PROVENANCE_ANNOTATION: str(provenance), KEEP_ANNOTATION: keep}}
 
 
 def has_same_marks(manifest: Raw, cached: Raw) -> bool:
@@ -135,7 +141,7 @@ def detaching_changes(live: Raw, owner: Raw, action: PruneAction, marks: Marks) 
     if action is PruneAction.RELEASE:
         changes["annotations"] = {KEEP_ANNOTATION: RELEASED if marks.keep is None else marks.keep}
         if marks.provenance is not None:
-            changes["annotations"][ORIGIN_ANNOTATION] = str(marks.provenance._replace(uid=""))
+            changes["annotations"][PROVENANCE_ANNOTATION] = str(marks.provenance._replace(uid=""))
     elif marks.has_reference:
         changes["labels"][GROUP_LABEL] = None
     return changes

@@ -58,7 +58,7 @@ def _anchor_name(operator: str, uid: str) -> str:
 
 async def _read_anchor(server: ClusterApi, writer: Writer, anchors: Resource, name: str, owner: Raw) -> Raw | None:
     try:
-        return await writer.bounded(lambda: server.get(anchors, name, metadata(owner)["namespace"]))
+        return await writer.cancellable(lambda: server.get(anchors, name, metadata(owner)["namespace"]))
     except NotFound as error:
         if not error.is_about_an_object:
             raise
@@ -128,7 +128,7 @@ class CrossNamespaceChildren:
     async def _delete_anchor(self, anchors: Resource, name: str) -> None:
         with contextlib.suppress(NotFound):
             namespace = metadata(self._owner)["namespace"]
-            await self._executor.writer.delete(anchors, name, namespace, origin=self._executor.origin)
+            await self._executor.writer.delete(anchors, name, namespace, written_by=self._executor.written_by)
 
     async def delete_anchor_of(self, predecessor: str) -> None:
         """Delete the restored anchor of an earlier object with the owner's name, given that object's UID."""
@@ -164,7 +164,9 @@ class CrossNamespaceChildren:
             return  # for example, it has only left a selector
         failures = Failures(is_enabled=True)
         children, is_complete = await self._list(failures)
-        propagation = await self.read_propagation(await self._executor.writer.fresh(self._parent.resource, self._owner))
+        propagation = await self.read_propagation(
+            await self._executor.writer.get_live(self._parent.resource, self._owner)
+        )
         context = PruneContext(installation=self._author.installation, is_orphan_deletion=propagation == "orphan")
         for resource, child in children:
             marks = read_marks(child, self._author.operator, self._owner)
@@ -215,7 +217,7 @@ class CrossNamespaceChildren:
     async def _list_in(self, resource: Resource, namespace: str | None) -> Sequence[Raw] | None:
         labels = f"{OWNER_LABEL}={identity(self._owner)}"
         try:
-            return await self._executor.writer.bounded(
+            return await self._executor.writer.cancellable(
                 functools.partial(self._executor.server.list, resource, namespace, labels)
             )
         except Forbidden as error:

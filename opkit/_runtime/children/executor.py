@@ -8,11 +8,11 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 
 from opkit._core.api.body import Body, Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.children import KEEP_ANNOTATION, ORIGIN_ANNOTATION, annotation_of
+from opkit._core.api.children import KEEP_ANNOTATION, PROVENANCE_ANNOTATION, annotation_of
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.freshness import UNKNOWN
-from opkit._runtime.cache.store import Origin
+from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.children.claims import Claim, detaching_changes
 from opkit._runtime.children.conditional_apply import ConditionalApply, get_if_allowed, read_stored
 from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_write
@@ -23,7 +23,7 @@ from opkit._runtime.children.marks import Marks, Relation, read_marks
 from opkit._runtime.children.owner_changes import has_changed
 from opkit._runtime.children.owner_references import AlreadyTaken, already_owned, controller_of, has_same_name
 from opkit._runtime.children.reports import describe, rejection
-from opkit._runtime.children.restorers import ORIGIN_PATH
+from opkit._runtime.children.restorers import PROVENANCE_PATH
 from opkit._runtime.children.state import ChildrenState, remember
 from opkit._runtime.children.targets import HandledObject, Targets, selector_of_kind, unmask_own_conflict
 from opkit._runtime.writer.field_managers import with_sole_owner
@@ -44,7 +44,7 @@ class Executor:
     targets: Targets
     state: ChildrenState
     manager: str
-    origin: Origin | None
+    written_by: WrittenBy | None
     handled: HandledObject | None
     owned_caches: Callable[[Resource], Sequence[OwnedCache]] | None
     may_skip: bool
@@ -66,13 +66,13 @@ class Executor:
         try:
             with self.targets.handle_unknown_path(resource):
                 stored = await self.writer.create(
-                    resource, manifest, meta.get("namespace"), origin=self.origin, manager=self.manager
+                    resource, manifest, meta.get("namespace"), written_by=self.written_by, manager=self.manager
                 )
         except AlreadyExists as error:
             if not (has_owner and meta.get("name")):
                 raise
             try:
-                live = await self.writer.bounded(functools.partial(get_if_allowed, self.server, resource, manifest))
+                live = await self.writer.cancellable(functools.partial(get_if_allowed, self.server, resource, manifest))
             except ApiError:
                 raise error from None
             if (other := controller_of(live)) is not None and not has_same_name(other, controller_of(manifest) or {}):
@@ -86,8 +86,8 @@ class Executor:
         changes = claim.changes(live, action, marks)
         is_owned = marks.synced_for is Relation.OWNER and action in (WriteAction.OWN, WriteAction.ADOPT)
         # A patch owns only the fields that it changes.
-        if is_owned and marks.is_restored and ORIGIN_ANNOTATION not in changes.get("annotations", ()):
-            changes["managedFields"] = with_sole_owner(live, [ORIGIN_PATH], self.manager, "Update")
+        if is_owned and marks.is_restored and PROVENANCE_ANNOTATION not in changes.get("annotations", ()):
+            changes["managedFields"] = with_sole_owner(live, [PROVENANCE_PATH], self.manager, "Update")
         if not changes:
             return live
         with self.state.reports.adoption(action, live, claim):
@@ -98,7 +98,13 @@ class Executor:
         meta = metadata(live)
         patch = {"metadata": {"resourceVersion": version_of(live), **changes}}
         return await self.writer.patch(
-            resource, meta["name"], meta.get("namespace"), patch, origin=self.origin, manager=self.manager, seen=UNKNOWN
+            resource,
+            meta["name"],
+            meta.get("namespace"),
+            patch,
+            written_by=self.written_by,
+            manager=self.manager,
+            seen=UNKNOWN,
         )
 
     async def delete(self, resource: Resource, live: Raw) -> None:
@@ -110,7 +116,7 @@ class Executor:
             meta.get("namespace"),
             uid=identity(live),
             version=version_of(live),
-            origin=self.origin,
+            written_by=self.written_by,
         )
 
     async def prune(self, resource: Resource, live: Raw, owner: Raw, action: PruneAction, marks: Marks) -> None:
@@ -134,7 +140,12 @@ class Executor:
         """Replace an object. Raises `Conflict` if it has changed since the body was read."""
         meta = manifest["metadata"]
         send = functools.partial(
-            self.writer.replace, resource, meta["name"], meta.get("namespace"), origin=self.origin, manager=self.manager
+            self.writer.replace,
+            resource,
+            meta["name"],
+            meta.get("namespace"),
+            written_by=self.written_by,
+            manager=self.manager,
         )
         with self.targets.handle_unknown_path(resource), unmask_own_conflict(manifest):
             if not may_have_null(manifest):
@@ -192,7 +203,7 @@ class Executor:
     async def _apply(self, applier: Applier, claim: Claim | None, force: bool) -> Raw:
         comparison = self._comparison(applier, claim)
         if comparison is not None and (unchanged := await comparison.unchanged_child()) is not None:
-            self.writer.skip_apply(comparison, unchanged, self.origin)
+            self.writer.skip_apply(comparison, unchanged, self.written_by)
             return unchanged
         if applier.is_complete:
             applier.body = with_record(applier.body, applier.manager)
@@ -204,14 +215,20 @@ class Executor:
         attempt = None
         if comparison is not None and comparison.may_skip and cached and _may_stay_unowned(request, cached[0]):
             # No run follows a change of an unowned object, so only the server can show that it needs no write.
-            attempt = await self.writer.bounded(request.plan)
+            attempt = await self.writer.cancellable(request.plan)
             comparison = dataclasses.replace(comparison, manifest=attempt.body)
             if attempt.live is not None and not request.obsolete_marks(attempt) and comparison.holds_for(attempt.live):
-                self.writer.skip_apply(comparison, attempt.live, self.origin)
+                self.writer.skip_apply(comparison, attempt.live, self.written_by)
                 return attempt.live
         send = functools.partial(request.send, attempt)
         return await self.writer.apply(
-            applier.resource, name, namespace, applier.body, manager=applier.manager, origin=self.origin, send=send
+            applier.resource,
+            name,
+            namespace,
+            applier.body,
+            manager=applier.manager,
+            written_by=self.written_by,
+            send=send,
         )
 
     def _comparison(self, applier: Applier, claim: Claim | None) -> CachedApply | None:
@@ -265,14 +282,14 @@ class Executor:
         token = is_optional_request.set(True)
         try:
             resource = await self.server.resolve(selector_of_kind(owner["apiVersion"], owner["kind"]))
-            return await self.writer.fresh(resource, owner)
+            return await self.writer.get_live(resource, owner)
         except Forbidden:
             return owner  # an apply must work with the patch permission alone
         finally:
             is_optional_request.reset(token)
 
     def _read(self, resource: Resource, manifest: Raw) -> Awaitable[Raw | None]:
-        return self.writer.bounded(
+        return self.writer.cancellable(
             functools.partial(read_stored, self.server, resource, manifest, self.writer.check_leading)
         )
 

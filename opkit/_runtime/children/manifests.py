@@ -172,7 +172,7 @@ def add_owner(child: Raw, owner: Raw, added: Raw) -> None:
 
 
 def _other_owners(child: Raw, added: Raw) -> list[Raw]:
-    """Return the references that stay beside a new controller's. Raises `AlreadyOwned` for another controller."""
+    """Return the references that stay beside a new one. Raises `AlreadyOwned` for another controlling owner."""
     controller = controller_of(child)
     if controller is not None and controller.get("uid") != added["uid"] and not has_same_name(controller, added):
         raise already_owned(child, controller)

@@ -16,7 +16,7 @@ from opkit._core.api.children import (
     GROUP_LABEL,
     INSTALLATION_LABEL,
     KEEP_ANNOTATION,
-    ORIGIN_ANNOTATION,
+    PROVENANCE_ANNOTATION,
     annotation_of,
     group_of,
     installation_of,
@@ -131,9 +131,9 @@ def owner_name(owner: Raw, child: Raw) -> str:
 
 
 def _provenance_of(live: Raw) -> Provenance | None:
-    """Parse an object's origin annotation, unless it was copied from an object with another name."""
+    """Parse an object's provenance annotation, unless it was copied from an object with another name."""
     child = reference(live)
-    operator, found, rest = (annotation_of(live, ORIGIN_ANNOTATION) or "").partition(f":{child}:")
+    operator, found, rest = (annotation_of(live, PROVENANCE_ANNOTATION) or "").partition(f":{child}:")
     owner, _, uid = rest.rpartition(":")
     return Provenance(operator, child, owner, uid) if found else None
 
@@ -157,7 +157,7 @@ def _add_managed_fields(marks: Marks, live: Raw, operator: str, uid: str) -> Non
         return frozenset(name for name in managers if name.startswith(f"{operator}/"))
 
     labelers = managers_of_label(live, GROUP_LABEL)
-    authors = managers_of_annotation(live, ORIGIN_ANNOTATION) if marks.provenance else labelers
+    authors = managers_of_annotation(live, PROVENANCE_ANNOTATION) if marks.provenance else labelers
     # Some backup tools restore `managedFields`. Unlike an edit, that leaves a dropped reference in them.
     has_dropped_reference = not marks.has_reference and bool(managers_of(live, owner_path(uid)))
     marks.is_restored = has_dropped_reference or (bool(authors) and not ours(authors))
@@ -171,7 +171,7 @@ def _add_managed_fields(marks: Marks, live: Raw, operator: str, uid: str) -> Non
 
 def _synced_by_earlier_release(marks: Marks, live: Raw, owner: Raw) -> Relation:
     """Return the owner of a child that has only a group label, as most had up to 0.2.0."""
-    is_copy = marks.is_restored or annotation_of(live, ORIGIN_ANNOTATION) is not None
+    is_copy = marks.is_restored or annotation_of(live, PROVENANCE_ANNOTATION) is not None
     if marks.group is None or (is_copy and not marks.synced_by):
         return Relation.NONE
     if marks.controller is not Relation.NONE:

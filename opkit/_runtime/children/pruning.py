@@ -112,7 +112,7 @@ class Pruner:
             return
         for tries_left in reversed(range(_TRIES)):
             try:
-                await self._prune_live(resource, await self.executor.writer.fresh(resource, cached), is_referred_to)
+                await self._prune_live(resource, await self.executor.writer.get_live(resource, cached), is_referred_to)
                 return
             except ObjectGone:
                 state.pop_relabeled(self.parent.raw, cached)

@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw
-from opkit._core.api.children import GROUP_LABEL, ORIGIN_ANNOTATION, group_of
+from opkit._core.api.children import GROUP_LABEL, PROVENANCE_ANNOTATION, group_of
 from opkit._kubemodel import field_sets
 from opkit._runtime.children.field_record import record_key, recorded_part
 from opkit._runtime.writer.field_managers import entries_of, managers_of_annotation, managers_of_label, with_applied
 
 # It stays the restorer's until the child has its owner again. Otherwise, a kill in between would look like a release.
-ORIGIN_PATH = field_sets.path_of("metadata", "annotations", ORIGIN_ANNOTATION)
+PROVENANCE_PATH = field_sets.path_of("metadata", "annotations", PROVENANCE_ANNOTATION)
 
 
 def restorers_of(live: Raw, manifest: Raw, manager: str, operator: str) -> set[str]:
@@ -60,4 +60,4 @@ def _set_by_any(bodies: list[Raw], fields: Raw) -> Raw:
     found: Raw = {}
     for body in bodies:
         found = field_sets.union(found, field_sets.set_by(body, fields))
-    return field_sets.difference(found, field_sets.only({}, [ORIGIN_PATH]))
+    return field_sets.difference(found, field_sets.only({}, [PROVENANCE_PATH]))

@@ -178,7 +178,7 @@ class DeleteQueue:
         if call.reason is DeleteReason.LEFT_SELECTOR or not self._checks_existence:
             return True
         try:
-            await self._writer.fresh(self._resource.current, body)
+            await self._writer.get_live(self._resource.current, body)
         except ObjectGone:
             return True
         except ApiError as error:

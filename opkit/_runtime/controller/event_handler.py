@@ -114,9 +114,9 @@ class EventHandler:
         if not self._errors.is_echo(change.body, change.old):
             return change
         has_succeeded = uid not in self._results.failing and not self._scheduler.is_running(uid)
-        if change.origin is None and has_succeeded and self._errors.is_reported(change.body):
+        if change.written_by is None and has_succeeded and self._errors.is_reported(change.body):
             self._scheduler.schedule_for_late_error(uid)
-        return dataclasses.replace(change, origin=EVERYONE)
+        return dataclasses.replace(change, written_by=EVERYONE)
 
     def _is_our_deletion(self, change: Change) -> bool:
         """Return whether this controller's delete handler is responsible for a deletion."""

@@ -85,9 +85,9 @@ class Results:
         made = run.__dict__  # holds only the arguments that the handler used
         conditions = run.conditions if "conditions" in made and are_changed(run.conditions) else None
         if made.get("patch") or conditions is not None:
-            origin = (self._controller, identity(run.raw))
+            written_by = (self._controller, identity(run.raw))
             patch = made.get("patch", {})
-            self._unsent.add(UnsentPatch(subject, run.own_writes, patch, conditions, origin, self._manager))
+            self._unsent.add(UnsentPatch(subject, run.own_writes, patch, conditions, written_by, self._manager))
 
     async def settle(self, request: Request, report: Report) -> Request | None:
         """
@@ -149,7 +149,7 @@ class Results:
             nonlocal is_rejected
             assert self._errors is not None
             try:
-                lost = await self._send(subject, {"status": fields}, edit, fresh=edit.needs_read)
+                lost = await self._send(subject, {"status": fields}, edit, reads_live=edit.needs_read)
             except ApiError as error:
                 is_rejected = is_about_values(error)
                 if isinstance(error, Invalid) and edit.has_error and not fields:
@@ -229,7 +229,7 @@ class Results:
             )
 
     async def _send(
-        self, subject: Subject, patch: dict[str, Any], conditions: ConditionsEdit | None, *, fresh: bool = False
+        self, subject: Subject, patch: dict[str, Any], conditions: ConditionsEdit | None, *, reads_live: bool = False
     ) -> list[str]:
         """Send a patch to the API version that it was made for, and return the fields that the server dropped."""
         served = self._resource.current
@@ -237,15 +237,17 @@ class Results:
             # A CRD's scope is immutable, so the CRD was recreated and its old objects were deleted.
             raise ObjectGone.was(subject.body)
         if subject.resource == served:
-            return await self._delivery(served, subject, conditions).send(patch, conditions, fresh=fresh)
+            return await self._delivery(served, subject, conditions).send(patch, conditions, reads_live=reads_live)
         try:
             # Prefer the reconcile's API version. If that is no longer served, fall back to the current one.
-            return await self._delivery(subject.resource, subject, conditions).send(patch, conditions, fresh=fresh)
+            return await self._delivery(subject.resource, subject, conditions).send(
+                patch, conditions, reads_live=reads_live
+            )
         except NotFound as error:
             if error.is_about_an_object:
                 raise
             return await self._delivery(self._resource.current, subject, conditions).send(
-                patch, conditions, fresh=fresh
+                patch, conditions, reads_live=reads_live
             )
 
     def _delivery(self, resource: Resource, subject: Subject, conditions: ConditionsEdit | None) -> Delivery:
@@ -255,9 +257,9 @@ class Results:
             resource,
             meta["name"],
             meta.get("namespace"),
-            origin=(self._controller, identity(subject.body)),
+            written_by=(self._controller, identity(subject.body)),
             manager=self._manager,
-            only=subject.body,
+            target=subject.body,
             on_error=functools.partial(self._unsent.note_failure, subject),
             defers_conditions=isinstance(conditions, ErrorEdit),
         )

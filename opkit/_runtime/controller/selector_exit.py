@@ -184,7 +184,7 @@ class SelectorExit:
         """
         assert request.body is not None
         try:
-            raw = await self._writer.fresh(self._resource.current, request.body)
+            raw = await self._writer.get_live(self._resource.current, request.body)
         except ObjectGone:
             return None
         # It is selected again, or belongs to another replica.

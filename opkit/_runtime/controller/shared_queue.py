@@ -94,7 +94,7 @@ class UncachedReader:
         """
         assert request.body is not None
         try:
-            raw = await self._writer.fresh(self._resource.current, request.body)
+            raw = await self._writer.get_live(self._resource.current, request.body)
         except ObjectGone:
             return None
         except ApiError as error:

@@ -22,7 +22,7 @@ from opkit._core.api.watch import Watch, WatchOptions, name_parts
 from opkit._crd.library_objects import KubernetesModel, LibraryObject
 from opkit._crd.objects import Object, ResourceClass, as_json, body_of, read_object, selector_of
 from opkit._runtime.cache.progress import version_number
-from opkit._runtime.cache.store import Origin
+from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.children.claims import Claim
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.decisions import DATA_KINDS, Intent
@@ -89,7 +89,7 @@ class Cluster:
         *,
         manager: str,
         namespace: str | None = None,
-        origin: Origin | None = None,
+        origin: WrittenBy | None = None,
         handled: HandledObject | None = None,
         calls: Calls | None = None,
         parent: Callable[[], Parent] | None = None,
@@ -102,7 +102,7 @@ class Cluster:
         self._writer = writer
         self._manager = manager
         self._namespace = namespace
-        self._origin = origin
+        self._written_by = origin  # the parameter's name is in released signatures
         self._handled = handled
         self._calls = calls if calls is not None else Calls()  # an empty `Calls` is falsy
         self._parent = parent
@@ -210,7 +210,9 @@ class Cluster:
             where = self._targets.within(target, namespace)
             if subresource is not None:
                 request = functools.partial(self._server.get, target, name, where, subresource=subresource)
-                return await self._subresource(target, name, where, subresource, lambda: self._writer.bounded(request))
+                return await self._subresource(
+                    target, name, where, subresource, lambda: self._writer.cancellable(request)
+                )
 
             try:
                 found = await self._targets.get(target, name, where)
@@ -256,7 +258,7 @@ class Cluster:
 
         def read(pods: Resource) -> Awaitable[bytes]:
             where = self._targets.within(pods, namespace)
-            return self._writer.bounded(lambda: self._server.logs(pods, name, where, options))
+            return self._writer.cancellable(lambda: self._server.logs(pods, name, where, options))
 
         return (await self._request(("v1", "pods"), read)).decode(errors="replace")
 
@@ -336,8 +338,8 @@ class Cluster:
         """
         Create an object. Raises `AlreadyExists`.
 
-        `owner` becomes its controller, so it is deleted with the owner. If the existing object has another controller,
-        the error is also an `AlreadyOwned`.
+        `owner` becomes its controller, so it is deleted with the owner. If the existing object has another
+        controlling owner, the error is also an `AlreadyOwned`.
 
         With `subresource`, post the body to that subresource of the object that its metadata names, and return the
         response. An Eviction or a Binding goes to a Pod, and a TokenRequest to a ServiceAccount; for other kinds,
@@ -389,7 +391,7 @@ class Cluster:
         """Send a request to a subresource of an object, and return the response."""
 
         def get_parent() -> Awaitable[Raw]:
-            return self._writer.bounded(lambda: self._server.get(target, name, namespace))
+            return self._writer.cancellable(lambda: self._server.get(target, name, namespace))
 
         async with subresources.served(target, subresource, get_parent):
             response = await send()
@@ -577,7 +579,9 @@ class Cluster:
             # The handled object's name means that exact object, not a recreated one.
             meant = self._handled_body_if_named(target, name, within) if uid is None else None
             wanted = metadata(meant).get("uid") if meant else uid
-            return self._writer.delete(target, name, within, uid=wanted, propagation=propagation, origin=self._origin)
+            return self._writer.delete(
+                target, name, within, uid=wanted, propagation=propagation, written_by=self._written_by
+            )
 
         try:
             await (self._request_if_present if missing_ok else self._request)(resource, send)
@@ -592,7 +596,7 @@ class Cluster:
 
     async def _attach_finalizer(self, name: str) -> None:
         handled = self._require_handled_object()
-        found = await self._writer.fresh(handled.resource, handled.raw)
+        found = await self._writer.get_live(handled.resource, handled.raw)
 
         def missing(body: Raw) -> list[str]:
             # A finalizer on an unselected object would never be removed.
@@ -607,7 +611,7 @@ class Cluster:
     async def _detach_finalizer(self, name: str) -> None:
         handled = self._require_handled_object()
         try:
-            found = await self._writer.fresh(handled.resource, handled.raw)
+            found = await self._writer.get_live(handled.resource, handled.raw)
             await finalizer_list.remove(
                 self._writer, handled.resource, found, name, self._manager, handled.cleanup_record
             )
@@ -634,14 +638,14 @@ class Cluster:
         # Copy it, because the user may modify the dict while the request is in flight.
         wanted = as_json(patch, nulls=True)
         # A resourceVersion from the user replaces our own precondition.
-        has_own_fence = isinstance(wanted, dict) and "resourceVersion" in (wanted.get("metadata") or {})
+        has_own_precondition = isinstance(wanted, dict) and "resourceVersion" in (wanted.get("metadata") or {})
 
         async def send(target: Resource) -> Body:
             where = self._targets.within(target, namespace)
             options: dict[str, Any] = {
-                "origin": self._origin,
+                "written_by": self._written_by,
                 "manager": self._manager,
-                "only": None if has_own_fence else self._handled_body_if_named(target, name, where),
+                "target": None if has_own_precondition else self._handled_body_if_named(target, name, where),
                 "seen": self._targets.seen.get((target.kind_name, where, name), 0),
             }
             if subresource is not None:

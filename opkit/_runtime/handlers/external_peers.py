@@ -62,7 +62,7 @@ class Peers:
             previous = is_optional_request.set(True)
             try:
                 with contextlib.suppress(Forbidden, NotFound):
-                    self._crd_uid = identity(await writer.bounded(lambda: self._cluster.get(CRDS, name)))
+                    self._crd_uid = identity(await writer.cancellable(lambda: self._cluster.get(CRDS, name)))
             finally:
                 is_optional_request.reset(previous)
             self._crd_expires = self._clock.now() + _REUSE_SECONDS
@@ -83,7 +83,7 @@ class Peers:
             for namespace in sorted(namespaces, key=str):
                 # A deleted Role must not block the other namespaces, nor a deleted CRD the delete handlers.
                 with contextlib.suppress(Forbidden, NotFound):
-                    bodies = await writer.bounded(functools.partial(self._cluster.list, self._resource, namespace))
+                    bodies = await writer.cancellable(functools.partial(self._cluster.list, self._resource, namespace))
                     listing.by_uid.update({identity(body): Peer.of(body, field) for body in bodies})
             self._listings[field] = listing
         return {uid: peer for uid, peer in listing.by_uid.items() if uid != identity(raw)}

@@ -30,7 +30,7 @@ from opkit._runtime.writer.writer import Writer
 if TYPE_CHECKING:
     from opkit._client.injected.writes import ClientWrite
     from opkit._registry.predicates.kopf_state import KopfState
-    from opkit._runtime.cache.store import Origin
+    from opkit._runtime.cache.store import WrittenBy
     from opkit._runtime.kopf.host import KopfHost
     from opkit._workqueue.queue_client import QueueClient
 
@@ -64,12 +64,12 @@ class Runtime:
     """The host of the operator's kopf handlers, if it has any."""
     attempts: Attempts = dataclasses.field(default_factory=Attempts)
     peers: dict[Resource, Peers] = dataclasses.field(default_factory=dict)
-    _client_writes: collections.deque[tuple[ClientWrite, Origin | None]] = dataclasses.field(
+    _client_writes: collections.deque[tuple[ClientWrite, WrittenBy | None]] = dataclasses.field(
         default_factory=collections.deque
     )
 
     def __post_init__(self) -> None:
-        self.writer.listeners.append(lambda write, response, origin: _note_own_write(write.body, response))
+        self.writer.listeners.append(lambda write, response, written_by: _note_own_write(write.body, response))
 
     def record(self, write: ClientWrite) -> None:
         """
@@ -80,8 +80,8 @@ class Runtime:
         """
         _note_own_write(write.payload, write.response)
         run = current_run.get()
-        origin = (run.controller, identity(run.raw)) if run is not None else None
-        self._client_writes.append((write, origin))
+        written_by = (run.controller, identity(run.raw)) if run is not None else None
+        self._client_writes.append((write, written_by))
         # No waiting: the loop may be blocked on this thread.
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self.loop.call_soon_threadsafe(self.flush_client_writes)

@@ -22,7 +22,7 @@ from opkit._crd.objects import read_object, selector_of
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
 from opkit._runtime.cache.progress import version_number
-from opkit._runtime.cache.store import Origin, Store
+from opkit._runtime.cache.store import Store, WrittenBy
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Secondary
 from opkit._runtime.observers.observer import Write
@@ -373,19 +373,19 @@ class Secondaries:
             self._note_omissions(primary, handler, readers if namespace is None else ())
         return [(MetadataBody if id(raw) in partial else Body).of(raw) for raw in narrowed]
 
-    def _on_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
+    def _on_write(self, write: Write, response: Raw | None, written_by: WrittenBy | None) -> None:
         for selector in self._unserved:
             if selector.select([write.resource]):
                 self._unserved[selector] = self._unserved[selector] or ("the resource's CRD has just been installed")
-        uid = origin[1] if origin is not None else None
+        uid = written_by[1] if written_by is not None else None
         primary = uid if any(uid in member._store for member in self._group) else None
         readers = [reader for reader in self._readers if reader.resource.kind_key == write.resource.kind_key]
         for reader in readers:
             reader.on_write(write, response, primary)
         if response is not None and _may_add_child(write):
             self._warn_if_hidden(readers, response)
-            if origin is not None and origin[0] == self._scheduler.full_name:
-                self.follow_ups.note_written(origin[1], write.resource, response)
+            if written_by is not None and written_by[0] == self._scheduler.full_name:
+                self.follow_ups.note_written(written_by[1], write.resource, response)
         elif write.verb == "delete" and uid is not None and uid in self._unrefreshed:
             self.follow_ups.note_deleted(uid)
 

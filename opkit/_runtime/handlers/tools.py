@@ -53,7 +53,7 @@ class HandlerTools:
         kind: KindState,
         runtime: Runtime,
     ) -> None:
-        """Create the factory. `full_name` identifies the controller in the origin of its writes."""
+        """Create the factory. `full_name` identifies the controller as the sender of its writes."""
         self._plan = plan
         self._full_name = full_name
         self._resource = resource
@@ -130,7 +130,7 @@ class HandlerTools:
         return Caller(
             subject=Subject(run.raw, run.resource, run.controller, run.number, run.attempt),
             own_writes=run.own_writes,
-            origin=(self._full_name, identity(run.raw)),
+            written_by=(self._full_name, identity(run.raw)),
             manager=self._selector.field_manager,
             writer=self._runtime.writer.for_run(),
             unsent=self._kind.unsent,

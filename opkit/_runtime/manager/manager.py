@@ -631,7 +631,7 @@ class Manager:
             holder=PodIdentity.here().identity(rng),
             delay=lambda failures: settings.retry.delay(failures, rng.random()),
             listener=self.leading,
-            stats=self._counters.backlog,
+            stats=self._counters.shared_queue,
             watches=settings.queue.role is not Role.WORK,  # workers may be numerous, so they skip this
         )
 

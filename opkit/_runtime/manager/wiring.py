@@ -194,7 +194,7 @@ class Wiring:
         self, plan: ControllerPlan, informer: Informer, resource: Resource, kept: KeptObjects
     ) -> ControllerSelector:
         operator = self._runtime.settings.name
-        # Include the resource: controllers of different resources may share a name, but are different write origins.
+        # Include the resource: controllers of different resources may share a name, but their writes must differ.
         full_name = f"{plan.name}@{resource}"
         labels = LabelSelector.parse(plan.label_selector) if plan.label_selector else None
         fields = FieldSelector.parse(plan.field_selector) if plan.field_selector else None

@@ -422,7 +422,7 @@ class EventRecorder:
         self._instance = cut(os.environ.get("POD_NAME") or platform.node() or source, _LONGEST_INSTANCE)
         self._random = random or _RANDOM
         self._index = SeriesIndex(source)
-        self._backlog = SeriesQueue()
+        self._pending = SeriesQueue()
         # Use a neutral context, so that the task neither keeps the first posting handler call alive nor logs under its
         # name.
         self._context = contextvars.copy_context()
@@ -453,7 +453,7 @@ class EventRecorder:
             self.outcomes["dropped"] += 1
             _lose(event)
         elif series.count == 1:
-            if (dropped := self._backlog.add(series, now)) is not None:
+            if (dropped := self._pending.add(series, now)) is not None:
                 self._give_up(dropped, "dropped")
                 _lose(dropped.event)
             self._wake()
@@ -461,17 +461,17 @@ class EventRecorder:
             self.outcomes["merged"] += 1
             # With a higher count, a write is already scheduled or in progress, and will pick this one up.
             if series.count == series.written + 1:
-                self._backlog.add_count(series, max(now, series.written_at + _PAUSE))
+                self._pending.add_count(series, max(now, series.written_at + _PAUSE))
                 self._wake()
 
     def hurry(self) -> None:
         """Write all pending updates of Event counts now, so that tests need not wait a minute."""
-        self._backlog.hurry(self._clock.now())
+        self._pending.hurry(self._clock.now())
         self._wake()
 
     def _wake(self) -> None:
         """Start the task that writes Events if one is due, or else set a timer for the next one."""
-        due = self._backlog.due
+        due = self._pending.due
         if due is None or (self._task is not None and not self._task.done()):
             return
         if self._timer is not None:
@@ -484,7 +484,7 @@ class EventRecorder:
         self._task = loop.create_task(self._write_all(), name="event recorder", context=self._context)
 
     async def _write_all(self) -> None:
-        while (series := self._backlog.take(math.inf if self._is_flushing else self._clock.now())) is not None:
+        while (series := self._pending.take(math.inf if self._is_flushing else self._clock.now())) is not None:
             await self._write(series)
         self._task = None
         self._wake()
@@ -496,7 +496,7 @@ class EventRecorder:
         except ApiError as error:
             if _is_transient(error) and series.failed_writes < _TRIES and not self._is_flushing:
                 series.failed_writes += 1
-                self._backlog.put_back(series, now + _RETRY * (0.75 + 0.5 * self._random.random()))
+                self._pending.put_back(series, now + _RETRY * (0.75 + 0.5 * self._random.random()))
                 return
             self._log_failure(series, error)
             self._give_up(series, "dropped" if _is_pointless(error) else "failed")
@@ -505,10 +505,10 @@ class EventRecorder:
         else:
             series.failed_writes, series.written_at = 0, now
             if series.count > series.written:
-                self._backlog.add_count(series, now + _PAUSE)
+                self._pending.add_count(series, now + _PAUSE)
             else:
                 self._index.settle(series)
-        self._backlog.finish(series, now)
+        self._pending.finish(series, now)
 
     async def _bring_up_to_date(self, series: Series) -> None:
         if series.written:

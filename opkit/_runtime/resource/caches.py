@@ -9,7 +9,7 @@ from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.informer import Informer
-from opkit._runtime.cache.store import Origin, Store
+from opkit._runtime.cache.store import Store, WrittenBy
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.resource.kind import KindState
 from opkit._runtime.writer.writer import WatchedResource
@@ -54,13 +54,15 @@ class Caches:
             informer.store.begin_write(name, namespace)
 
     def end_write(
-        self, name: str, namespace: str | None, response: Raw | None, *, origin: Origin | None, created: bool
+        self, name: str, namespace: str | None, response: Raw | None, *, written_by: WrittenBy | None, created: bool
     ) -> None:
         begun = self._writing[namespace, name]
         if response is None:
             self._kind.require(name, namespace, UNKNOWN)
         for informer in begun.pop():
-            informer.dispatch(informer.store.end_write(name, namespace, response, origin=origin, created=created))
+            informer.dispatch(
+                informer.store.end_write(name, namespace, response, written_by=written_by, created=created)
+            )
             # The next reconcile sees the response, possibly before its watch event arrives.
             for update in informer.indexes if response is not None else ():
                 update(identity(response or {}))
@@ -105,10 +107,10 @@ class WatchedVersions:
             member.begin_write(name, namespace)
 
     def end_write(
-        self, name: str, namespace: str | None, response: Raw | None, *, origin: Origin | None, created: bool
+        self, name: str, namespace: str | None, response: Raw | None, *, written_by: WrittenBy | None, created: bool
     ) -> None:
         for member in self._members:
-            member.end_write(name, namespace, response, origin=origin, created=created)
+            member.end_write(name, namespace, response, written_by=written_by, created=created)
 
     def mark_stale(self, name: str | None, namespace: str | None, version: float = UNKNOWN) -> None:
         for member in self._members:

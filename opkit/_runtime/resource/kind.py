@@ -16,7 +16,7 @@ from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._runtime.cache.progress import version_number
-from opkit._runtime.cache.store import Origin, Store, first_body
+from opkit._runtime.cache.store import Store, WrittenBy, first_body
 from opkit._runtime.observers.decision_log import DecisionLog, OtherWrite
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.resource.finalizers import FinalizerResults
@@ -94,9 +94,9 @@ class KindState:
                     return
         undeclared.forget(uid)
 
-    def note_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
+    def note_write(self, write: Write, response: Raw | None, written_by: WrittenBy | None) -> None:
         """Add a write to the history of the object of this kind whose reconcile sent it, if it is to another object."""
-        if origin is None or not self.decision_log.knows(uid := origin[1]):
+        if written_by is None or not self.decision_log.knows(uid := written_by[1]):
             return
         body = response or {}
         is_status = body.get("kind") == "Status"
@@ -109,15 +109,15 @@ class KindState:
         namespace = write.namespace if write.resource.namespaced else None
         self.decision_log.note_write(
             uid,
-            _controller_name(origin),
+            _controller_name(written_by),
             OtherWrite(write.verb, kind, namespace, name, write.subresource, response is not None),
         )
 
-    def note_skipped_apply(self, write: Write, origin: Origin | None) -> None:
+    def note_skipped_apply(self, write: Write, written_by: WrittenBy | None) -> None:
         """Add a skipped apply to the history of the object of this kind whose reconcile requested it."""
-        if origin is not None:
+        if written_by is not None:
             child = (write.resource.kind, write.namespace, write.name)
-            self.decision_log.note_skipped_apply(origin[1], _controller_name(origin), child)
+            self.decision_log.note_skipped_apply(written_by[1], _controller_name(written_by), child)
 
     def _names(self, write: Write, uid: str) -> bool:
         """Return whether a write is addressed to the cached object with this UID."""
@@ -155,5 +155,5 @@ class KindState:
         return (store for stores in self.stores for store in stores.values())
 
 
-def _controller_name(origin: Origin) -> str:
-    return origin[0].rpartition("@")[0] or origin[0]
+def _controller_name(written_by: WrittenBy) -> str:
+    return written_by[0].rpartition("@")[0] or written_by[0]

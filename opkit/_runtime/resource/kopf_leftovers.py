@@ -162,7 +162,7 @@ class KopfLeftovers:
     async def _identify(self, name: str, raw: Raw, served: WatchedVersion) -> None:
         try:
             # The cache has no managedFields.
-            found = await self._writer.fresh(served.resource.current, raw)
+            found = await self._writer.get_live(served.resource.current, raw)
         except ApiError as error:
             logger.debug("Failed to look up the field manager of the finalizer %s: %s", name, error)
             return

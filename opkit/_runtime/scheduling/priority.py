@@ -10,7 +10,7 @@ import collections
 
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import TrackedResource
-from opkit._runtime.cache.store import Change, ChangeType, Origin
+from opkit._runtime.cache.store import Change, ChangeType, WrittenBy
 
 # The number of low-priority runs to remember. The watch events of a run's writes arrive within moments.
 _RECENT_RUNS = 2048
@@ -68,22 +68,22 @@ class LowPriorityRuns:
     """Remember an operator's latest low-priority runs, so that the runs that their writes trigger are low too."""
 
     def __init__(self) -> None:
-        self._origins: collections.OrderedDict[Origin, None] = collections.OrderedDict()
+        self._runs: collections.OrderedDict[WrittenBy, None] = collections.OrderedDict()
 
-    def note_start(self, origin: Origin, *, is_low: bool) -> None:
-        """Record the priority of the run whose writes will have this origin."""
-        self._origins.pop(origin, None)
+    def note_start(self, written_by: WrittenBy, *, is_low: bool) -> None:
+        """Record the priority of the run that starts for this controller and object."""
+        self._runs.pop(written_by, None)
         if is_low:
-            self._origins[origin] = None
-            if len(self._origins) > _RECENT_RUNS:
-                self._origins.popitem(last=False)
+            self._runs[written_by] = None
+            if len(self._runs) > _RECENT_RUNS:
+                self._runs.popitem(last=False)
 
-    def forget(self, origin: Origin) -> None:
-        """Give high priority to whatever later writes with this origin trigger."""
-        self._origins.pop(origin, None)
+    def forget(self, written_by: WrittenBy) -> None:
+        """Give high priority to whatever the later writes of this controller and object trigger."""
+        self._runs.pop(written_by, None)
 
     def caused(self, change: Change) -> bool:
         """Return whether a low-priority run wrote a change. A deletion always has high priority."""
-        if change.origin not in self._origins or change.type is ChangeType.DELETED:
+        if change.written_by not in self._runs or change.type is ChangeType.DELETED:
             return False
         return not change.body["metadata"].get("deletionTimestamp")

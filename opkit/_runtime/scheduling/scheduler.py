@@ -50,7 +50,7 @@ class Scheduler:
         decision_log: DecisionLog,
         now: Callable[[], float],
     ) -> None:
-        """Create the scheduler. `full_name` identifies the controller in the origin of its writes."""
+        """Create the scheduler. `full_name` identifies the controller as the sender of its writes."""
         self.name = queue.name
         self.full_name = full_name
         self._queue = queue
@@ -86,7 +86,7 @@ class Scheduler:
         if not follows_delete:
             if change.is_initial:
                 request.low_priority = self._listed.can_wait(change.uid, body)
-            elif change.origin is not None:
+            elif change.written_by is not None:
                 request.low_priority = self._low_runs.caused(change)
         return self._add(request, now)
 
@@ -186,7 +186,7 @@ class Scheduler:
     def cancel(self, uid: str) -> None:
         """Drop an object's queued reconcile, and forget the priority of its last one."""
         self._queue.queue.cancel(uid)
-        self._low_runs.forget((self.full_name, uid))  # a delete handler's writes have the same origin
+        self._low_runs.forget((self.full_name, uid))  # a delete handler's writes have the same `written_by`
 
     def _awaits_first_run(self, uid: str) -> bool:
         return (waiting := self._queue.queue.get(uid)) is not None and Trigger.ADDED in waiting.triggers

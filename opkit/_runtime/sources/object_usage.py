@@ -72,7 +72,7 @@ class ObjectUsage:
     async def _is_deleted_after(self, user: Node, target: Node, listed: Mapping[str, Node]) -> bool:
         lineage = waiting_lineage(user, target, lambda uid: listed.get(uid) or self._find(uid))
         owners = {
-            owner.uid: Node(owner.resource, await self._writer.fresh(owner.resource, owner.raw))
+            owner.uid: Node(owner.resource, await self._writer.get_live(owner.resource, owner.raw))
             for owner in lineage[1:]
         }
         if not (lineage := waiting_lineage(user, target, owners.get)):

@@ -70,7 +70,7 @@ class Protections:
         ) not in progress.scopes:
             return raw
         try:
-            raw = await self._writer.bounded(lambda: self._cluster.get(hop.resource.current, name[1], name[0]))
+            raw = await self._writer.cancellable(lambda: self._cluster.get(hop.resource.current, name[1], name[0]))
         except ValueError:  # the name comes from a spec, and may be invalid
             return None
         except ApiError as error:

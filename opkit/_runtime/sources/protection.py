@@ -338,7 +338,7 @@ class Protector:
         for tracked in dict.fromkeys(one.resource for one in relevant):
             resource = tracked.current
             try:
-                found = await self._writer.bounded(functools.partial(self._cluster.list, resource, scope))
+                found = await self._writer.cancellable(functools.partial(self._cluster.list, resource, scope))
             except ApiError as error:
                 is_served = any(one.informer.progress.scopes for one in relevant if one.resource is tracked)
                 if is_served or not isinstance(error, NotFound):  # otherwise discovery confirms that the CRD is gone

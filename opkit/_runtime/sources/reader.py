@@ -301,7 +301,7 @@ class SecondaryReader:
                         take(raw)
             raise ApiError(f"the list of {scope} ended early", status=502)
 
-        return await self._writer.bounded(stream)
+        return await self._writer.cancellable(stream)
 
     def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None:
         """

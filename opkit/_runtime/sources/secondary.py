@@ -17,7 +17,7 @@ from opkit._core.api.children import KEEP_ANNOTATION, annotation_of, labeled_own
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.safe_text import safe_repr
 from opkit._runtime.cache.predicates import PredicateChain
-from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType, Origin, Store
+from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType, Store, WrittenBy
 from opkit._runtime.observers.observer import FilteredEvent
 from opkit._runtime.scheduling.scheduler import Scheduler
 
@@ -157,7 +157,7 @@ class Dependents:
             return
         result = self._predicates.evaluate(change)
         # Skip the primary object whose own reconcile wrote this change, but not the others.
-        others = [key for key in concerned if not self._is_writer(key, change.origin)]
+        others = [key for key in concerned if not self._is_writer(key, change.written_by)]
         by = result.by if not result.accepted else "write-echo" if not others else ""
         if not by and self._is_kopf_update(change):
             by = "kopf-state"
@@ -215,15 +215,15 @@ class Dependents:
         self._predicates.forget(uid)
         self._move(uid, self._keys.get(uid, ()), ())
 
-    def _is_writer(self, key: Key, origin: Origin | None) -> bool:
+    def _is_writer(self, key: Key, written_by: WrittenBy | None) -> bool:
         """
         Return whether a change of a secondary object was written by the reconcile of the primary object `key` itself.
         """
-        if origin is None or origin[0] != self._scheduler.full_name:
+        if written_by is None or written_by[0] != self._scheduler.full_name:
             return False
         if isinstance(key, str):
-            return key == origin[1]
-        return self._scheduler.uid_of(key[1], key[0]) == origin[1]
+            return key == written_by[1]
+        return self._scheduler.uid_of(key[1], key[0]) == written_by[1]
 
     def _index(self, change: Change) -> Collection[Key]:
         """

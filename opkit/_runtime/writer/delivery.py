@@ -21,7 +21,7 @@ from opkit._core.api.patches import is_safe_to_resend, would_change
 from opkit._core.api.protocol import PatchType
 from opkit._core.api.resource import Resource
 from opkit._crd.objects import as_json
-from opkit._runtime.cache.store import Origin
+from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.writer.rejected_status import is_about_values, store_valid_fields
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, Conflict, NotFound
@@ -46,7 +46,7 @@ class Delivery:
     """
     Send patches to one object or to its status subresource, whichever applies.
 
-    If `only` is given, the patches apply only to the object with that body's UID, never to a recreated one.
+    If `target` is given, the patches apply only to the object with that body's UID, never to a recreated one.
     """
 
     def __init__(
@@ -56,9 +56,9 @@ class Delivery:
         name: str,
         namespace: str | None,
         *,
-        origin: Origin | None,
+        written_by: WrittenBy | None,
         manager: str | None = None,
-        only: Raw | None = None,
+        target: Raw | None = None,
         seen: float = 0,
         on_error: Callable[[ApiError], None] = lambda error: None,
         defers_conditions: bool = False,
@@ -72,20 +72,20 @@ class Delivery:
         self._on_error = on_error
         self._writer = writer
         self._resource = resource
-        self._only = only
-        self._origin, self._manager = origin, manager
+        self._target = target
+        self._written_by, self._manager = written_by, manager
         self._send = functools.partial(
-            writer.patch, resource, name, namespace, origin=origin, manager=manager, only=only, seen=seen
+            writer.patch, resource, name, namespace, written_by=written_by, manager=manager, target=target, seen=seen
         )
 
     async def send(
-        self, patch: dict[str, Any], conditions: ConditionsEdit | None = None, *, fresh: bool = False
+        self, patch: dict[str, Any], conditions: ConditionsEdit | None = None, *, reads_live: bool = False
     ) -> list[str]:
         """
         Send a merge patch: the status to the status subresource if there is one, and the rest to the object.
 
         Each part is a separate request, and is sent even if the other fails. Changed `conditions` go with the status,
-        which is then always a separate request. With `fresh`, they are read from the server instead of the cache.
+        which is then always a separate request. With `reads_live`, they are read from the server instead of the cache.
         If the server rejects a status field, the others are stored before the error is raised.
         Return the fields that the server dropped because the schema lacks them.
         """
@@ -99,7 +99,7 @@ class Delivery:
         for part, edit in ((rest, None), (status, conditions)):
             try:
                 if edit is not None:
-                    lost += await self._patch_conditions(part.get("status") or {}, edit, fresh)
+                    lost += await self._patch_conditions(part.get("status") or {}, edit, reads_live)
                 elif part:
                     lost += _missing(await (self.patch_status if part is status else self._patch_object)(part), part)
             except TypeError as error:  # a value is not JSON
@@ -116,17 +116,17 @@ class Delivery:
 
     async def _send_valid_parts(self, patch: Raw, conditions: ConditionsEdit | None, error: ApiError | None) -> None:
         """Send what the server accepts of a rejected patch with a status, and of the conditions that went with it."""
-        if "status" not in patch or self._only is None:
+        if "status" not in patch or self._target is None:
             return
         rest = {key: value for key, value in patch.items() if key != "status"}
         if rest and not await self._attempt(self.patch(rest)):
             return  # without a subresource, a handler can rely on the status being stored only with the rest
         if rest or conditions is not None:
             error = None  # it may be about those alone
-        known = self._writer.newest(self._resource, self._only)
+        known = self._writer.newest(self._resource, self._target)
         await self._attempt(store_valid_fields(patch["status"], known, error, self.patch_status))
         if conditions is not None and not self._defers_conditions:
-            await self._attempt(self._patch_conditions({}, conditions, fresh=False))
+            await self._attempt(self._patch_conditions({}, conditions, reads_live=False))
 
     async def _attempt(self, request: Awaitable[object]) -> bool:
         """Await a request, and return whether it succeeded."""
@@ -137,17 +137,17 @@ class Delivery:
             return False
         return True
 
-    async def _patch_conditions(self, status: Raw, conditions: ConditionsEdit, fresh: bool) -> list[str]:
+    async def _patch_conditions(self, status: Raw, conditions: ConditionsEdit, reads_live: bool) -> list[str]:
         """
         Send a status with conditions, and return the fields that the server dropped.
 
         A merge patch replaces the whole list, including other controllers' conditions. The patch is therefore built
         from the newest list, and is conditional on its resource version.
         """
-        assert self._only is not None
-        known = self._writer.newest(self._resource, self._only)
-        if fresh:
-            known = await self._writer.fresh(self._resource, known)
+        assert self._target is not None
+        known = self._writer.newest(self._resource, self._target)
+        if reads_live:
+            known = await self._writer.get_live(self._resource, known)
         for tries_left in reversed(range(_TRIES)):
             before = stored(known)
             if before is None:
@@ -158,20 +158,20 @@ class Delivery:
             if wanted == before:
                 return _missing(await self.patch_status({"status": status}), {"status": status}) if status else []
             meta = metadata(known)
-            # Omit `only`, which would resend the same patch after a conflict. The version already identifies the
+            # Omit `target`, which would resend the same patch after a conflict. The version already identifies the
             # object.
-            fenced = Delivery(
+            unpinned = Delivery(
                 self._writer,
                 self._resource,
                 meta["name"],
                 meta.get("namespace"),
-                origin=self._origin,
+                written_by=self._written_by,
                 manager=self._manager,
             )
-            fence = {"resourceVersion": meta.get("resourceVersion")}
+            precondition = {"resourceVersion": meta.get("resourceVersion")}
             try:
                 patch = {"status": {**status, "conditions": wanted}}
-                return _missing(await fenced.patch_status({"metadata": fence, **patch}), patch)
+                return _missing(await unpinned.patch_status({"metadata": precondition, **patch}), patch)
             except ApiError as error:
                 if error.status != 409 or not tries_left:
                     raise

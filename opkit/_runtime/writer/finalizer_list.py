@@ -97,7 +97,7 @@ async def _change(
             # A failed JSON patch test is a 422, and a concurrent write is a 409.
             if error.status not in (409, 422) or tries >= _TRIES:
                 raise
-            raw = await writer.fresh(resource, raw)
+            raw = await writer.get_live(resource, raw)
             logger.debug("The finalizer patch conflicted; retrying with a newer version of %s.", reference(raw))
     return raw
 

@@ -19,7 +19,7 @@ from opkit._core.api.patches import merged, same, would_change
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Subject
 from opkit._crd.objects import as_json
-from opkit._runtime.cache.store import Origin
+from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.writer.delivery import UNSENDABLE, Delivery
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 from opkit._runtime.writer.rejected_status import is_about_values, store_valid_fields
@@ -37,7 +37,7 @@ class UnsentPatch:
     own_writes: Sequence[OwnWrite]
     patch: dict[str, Any]
     conditions: Conditions | None
-    origin: Origin
+    written_by: WrittenBy
     manager: str
     has_failed: bool = False
     """Whether sending it has failed for a transient reason."""
@@ -146,7 +146,12 @@ class UnsentPatches:
     async def _deliver(self, patch: UnsentPatch, resource: Resource, current: Raw) -> Raw:
         meta, (missing, newer) = metadata(current), patch.remainder(current)
         delivery = Delivery(
-            self._writer, resource, meta["name"], meta.get("namespace"), origin=patch.origin, manager=patch.manager
+            self._writer,
+            resource,
+            meta["name"],
+            meta.get("namespace"),
+            written_by=patch.written_by,
+            manager=patch.manager,
         )
         status = {"status": missing.pop("status")} if "status" in missing else {}
 

@@ -25,7 +25,7 @@ from opkit._core.api.watch import cached_metadata
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.progress import version_number
-from opkit._runtime.cache.store import EVERYONE, Origin
+from opkit._runtime.cache.store import EVERYONE, WrittenBy
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.writer.field_managers import is_last_writer
 from opkit._runtime.writer.no_op_applies import CachedApply
@@ -43,7 +43,7 @@ def version_of(raw: Raw) -> str | None:
     return version
 
 
-def fenced(patch: Raw | Sequence[Raw], known: Raw, subresource: str | None) -> Raw | Sequence[Raw]:
+def with_precondition(patch: Raw | Sequence[Raw], known: Raw, subresource: str | None) -> Raw | Sequence[Raw]:
     """
     Add a precondition to a patch, so that it applies to the object `known` and never to a recreated one.
 
@@ -54,10 +54,10 @@ def fenced(patch: Raw | Sequence[Raw], known: Raw, subresource: str | None) -> R
     if not isinstance(patch, dict):
         uid = meta.get("uid")
         return [{"op": "test", "path": "/metadata/uid", "value": uid}, *patch] if uid else patch
-    fence = "uid" if subresource is None else "resourceVersion"
-    if meta.get(fence) is None:
+    field = "uid" if subresource is None else "resourceVersion"
+    if meta.get(field) is None:
         return patch
-    return {**patch, "metadata": {**(patch.get("metadata") or {}), fence: meta[fence]}}
+    return {**patch, "metadata": {**(patch.get("metadata") or {}), field: meta[field]}}
 
 
 def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], response: Raw) -> bool:
@@ -115,7 +115,7 @@ class WatchedResource(Protocol):
     def begin_write(self, name: str, namespace: str | None) -> None: ...
 
     def end_write(
-        self, name: str, namespace: str | None, response: Raw | None, *, origin: Origin | None, created: bool
+        self, name: str, namespace: str | None, response: Raw | None, *, written_by: WrittenBy | None, created: bool
     ) -> None: ...
 
     def mark_stale(self, name: str | None, namespace: str | None, version: float = UNKNOWN) -> None:
@@ -147,7 +147,7 @@ class _PinnedPatch:
         """
         write, known = self._write, self._known
         for tries_left in reversed(range(_TRIES)):
-            self.patch = fenced(write.body, known, write.subresource)
+            self.patch = with_precondition(write.body, known, write.subresource)
             try:
                 return await self._send(self.patch)
             except ApiError as error:
@@ -183,11 +183,11 @@ class Writer:
         """
         self._unset = UnsetFields(cluster)
         self.null_writes = NullWrites(self._unset)
-        self.listeners: list[Callable[[Write, Raw | None, Origin | None], None]] = []
+        self.listeners: list[Callable[[Write, Raw | None, WrittenBy | None], None]] = []
         """
         The callbacks to call after each API write. They get the response, or `None` if the write's outcome is unknown.
         """
-        self.skip_listeners: list[Callable[[Write, Origin | None], None]] = []
+        self.skip_listeners: list[Callable[[Write, WrittenBy | None], None]] = []
         """The callbacks to call for each skipped apply."""
         self._skips: dict[tuple[Resource, str | None, str | None], dict[str, CachedApply]] = {}
         """The applies that one handler call has skipped, by resource, namespace and name, and then by field manager."""
@@ -261,22 +261,22 @@ class Writer:
         *,
         type: PatchType = "merge",
         subresource: str | None = None,
-        origin: Origin | None = EVERYONE,
+        written_by: WrittenBy | None = EVERYONE,
         manager: str | None = None,
-        only: Raw | None = None,
+        target: Raw | None = None,
         seen: float = 0,
     ) -> Raw:
         """
         Patch an object and return the response, or the cached body if the patch would change nothing in it.
 
-        `only` is the body of the intended object: if that was recreated with the same name, `ObjectGone` is raised.
+        `target` is the body of the intended object: if that was recreated with the same name, `ObjectGone` is raised.
         `seen` is a resource version that the caller has read; the patch is never skipped because of an older cached
         body. A patch of a subresource other than the status is never skipped, and its response is not cached.
         """
         watched = self._watched(resource)
         bodies = watched.bodies(name, namespace) if watched is not None else ()
-        if only is not None and watched is not None and bodies:
-            only, bodies = await self._cached_target(resource, only, watched, bodies)
+        if target is not None and watched is not None and bodies:
+            target, bodies = await self._cached_target(resource, target, watched, bodies)
         write = Write("patch", resource, name, namespace, subresource, patch)
         is_cached = subresource in _CACHED
         if type == "merge" and bodies and is_cached:
@@ -290,35 +290,35 @@ class Writer:
             self._cluster.patch, resource, name, namespace, type=type, subresource=subresource, manager=manager
         )
         if not is_cached:
-            request = functools.partial(send, patch) if only is None else _PinnedPatch(self, write, only, send).send
-            response = await self._send_uncached(write, request, origin)
+            request = functools.partial(send, patch) if target is None else _PinnedPatch(self, write, target, send).send
+            response = await self._send_uncached(write, request, written_by)
             self._settled(watched, write, response)
             return response
-        if only is None:
-            return await self._send(write, functools.partial(send, patch), watched, origin, manager)
-        aimed = _PinnedPatch(self, write, only, send)
-        return await self._send(write, aimed.send, watched, origin, manager, aimed=aimed)
+        if target is None:
+            return await self._send(write, functools.partial(send, patch), watched, written_by, manager)
+        pinned = _PinnedPatch(self, write, target, send)
+        return await self._send(write, pinned.send, watched, written_by, manager, pinned=pinned)
 
     async def _cached_target(
-        self, resource: Resource, only: Raw, watched: WatchedResource, bodies: Sequence[Raw]
+        self, resource: Resource, target: Raw, watched: WatchedResource, bodies: Sequence[Raw]
     ) -> tuple[Raw, Sequence[Raw]]:
         """
-        Return the newest cached body of a write's target (the argument `only`), and all cached bodies with its name.
+        Return the newest cached body of a write's target, and all cached bodies with its name.
 
         Raises `ObjectGone` if the object was recreated with another UID. If the caches disagree because one lags, the
         object is read from the API server, which can raise `ApiError`.
         """
-        uid = identity(only)
+        uid = identity(target)
         known = [body for body in bodies if identity(body) == uid]
         if not known:
-            raise ObjectGone.was(only)
+            raise ObjectGone.was(target)
         if len(known) < len(bodies):
-            await self.fresh(resource, only)
-            meta = metadata(only)
+            await self.get_live(resource, target)
+            meta = metadata(target)
             bodies = watched.bodies(meta["name"], meta.get("namespace"))  # the caches may have changed
         return known[0], bodies
 
-    async def fresh(self, resource: Resource, raw: Raw) -> Raw:
+    async def get_live(self, resource: Resource, raw: Raw) -> Raw:
         """
         Read an object from the API server. Raises `ObjectGone` if it was deleted or recreated.
 
@@ -327,7 +327,7 @@ class Writer:
         """
         meta = metadata(raw)
         try:
-            found = await self.bounded(lambda: self._cluster.get(resource, meta["name"], meta.get("namespace")))
+            found = await self.cancellable(lambda: self._cluster.get(resource, meta["name"], meta.get("namespace")))
         except NotFound as error:
             if not error.is_about_an_object:
                 raise
@@ -337,20 +337,20 @@ class Writer:
         return found
 
     async def refresh(self, resource: Resource, raw: Raw) -> Raw:
-        """Read an object as `fresh` does, and cache the result like the response to a write."""
+        """Read an object as `get_live` does, and cache the result like the response to a write."""
         name, namespace, found = metadata(raw)["name"], metadata(raw).get("namespace"), None
         if (watched := self._watched(resource)) is None:
-            return await self.fresh(resource, raw)
+            return await self.get_live(resource, raw)
         watched.begin_write(name, namespace)
         try:
             try:
-                found = await self.fresh(resource, raw)
+                found = await self.get_live(resource, raw)
             except Forbidden:
                 # A watched kind can be listed, even if the operator's role lacks `get`.
                 request = functools.partial(self._cluster.list, resource, namespace, None, f"metadata.name={name}")
-                found = next((one for one in await self.bounded(request) if identity(one) == identity(raw)), None)
+                found = next((one for one in await self.cancellable(request) if identity(one) == identity(raw)), None)
         finally:
-            watched.end_write(name, namespace, found, origin=None, created=False)
+            watched.end_write(name, namespace, found, written_by=None, created=False)
         if found is None:
             raise ObjectGone.was(raw)
         return found
@@ -358,7 +358,7 @@ class Writer:
     async def read_after_rejection(self, error: ApiError, resource: Resource, raw: Raw) -> Raw:
         """Read an object after a rejected write. If the read fails, raise the write's error instead."""
         try:
-            return await self.fresh(resource, raw)
+            return await self.get_live(resource, raw)
         except ObjectGone:
             raise
         except ApiError:
@@ -374,7 +374,7 @@ class Writer:
         body: Raw,
         namespace: str | None,
         *,
-        origin: Origin | None = EVERYONE,
+        written_by: WrittenBy | None = EVERYONE,
         manager: str | None = None,
     ) -> Raw:
         """Create an object. Raises `AlreadyExists`."""
@@ -382,7 +382,7 @@ class Writer:
             body = await self._unset.omit(resource, body)
         write = Write("create", resource, metadata(body).get("name"), namespace, None, body)
         request = functools.partial(self._cluster.create, resource, body, namespace, manager=manager)
-        return await self._send(write, request, self._watched(resource), origin, manager, created=True)
+        return await self._send(write, request, self._watched(resource), written_by, manager, created=True)
 
     async def apply(
         self,
@@ -392,7 +392,7 @@ class Writer:
         body: Raw,
         *,
         manager: str,
-        origin: Origin | None = EVERYONE,
+        written_by: WrittenBy | None = EVERYONE,
         send: Callable[[], Awaitable[Raw]] | None = None,
     ) -> Raw:
         """Server-side apply an object. `send` replaces the plain request, and may retry it. Raises `Conflict`."""
@@ -404,10 +404,10 @@ class Writer:
             self._cluster.apply, resource, name, namespace, body, manager=manager, force=False
         )
         return await self._send(
-            Write("apply", resource, name, namespace, None, body), send, watched, origin, manager, created=created
+            Write("apply", resource, name, namespace, None, body), send, watched, written_by, manager, created=created
         )
 
-    def skip_apply(self, comparison: CachedApply, child: Raw, origin: Origin | None) -> None:
+    def skip_apply(self, comparison: CachedApply, child: Raw, written_by: WrittenBy | None) -> None:
         """Record an apply that is not sent, because it would not change a child."""
         self.check_leading()
         meta = comparison.manifest["metadata"]
@@ -415,7 +415,7 @@ class Writer:
         self._skips.setdefault((write.resource, write.namespace, write.name), {})[comparison.manager] = comparison
         self._skipped(self._watched(write.resource), write, child)
         for listener in self.skip_listeners:
-            listener(write, origin)
+            listener(write, written_by)
 
     async def replace(
         self,
@@ -424,13 +424,13 @@ class Writer:
         namespace: str | None,
         body: Raw,
         *,
-        origin: Origin | None = EVERYONE,
+        written_by: WrittenBy | None = EVERYONE,
         manager: str | None = None,
     ) -> Raw:
         """Replace an object. Raises `Conflict` if it has changed since the body was read."""
         write = Write("replace", resource, name, namespace, None, body)
         request = functools.partial(self._cluster.replace, resource, name, namespace, body, manager=manager)
-        return await self._send(write, request, self._watched(resource), origin, manager)
+        return await self._send(write, request, self._watched(resource), written_by, manager)
 
     async def delete(
         self,
@@ -441,7 +441,7 @@ class Writer:
         uid: str | None = None,
         version: str | None = None,
         propagation: Propagation = "background",
-        origin: Origin | None = None,
+        written_by: WrittenBy | None = None,
     ) -> Raw:
         """Delete an object; with `uid` or `version`, only if it has that UID or resource version."""
         # Expect no echo: every controller must see a deletion, including the one that requested it.
@@ -449,7 +449,7 @@ class Writer:
         request = functools.partial(self._cluster.delete, resource, name, namespace, uid=uid, propagation=propagation)
         if version is not None:
             request = functools.partial(request, version=version)
-        response = await self._send_uncached(write, request, origin)
+        response = await self._send_uncached(write, request, written_by)
         self._settled(self._watched(resource), write, response)
         return response
 
@@ -473,7 +473,9 @@ class Writer:
 
         return await self._send_uncached(Write("create", resource, name, namespace, subresource, body), request, None)
 
-    async def _send_uncached(self, write: Write, request: Callable[[], Awaitable[Raw]], origin: Origin | None) -> Raw:
+    async def _send_uncached(
+        self, write: Write, request: Callable[[], Awaitable[Raw]], written_by: WrittenBy | None
+    ) -> Raw:
         """
         Send a write whose response may not be the object, and therefore stays out of the caches.
 
@@ -484,54 +486,54 @@ class Writer:
             self._observer.on_write(write)
         if (watched := self._watched(write.resource)) is not None:
             watched.mark_stale(write.name, write.namespace)
-        return await self._request(write, request, origin)
+        return await self._request(write, request, written_by)
 
     async def _send(
         self,
         write: Write,
         request: Callable[[], Awaitable[Raw]],
         watched: WatchedResource | None,
-        origin: Origin | None,
+        written_by: WrittenBy | None,
         manager: str | None,
         created: bool = False,
-        aimed: _PinnedPatch | None = None,
+        pinned: _PinnedPatch | None = None,
     ) -> Raw:
         self.check_leading()
         begun = _now()
         if self._reports_writes:
             self._observer.on_write(write)
         if watched is None or write.name is None:
-            response = await self._request(write, request, origin)
+            response = await self._request(write, request, written_by)
             if watched is not None:  # the server generated the name, so its events could not be held back
-                _settle_unnamed(watched, response, origin, begun)
+                _settle_unnamed(watched, response, written_by, begun)
             self._settled(watched, write, response)
             return response
         watched.begin_write(write.name, write.namespace)
         settled: Raw | None = None
         try:
-            settled = await self._request(write, request, origin)
-            sent = write.body if aimed is None else aimed.patch
+            settled = await self._request(write, request, written_by)
+            sent = write.body if pinned is None else pinned.patch
             known = watched.bodies(write.name, write.namespace)
             skips = self._skips.get((write.resource, write.namespace, write.name), {}).values()
             if not all(skip.holds_for(settled) for skip in skips):
-                origin = None  # the skip was based on a stale cache, and this event may be the only sign of that
+                written_by = None  # the skip was based on a stale cache, and this event may be the only sign of that
             elif not created and not is_ours(sent, write.subresource, known, settled):
-                origin = None
+                written_by = None
             elif not created and not known and (partial := watched.partial_bodies(write.name, write.namespace)):
                 # Without the old content, only managedFields can show that another client did not change it.
                 is_certain = is_last_writer(settled, manager) and is_ours(sent, None, partial, cached_metadata(settled))
-                origin = origin if is_certain else None
+                written_by = written_by if is_certain else None
         except ApiError as error:
             if error.status == 409 and isinstance(write.body, dict) and metadata(write.body).get("name"):
                 watched.track([write.body], begun)  # the object exists
             raise
         finally:
-            watched.end_write(write.name, write.namespace, settled, origin=origin, created=created)
+            watched.end_write(write.name, write.namespace, settled, written_by=written_by, created=created)
         watched.track([settled], begun)
         self._settled(watched, write, settled)
         return settled
 
-    def record(self, sent: ClientWrite, origin: Origin | None) -> None:
+    def record(self, sent: ClientWrite, written_by: WrittenBy | None) -> None:
         """
         Report a write that a handler sent with the `kubernetes` or pykube library, so that `secondary()` reflects it.
         """
@@ -544,10 +546,10 @@ class Writer:
         if sent.is_confirmed and sent.response is None:
             # Don't tie it to the reconcile, or a handler that scales an object and then calls `secondary()` would
             # always fail.
-            origin = None
+            written_by = None
         write = Write(sent.verb, sent.resource, sent.name, sent.namespace, sent.subresource, None)
         for listener in self.listeners:
-            listener(write, sent.response, origin)
+            listener(write, sent.response, written_by)
         if watched is not None and sent.response is not None and sent.verb != "delete":
             watched.track([sent.response], _now() - (time.monotonic() - sent.began))
 
@@ -556,16 +558,16 @@ class Writer:
         Send a handler's get or list request, and remember the objects so that a later list can reveal their deletion.
         """
         begun = _now()
-        found = await self.bounded(request)
+        found = await self.cancellable(request)
         if (watched := self._watched(resource)) is not None:
             watched.track(found, begun)
         return found
 
-    async def _request(self, write: Write, request: Callable[[], Awaitable[Raw]], origin: Origin | None) -> Raw:
+    async def _request(self, write: Write, request: Callable[[], Awaitable[Raw]], written_by: WrittenBy | None) -> Raw:
         """Send a write, count its result and notify the listeners."""
         result, response, is_rejected = "failed", None, False
         try:
-            response = await self.bounded(request)
+            response = await self.cancellable(request)
             result = "sent"
         except ApiError as error:
             is_rejected = not has_unknown_outcome(error)
@@ -580,18 +582,18 @@ class Writer:
             self._counts[write.resource.kind_name, write.verb, result] += 1
             written: Raw | None = response
             if write.subresource not in _CACHED and response and response.get("kind") != write.resource.kind:
-                written = origin = None  # a Scale or a Status does not show the object; see `record`
+                written = written_by = None  # a Scale or a Status does not show the object; see `record`
             for listener in () if is_rejected else self.listeners:
-                listener(write, written, origin)
+                listener(write, written, written_by)
         return response
 
-    def bounded(self, request: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    def cancellable(self, request: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """
         Send an API request in a way that lets opkit cancel it when leadership is lost, even for a handler in a thread.
         """
-        return self._bounded(request) if self._leader_state.is_elected else request()
+        return self._cancellable(request) if self._leader_state.is_elected else request()
 
-    async def _bounded(self, request: Callable[[], Awaitable[T]]) -> T:
+    async def _cancellable(self, request: Callable[[], Awaitable[T]]) -> T:
         async def send() -> T:
             return await request()
 
@@ -622,10 +624,10 @@ def _now() -> float:
     return asyncio.get_running_loop().time()
 
 
-def _settle_unnamed(watched: WatchedResource, response: Raw, origin: Origin | None, begun: float) -> None:
+def _settle_unnamed(watched: WatchedResource, response: Raw, written_by: WrittenBy | None, begun: float) -> None:
     meta = metadata(response)
     name, namespace = meta.get("name"), meta.get("namespace")
     if name and not watched.bodies(name, namespace) and not watched.partial_bodies(name, namespace):
         watched.begin_write(name, namespace)
-        watched.end_write(name, namespace, response, origin=origin, created=True)
+        watched.end_write(name, namespace, response, written_by=written_by, created=True)
         watched.track([response], begun)

@@ -54,7 +54,7 @@ class Connection(Protocol):
     ) -> T: ...
 
     def _changes(
-        self, resource: Resource, selection: Selection, version: int, patience: float | None, /
+        self, resource: Resource, selection: Selection, version: int, inactivity_timeout: float | None, /
     ) -> AsyncGenerator[Batch, None]: ...
 
 

@@ -30,7 +30,7 @@ from opkit.testing._virtual_time import VirtualLoop, in_handler_thread
 T = TypeVar("T")
 
 # Virtual seconds that a blocking call may wait while the operator can't run.
-_PATIENCE = 60.0
+_BLOCKING_TIMEOUT = 60.0
 
 _is_blocking = contextvars.ContextVar("opkit_kr8s_is_blocking", default=False)
 
@@ -173,7 +173,7 @@ def _run_alone(coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in a loop of its own, for a caller that blocks the operator's loop or runs before it."""
     with contextlib.closing(VirtualLoop()) as loop:
         task = loop.create_task(coroutine)
-        loop.run_until(_PATIENCE)
+        loop.run_until(_BLOCKING_TIMEOUT)
         if loop.errors:
             raise loop.errors[0]
         if task.done():

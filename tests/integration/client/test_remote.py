@@ -70,11 +70,11 @@ def served(request, monkeypatch):
 def watched(served):
     """Return a function that watches a scripted response and returns its marks and events, followed by any error."""
 
-    def run(*steps, since="5", status=None, patience=None):
+    def run(*steps, since="5", status=None, inactivity_timeout=None):
         async def test(server, cluster):
             answer = stream(*steps) if status is None else steps[0]
             server.on("GET", PATH + "?watch", answer)
-            return await take(cluster, since=since, patience=patience)
+            return await take(cluster, since=since, inactivity_timeout=inactivity_timeout)
 
         return served(test)
 
@@ -522,7 +522,7 @@ def test_dropped_connection_raises_after_the_earlier_events(watched):
 @pytest.mark.parametrize("steps", [(pause(5),), (event("ADDED", "a"), pause(5))], ids=["at once", "later"])
 def test_silent_watch_times_out(watched, steps):
     """This detects half-open connections."""
-    taken = watched(*steps, patience=0.2)
+    taken = watched(*steps, inactivity_timeout=0.2)
     assert isinstance(taken[-1], Unreachable) and "inactivity timeout" in str(taken[-1])
 
 
@@ -1213,7 +1213,7 @@ def test_watch_timeout_is_shorter_than_the_silence_timeout(served):
 
     async def test(server, cluster):
         server.on("GET", PATH + "?watch", stream())
-        batches = [batch async for batch in cluster.watch(SCOPE, since="5", patience=90)]
+        batches = [batch async for batch in cluster.watch(SCOPE, since="5", inactivity_timeout=90)]
         return batches, server.requests(PATH)[0].query["timeoutSeconds"]
 
     assert served(test) == ([()], "75")

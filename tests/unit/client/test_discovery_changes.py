@@ -64,7 +64,7 @@ class Server:
             raise NotFound(f"{name} not found", details={"name": name})
         return self._answer(self.definitions[name])
 
-    async def watch(self, scope, *, since=None, patience=None):
+    async def watch(self, scope, *, since=None, inactivity_timeout=None):
         self.note(scope.resource.plural)
         async for batch in self.watching[scope.resource.plural]():
             yield batch
@@ -450,7 +450,7 @@ def test_brief_403_after_a_server_restart_keeps_the_namespaces(scenario):
 def test_quiet_watches_resume_without_lists_or_discovery(scenario, ending):
     versions = []
 
-    async def watch(scope, *, since=None, patience=None):
+    async def watch(scope, *, since=None, inactivity_timeout=None):
         versions.append(since)
         if since is None:
             async for batch in scenario.server.bookmarks():

@@ -50,7 +50,7 @@ class FakeServer:
             raise NotFound(f"{name} not found", details={"name": name})
         return self.definitions[name]
 
-    async def watch(self, scope, *, since=None, patience=None):
+    async def watch(self, scope, *, since=None, inactivity_timeout=None):
         queue = self.batches if scope.resource.plural == "customresourcedefinitions" else self.names
         while True:
             batch = await queue.get()

@@ -13,7 +13,7 @@ from opkit._core.api.intents import Intent, Phase, stored_id, stored_intent
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.reconcile.report import Subject
 from opkit._kubemodel.field_sets import path_of
-from opkit._runtime.cache.store import Origin
+from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.handlers.external import ownership
 from opkit._runtime.handlers.external.messages import Messages
 from opkit._runtime.handlers.external_peers import Peer, Peers
@@ -34,7 +34,7 @@ class Caller:
 
     subject: Subject
     own_writes: list[OwnWrite]
-    origin: Origin
+    written_by: WrittenBy
     manager: str
     writer: Writer
     unsent: UnsentPatches
@@ -91,7 +91,7 @@ class Caller:
     async def _has_stored(self, raw: Raw, field: str) -> bool:
         """Return whether `managedFields` show that this operator wrote an ID, and no client that copied a status."""
         try:
-            live = await self.writer.fresh(self.subject.resource, raw)
+            live = await self.writer.get_live(self.subject.resource, raw)
         except ObjectGone:
             return False
         prefix = field_manager(self.runtime.settings.name, "")

@@ -254,7 +254,7 @@ class StatusField:
         meta, patch = metadata(self._body), {"status": {self.name: self.token}}
         options: Raw = {"subresource": "status", "manager": self._caller.manager, "dry_run": True}
         try:
-            response = await self._caller.writer.bounded(
+            response = await self._caller.writer.cancellable(
                 lambda: cluster.patch(self._resource, meta["name"], meta.get("namespace"), patch, **options)
             )
         except ApiError as error:
@@ -297,7 +297,7 @@ class StatusField:
             self._attempts.of(self._key, intent).value = value
         # If this run can't deliver it, it is sent before the next one, or before another process takes over.
         subject, patch = dataclasses.replace(caller.subject), {"status": {self.name: value}}
-        caller.unsent.add(UnsentPatch(subject, caller.own_writes, patch, None, caller.origin, caller.manager))
+        caller.unsent.add(UnsentPatch(subject, caller.own_writes, patch, None, caller.written_by, caller.manager))
         try:
             stored = await self._store(value)
         except Exception as error:
@@ -357,7 +357,7 @@ class StatusField:
         patch = {**patch, "metadata": {**metadata(patch), "resourceVersion": version_of(self._body)}}
         options: Raw = {
             "subresource": subresource,
-            "origin": caller.origin,
+            "written_by": caller.written_by,
             "manager": manager or caller.manager,
             "seen": UNKNOWN,
         }

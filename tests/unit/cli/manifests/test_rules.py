@@ -149,7 +149,7 @@ class TestObserved:
         ]
 
 
-def test_external_protection_and_remote_children_get_their_rules_even_if_no_test_used_them(registry, rules):
+def test_external_protection_and_cross_namespace_children_get_rules_even_if_no_test_used_them(registry, rules):
     configs = ("example.com", "v1", "configs")
     opkit.reconcile(*WEBAPPS, owns=["configmaps"], cross_namespace=True, registry=registry)(lambda external: None)
     opkit.references(*configs, of=WEBAPPS, registry=registry)(handler)

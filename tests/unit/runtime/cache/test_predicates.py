@@ -622,7 +622,7 @@ def test_dropped_change_is_compared_with_the_last_accepted_body(predicates):
 
 @pytest.mark.rule("7.6")
 @pytest.mark.parametrize(
-    "origin, is_echo",
+    "written_by, is_echo",
     [
         (None, False),
         (EVERYONE, True),
@@ -632,10 +632,10 @@ def test_dropped_change_is_compared_with_the_last_accepted_body(predicates):
         (("other", "other"), False),
     ],
 )
-def test_only_own_write_to_the_same_object_is_filtered_as_an_echo(origin, is_echo):
+def test_only_own_write_to_the_same_object_is_filtered_as_an_echo(written_by, is_echo):
     """Writes by opkit itself are filtered out for every controller."""
     predicates = PredicateChain(FilterEvaluator("c", float), filters=Filters(), strategy=BY_GENERATION)
-    change = Change(ChangeType.UPDATED, "u", body_of(2), body_of(1), origin=origin)
+    change = Change(ChangeType.UPDATED, "u", body_of(2), body_of(1), written_by=written_by)
     result = predicates.evaluate(change)
     assert (result.accepted, result.by) == ((False, "write-echo") if is_echo else (True, ""))
 

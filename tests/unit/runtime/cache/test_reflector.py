@@ -45,7 +45,7 @@ class ScriptedCluster:
         self.connections = []  # (when, since)
         self.cached = []
 
-    async def watch(self, scope, *, since=None, cached=False, patience=None):
+    async def watch(self, scope, *, since=None, cached=False, inactivity_timeout=None):
         self.connections.append((round(self.loop.time(), 3), since))
         self.cached.append(cached)
         part = self.parts.pop(0) if len(self.parts) > 1 else self.parts[0]

@@ -136,7 +136,7 @@ class StoreMachine(RuleBasedStateMachine):
         self.writes.remove(write)
         if write.answer is not None and write.answer["metadata"]["uid"] not in self.store and not write.created:
             self.unknowable.add(write.answer["metadata"]["resourceVersion"])
-        self._note(self.store.end_write(write.name, "default", write.answer, origin="me", created=write.created))
+        self._note(self.store.end_write(write.name, "default", write.answer, written_by="me", created=write.created))
 
     # The watch.
 
@@ -213,12 +213,12 @@ class StoreMachine(RuleBasedStateMachine):
     def check_echoes(self, statistics):
         own = {entry.raw["metadata"]["resourceVersion"] for entry in self.server.log if entry.by}
         for change in self.changes:
-            if change.origin is not None:
+            if change.written_by is not None:
                 assert change.body["metadata"]["resourceVersion"] in own, "someone else's write taken for an echo"
 
 
 class StreamedStoreMachine(StoreMachine):
-    """Check the exact origin of every change, which is possible without relists."""
+    """Check the exact `written_by` of every change, which is possible without relists."""
 
     relists = False
 
@@ -226,7 +226,7 @@ class StreamedStoreMachine(StoreMachine):
         assert statistics.expected_echoes == 0
         # Events are ordered per name; other names may overtake them while they are buffered.
         reported = [
-            (change.body["metadata"]["resourceVersion"], change.origin)
+            (change.body["metadata"]["resourceVersion"], change.written_by)
             for name in "abc"
             for change in self.changes
             if change.body["metadata"]["name"] == name
@@ -238,8 +238,8 @@ class StreamedStoreMachine(StoreMachine):
             if entry.raw["metadata"]["name"] == name
         ]
         assert [version for version, _ in reported] == [version for version, _ in happened]
-        for (version, origin), (_, by) in zip(reported, happened, strict=True):
-            assert origin == by or version in self.unknowable
+        for (version, written_by), (_, by) in zip(reported, happened, strict=True):
+            assert written_by == by or version in self.unknowable
 
 
 TestStoreAgainstServer = StoreMachine.TestCase
@@ -427,7 +427,7 @@ def test_write_response_is_readable_immediately(store):
     assert not store.end_write("a", "default", body(version="2", status={"ok": True}))
     assert store.get("u1")["status"] == {"ok": True}
     (echo,) = store.apply(None, [("MODIFIED", body(version="2", status={"ok": True}))])
-    assert (echo.origin, echo.old["metadata"]["resourceVersion"]) == (EVERYONE, "1")
+    assert (echo.written_by, echo.old["metadata"]["resourceVersion"]) == (EVERYONE, "1")
 
 
 @pytest.mark.rule("7.6")
@@ -435,28 +435,28 @@ def test_event_that_arrives_before_the_write_response_is_recognized_as_ours(stor
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     assert not store.apply(None, [("MODIFIED", body(version="2"))])
-    (echo,) = store.end_write("a", "default", body(version="2"), origin="me")
-    assert echo.origin == "me"
+    (echo,) = store.end_write("a", "default", body(version="2"), written_by="me")
+    assert echo.written_by == "me"
 
 
 def test_interleaved_external_write_is_not_attributed_to_us(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
-    store.end_write("a", "default", body(version="3"), origin="me")
+    store.end_write("a", "default", body(version="3"), written_by="me")
     changes = store.apply(None, [("MODIFIED", body(version=version)) for version in "234"])
-    assert [change.origin for change in changes] == [None, "me", None]
+    assert [change.written_by for change in changes] == [None, "me", None]
 
 
 def test_own_writes_with_reordered_responses_are_all_recognized(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     store.begin_write("a", "default")
-    store.end_write("a", "default", body(version="3"), origin="me")
-    store.end_write("a", "default", body(version="2"), origin="me")
+    store.end_write("a", "default", body(version="3"), written_by="me")
+    store.end_write("a", "default", body(version="2"), written_by="me")
     changes = store.apply(None, [("MODIFIED", body(version="2"))])
     assert store.get("u1")["metadata"]["resourceVersion"] == "3"
     changes += store.apply(None, [("MODIFIED", body(version="3"))])
-    assert [change.origin for change in changes] == ["me", "me"]
+    assert [change.written_by for change in changes] == ["me", "me"]
 
 
 @pytest.mark.parametrize("answers", ["23", "32"], ids=["in order", "out of order"])
@@ -464,7 +464,7 @@ def test_list_containing_the_last_own_write_clears_expected_events(store, answer
     listed(store, body(version="1"))
     for version in answers:
         store.begin_write("a", "default")
-        store.end_write("a", "default", body(version=version), origin="me")
+        store.end_write("a", "default", body(version=version), written_by="me")
     listed(store, body(version="3"))
     assert store.statistics().expected_echoes == 0
     store.apply(None, [("MODIFIED", body(version="4"))])
@@ -476,7 +476,7 @@ def test_version_returned_twice_is_expected_once(store):
     listed(store, body(version="1"))
     for version in ("3", "2", "3"):
         store.begin_write("a", "default")
-        store.end_write("a", "default", body(version=version), origin="me")
+        store.end_write("a", "default", body(version=version), written_by="me")
     store.apply(None, [("MODIFIED", body(version=version)) for version in "234"])
     assert store.get("u1")["metadata"]["resourceVersion"] == "4"
 
@@ -486,7 +486,7 @@ def test_failed_write_expects_no_event(store):
     store.begin_write("a", "default")
     store.apply(None, [("MODIFIED", body(version="2"))])
     (change,) = store.end_write("a", "default", None)
-    assert change.origin is None and store.statistics().expected_echoes == 0
+    assert change.written_by is None and store.statistics().expected_echoes == 0
 
 
 def test_no_op_write_expects_no_event(store):
@@ -509,27 +509,27 @@ def test_late_write_response_does_not_restore_a_deleted_object(store):
 
 def test_add_event_of_an_object_we_created_is_attributed_to_us(store):
     store.begin_write("a", "default")
-    store.end_write("a", "default", body(version="5"), origin="me", created=True)
+    store.end_write("a", "default", body(version="5"), written_by="me", created=True)
     assert store.get("u1") is None
     changes = store.apply(None, [("ADDED", body(version="5")), ("MODIFIED", body(version="6"))])
-    assert [change.origin for change in changes] == ["me", None]
+    assert [change.written_by for change in changes] == ["me", None]
 
 
 def test_add_event_with_a_later_version_is_not_attributed_to_us(store):
     store.begin_write("a", "default")
-    store.end_write("a", "default", body(version="5"), origin="me", created=True)
+    store.end_write("a", "default", body(version="5"), written_by="me", created=True)
     (added,) = store.apply(None, [("ADDED", body(version="6"))])
-    assert added.origin is None and store.statistics().expected_echoes == 0
+    assert added.written_by is None and store.statistics().expected_echoes == 0
 
 
 def test_expected_add_events_are_bounded(store):
     """A selector may hide created objects, so their events never arrive."""
     for n in range(10_001):
         store.begin_write(f"o{n}", "default")
-        store.end_write(f"o{n}", "default", body(f"o{n}", f"u{n}"), origin="me", created=True)
+        store.end_write(f"o{n}", "default", body(f"o{n}", f"u{n}"), written_by="me", created=True)
     assert store.statistics().expected_echoes == 10_000
     changes = store.apply(None, [("ADDED", body("o0", "u0")), ("ADDED", body("o10000", "u10000"))])
-    assert [change.origin for change in changes] == [None, "me"]
+    assert [change.written_by for change in changes] == [None, "me"]
 
 
 def test_every_event_of_an_object_without_a_version_is_an_update(store):
@@ -541,7 +541,7 @@ def test_every_event_of_an_object_without_a_version_is_an_update(store):
 def test_vanished_object_is_reported_with_its_latest_written_body(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
-    store.end_write("a", "default", body(version="2", status={"ok": True}), origin="me")
+    store.end_write("a", "default", body(version="2", status={"ok": True}), written_by="me")
     (gone,) = listed(store)
     assert gone.final_state_unknown and gone.body["status"] == {"ok": True}
     assert gone.old["metadata"]["resourceVersion"] == "1"
@@ -611,44 +611,44 @@ def test_list_with_a_later_version_reports_own_writes_first(store):
     listed(store, body(version="1"))
     for version in "23":
         store.begin_write("a", "default")
-        store.end_write("a", "default", body(version=version), origin="me")
+        store.end_write("a", "default", body(version=version), written_by="me")
     changes = listed(store, body(version="4"))
     versions = [
-        (change.old["metadata"]["resourceVersion"], change.body["metadata"]["resourceVersion"], change.origin)
+        (change.old["metadata"]["resourceVersion"], change.body["metadata"]["resourceVersion"], change.written_by)
         for change in changes
     ]
     assert versions == [("1", "3", "me"), ("3", "4", None)]
     assert store.get("u1")["metadata"]["resourceVersion"] == "4" and store.statistics().expected_echoes == 0
 
 
-def test_skipped_writes_of_several_controllers_have_no_origin(store):
+def test_skipped_writes_of_several_controllers_are_not_attributed(store):
     """Each controller must see the other's write."""
     listed(store, body(version="1"))
-    for version, origin in ("2", "me"), ("3", "you"):
+    for version, written_by in ("2", "me"), ("3", "you"):
         store.begin_write("a", "default")
-        store.end_write("a", "default", body(version=version), origin=origin)
-    assert [change.origin for change in listed(store, body(version="4"))] == [None, None]
+        store.end_write("a", "default", body(version=version), written_by=written_by)
+    assert [change.written_by for change in listed(store, body(version="4"))] == [None, None]
 
 
 def test_deleting_a_created_object_clears_its_expected_add_event(store):
     store.begin_write("a", "default")
-    store.end_write("a", "default", body(version="5"), origin="me", created=True)
+    store.end_write("a", "default", body(version="5"), written_by="me", created=True)
     assert not store.apply(None, [("DELETED", body(version="6"))])
     assert store.statistics().expected_echoes == 0
 
 
 def test_update_of_an_uncached_object_expects_no_event(store):
     store.begin_write("a", "default")
-    store.end_write("a", "default", body(version="5"), origin="me")
+    store.end_write("a", "default", body(version="5"), written_by="me")
     assert store.statistics().expected_echoes == 0
     (added,) = store.apply(None, [("ADDED", body(version="5"))])
-    assert added.origin is None
+    assert added.written_by is None
 
 
 def test_write_response_without_a_version_is_ignored(store):
     listed(store, body(version="1", spec={"n": 1}))
     store.begin_write("a", "default")
-    store.end_write("a", "default", body(version=None, spec={"n": 2}), origin="me")
+    store.end_write("a", "default", body(version=None, spec={"n": 2}), written_by="me")
     assert store.get("u1")["spec"] == {"n": 1} and store.statistics().expected_echoes == 0
 
 
@@ -656,11 +656,11 @@ def test_late_response_with_an_old_version_is_ignored(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     store.begin_write("a", "default")
-    store.end_write("a", "default", body(version="2"), origin="me")
-    store.end_write("a", "default", body(version="1"), origin="me")
+    store.end_write("a", "default", body(version="2"), written_by="me")
+    store.end_write("a", "default", body(version="1"), written_by="me")
     assert store.get("u1")["metadata"]["resourceVersion"] == "2"
     (echo,) = store.apply(None, [("MODIFIED", body(version="2"))])
-    assert echo.origin == "me" and store.statistics().expected_echoes == 0
+    assert echo.written_by == "me" and store.statistics().expected_echoes == 0
 
 
 def test_events_stay_buffered_until_all_writes_finish(store):
@@ -669,8 +669,8 @@ def test_events_stay_buffered_until_all_writes_finish(store):
     store.begin_write("a", "default")
     store.apply(None, [("MODIFIED", body(version="2"))])
     assert not store.end_write("a", "default", None)
-    (echo,) = store.end_write("a", "default", body(version="2"), origin="me")
-    assert echo.origin == "me"
+    (echo,) = store.end_write("a", "default", body(version="2"), written_by="me")
+    assert echo.written_by == "me"
 
 
 @pytest.mark.parametrize(

@@ -45,7 +45,7 @@ def view():
     ],
 )
 def test_entering_the_selector_is_an_add_and_leaving_is_a_delete(view, type_, old, new, seen):
-    given = Change(type_, "u1", new, old, origin=("me", "u1"))
+    given = Change(type_, "u1", new, old, written_by=("me", "u1"))
     change = view.of(given)
     assert (change.type if change is not None else None) == seen
     if seen is type_:
@@ -57,8 +57,8 @@ def test_entering_the_selector_is_an_add_and_leaving_is_a_delete(view, type_, ol
 @pytest.mark.rule("3.5")
 def test_own_write_that_enters_or_leaves_the_selector_is_not_filtered_out(view):
     for old, new in (IN, OUT), (OUT, IN):
-        assert view.of(Change(UPDATED, "u1", new, old, origin=("me", "u1"))).origin is None
-    assert view.of(Change(UPDATED, "u1", IN, IN, origin=("me", "u1"))).origin == ("me", "u1")
+        assert view.of(Change(UPDATED, "u1", new, old, written_by=("me", "u1"))).written_by is None
+    assert view.of(Change(UPDATED, "u1", IN, IN, written_by=("me", "u1"))).written_by == ("me", "u1")
 
 
 @pytest.mark.rule("3.4")

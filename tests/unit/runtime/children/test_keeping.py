@@ -240,7 +240,7 @@ def test_a_test_is_warned_if_it_prunes_a_claim_that_production_keeps(registry, e
     assert "pass production_pruning=True" in caplog.text
 
 
-def test_an_annotation_releases_a_child_without_a_recorded_origin(site):
+def test_an_annotation_releases_a_child_without_a_recorded_provenance(site):
     child = ("configmaps", "web")
     site.sync(config())
     site.children = ()

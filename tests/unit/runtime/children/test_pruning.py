@@ -268,7 +268,7 @@ def test_two_operators_with_the_same_child_do_not_alternate(shared, wrap, skips,
 
 
 @pytest.mark.rule("13.21")
-def test_a_claim_of_unknown_origin_is_never_pruned(shared, caplog):
+def test_a_claim_of_unknown_provenance_is_never_pruned(shared, caplog):
     def as_claim(body):
         spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
         return {**body, "kind": "PersistentVolumeClaim", "spec": spec}

@@ -29,8 +29,8 @@ def webapp(*finalizers, version="1", deleting=False, uid="u1"):
 class Writer:
     """Return scripted responses to patches and reads."""
 
-    def __init__(self, *answers, fresh=()):
-        self.answers, self.looks = list(answers), list(fresh)
+    def __init__(self, *answers, live=()):
+        self.answers, self.reads = list(answers), list(live)
         self.sent, self.asked, self.now = [], [], WEBAPPS
 
     async def patch(self, resource, name, namespace, patch, *, type, manager):
@@ -42,8 +42,8 @@ class Writer:
     async def preferred_version(self, resource):
         return self.now
 
-    async def fresh(self, resource, raw):
-        return self._give(self.looks)
+    async def get_live(self, resource, raw):
+        return self._give(self.reads)
 
     def _give(self, answers):
         answer = answers.pop(0)
@@ -63,12 +63,12 @@ def test_missing_excludes_present_and_unwanted_finalizers():
     assert finalizers.missing(webapp(), lambda finalizer, raw: finalizer.name == FIRST) == [FIRST]
 
 
-@pytest.mark.parametrize("fresh", [webapp("other.io/a", version="2"), webapp(version="2", deleting=True)])
-def test_attach_is_not_retried_when_the_fresh_object_needs_nothing(fresh):
-    writes = Writer(ApiError(status=409), fresh=[fresh])
-    names_for = {"1": [FIRST], "2": [FIRST] if "deletionTimestamp" in fresh["metadata"] else []}
+@pytest.mark.parametrize("live", [webapp("other.io/a", version="2"), webapp(version="2", deleting=True)])
+def test_attach_is_not_retried_when_the_live_object_needs_nothing(live):
+    writes = Writer(ApiError(status=409), live=[live])
+    names_for = {"1": [FIRST], "2": [FIRST] if "deletionTimestamp" in live["metadata"] else []}
     attaching = ours(writes).attach(webapp(), lambda raw: names_for[raw["metadata"]["resourceVersion"]], "me")
-    assert asyncio.run(attaching) is fresh
+    assert asyncio.run(attaching) is live
     assert len(writes.sent) == 1
 
 
@@ -126,7 +126,7 @@ def test_removal_falls_back_to_the_currently_served_version():
 @pytest.mark.rule("8.3")
 @pytest.mark.parametrize(("status", "requests"), [(409, 10), (422, 10), (403, 1), (500, 1)])
 def test_conflict_is_tried_ten_times_and_other_errors_once(status, requests):
-    writes = Writer(*[ApiError(status=status)] * 20, fresh=[webapp(version=str(n)) for n in range(20)])
+    writes = Writer(*[ApiError(status=status)] * 20, live=[webapp(version=str(n)) for n in range(20)])
     with pytest.raises(ApiError) as raised:
         asyncio.run(ours(writes).attach(webapp(), lambda raw: [FIRST], "me"))
     assert raised.value.status == status and len(writes.sent) == requests

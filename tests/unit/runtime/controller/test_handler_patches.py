@@ -30,8 +30,8 @@ class Writer:
     def __init__(self):
         self.refusals, self.sent = {}, []
 
-    async def patch(self, resource, name, namespace, patch, *, origin, manager, only, **_):
-        assert (name, namespace, origin, manager, only) == ("shop", "ns", ("controller", "u1"), "me", SHOP)
+    async def patch(self, resource, name, namespace, patch, *, written_by, manager, target, **_):
+        assert (name, namespace, written_by, manager, target) == ("shop", "ns", ("controller", "u1"), "me", SHOP)
         self.sent.append((resource.version, patch))
         if (error := self.refusals.get(resource.version)) is not None:
             raise error

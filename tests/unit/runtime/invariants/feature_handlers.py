@@ -1,7 +1,8 @@
 """
 Define an operator that uses `external`, `Throttled`, `protect=True` and `cross_namespace=True`.
 
-Each widget has a resource in a service, refers to a gadget that refers to a Secret, and has only remote children.
+Each widget has a resource in a service, refers to a gadget that refers to a Secret, and has only cross-namespace
+children.
 """
 
 import asyncio

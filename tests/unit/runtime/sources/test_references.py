@@ -348,7 +348,7 @@ def test_the_fix_in_a_referenced_object_does_not_wait_for_the_backoff(needs_pass
 
 @pytest.mark.rule("6.4")
 @pytest.mark.full
-def test_a_restless_referenced_object_causes_no_hot_loop(needs_password):
+def test_a_referenced_object_that_keeps_changing_causes_no_hot_loop(needs_password):
     op = needs_password
     before = op.calls()
     for number in range(600):

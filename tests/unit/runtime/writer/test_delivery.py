@@ -23,8 +23,10 @@ class Writer:
         self.sent = []
         self.pruned_status_fields = set()
 
-    async def patch(self, resource, name, namespace, patch, *, type, origin, manager, only, seen, subresource=None):
-        assert only == OBJECT
+    async def patch(
+        self, resource, name, namespace, patch, *, type, written_by, manager, target, seen, subresource=None
+    ):
+        assert target == OBJECT
         self.sent.append((subresource or "object", patch))
         answer = self.answers[subresource or "object"]
         if isinstance(answer, Iterator):
@@ -51,7 +53,7 @@ def deliver(loop):
 
 def send(loop, writes, resource, patch, by="send"):
     """Send a patch in virtual time and return how many seconds it took."""
-    delivery, began = Delivery(writes, resource, "a", "default", origin=None, only=OBJECT), loop.time()
+    delivery, began = Delivery(writes, resource, "a", "default", written_by=None, target=OBJECT), loop.time()
 
     async def sending():
         await getattr(delivery, by)(patch)

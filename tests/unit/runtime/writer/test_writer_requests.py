@@ -1,4 +1,4 @@
-"""Test the Writer request by request: preconditions, notifications and the origin of watch events."""
+"""Test the Writer request by request: preconditions, notifications and the attribution of watch events."""
 
 import asyncio
 import contextlib
@@ -37,8 +37,8 @@ class Notes(Observer):
 class Harness(Observer):
     """Wrap a Writer, and act as its API server, watched resource and observer."""
 
-    def __init__(self, *answers, shown=(), looks=(), is_watched=True):
-        self.answers, self.looks, self.shown = list(answers), list(looks), list(shown)
+    def __init__(self, *answers, shown=(), reads=(), is_watched=True):
+        self.answers, self.reads, self.shown = list(answers), list(reads), list(shown)
         self.requests, self.observed, self.begun, self.ended, self.met = [], [], [], [], []
         self.observer = Notes()
         self.notes = self.observer.written
@@ -77,7 +77,7 @@ class Harness(Observer):
 
     async def get(self, resource, name, namespace):
         self.requests.append(("get", name))
-        return self._answer(self.looks)
+        return self._answer(self.reads)
 
     # The watched resource.
 
@@ -90,8 +90,8 @@ class Harness(Observer):
     def begin_write(self, name, namespace):
         self.begun.append(name)
 
-    def end_write(self, name, namespace, answer, *, origin, created):
-        self.ended.append((name, answer, origin, created))
+    def end_write(self, name, namespace, answer, *, written_by, created):
+        self.ended.append((name, answer, written_by, created))
 
     def mark_stale(self, name, namespace):
         pass
@@ -110,16 +110,16 @@ class Harness(Observer):
     # Test helpers.
 
     def send(self, patch, name="shop", **options):
-        options.setdefault("origin", MINE)
+        options.setdefault("written_by", MINE)
         return asyncio.run(self.writer.patch(WEBAPPS, name, "ns", patch, **options))
 
     def sent(self):
         return [body for verb, body in self.requests if verb != "get"]
 
     def echo_for(self):
-        """Return the origin recorded for the only write, or `None` if its event counts as external."""
-        ((_, _, origin, _),) = self.ended
-        return origin
+        """Return `written_by` as recorded for the only write, or `None` if its event counts as external."""
+        ((_, _, written_by, _),) = self.ended
+        return written_by
 
 
 LABEL = {"metadata": {"labels": {"a": "b"}}}
@@ -144,7 +144,7 @@ def test_failed_write_releases_buffered_events(failure):
 
 def test_unwatched_resource_can_be_written():
     harness = Harness(LABELLED, is_watched=False)
-    assert harness.send(LABEL, only=webapp()) is LABELLED
+    assert harness.send(LABEL, target=webapp()) is LABELLED
     assert harness.observed == ["patch"] and not harness.begun and not harness.ended and not harness.notes
 
 
@@ -192,7 +192,7 @@ def test_standby_sends_no_write(verb):
 
 
 @pytest.mark.parametrize(
-    ("shown", "looks", "is_sent"),
+    ("shown", "reads", "is_sent"),
     [
         ([webapp("u1")], [], True),
         ([], [], True),
@@ -202,21 +202,21 @@ def test_standby_sends_no_write(verb):
         ([webapp("u2"), webapp("u3")], [], False),
     ],
 )
-def test_patch_is_not_sent_to_a_recreated_object(shown, looks, is_sent):
+def test_patch_is_not_sent_to_a_recreated_object(shown, reads, is_sent):
     """The API server is consulted only when the caches disagree on the UID."""
-    harness = Harness(LABELLED, shown=shown, looks=looks)
+    harness = Harness(LABELLED, shown=shown, reads=reads)
     if is_sent:
-        assert harness.send(LABEL, only=webapp("u1")) is LABELLED
+        assert harness.send(LABEL, target=webapp("u1")) is LABELLED
     else:
         with pytest.raises(ObjectGone):
-            harness.send(LABEL, only=webapp("u1"))
+            harness.send(LABEL, target=webapp("u1"))
     assert bool(harness.sent()) is is_sent
-    assert [verb for verb, _ in harness.requests].count("get") == bool(looks)
+    assert [verb for verb, _ in harness.requests].count("get") == bool(reads)
 
 
 @pytest.mark.rule("7.9")
 @pytest.mark.parametrize(
-    ("patch", "subresource", "fenced"),
+    ("patch", "subresource", "expected"),
     [
         ({"spec": {}}, None, {"spec": {}, "metadata": {"uid": "u1"}}),
         (LABEL, None, {"metadata": {"labels": {"a": "b"}, "uid": "u1"}}),
@@ -225,17 +225,17 @@ def test_patch_is_not_sent_to_a_recreated_object(shown, looks, is_sent):
         ([{"op": "x"}], None, [{"op": "test", "path": "/metadata/uid", "value": "u1"}, {"op": "x"}]),
     ],
 )
-def test_patch_carries_a_uid_or_version_precondition(patch, subresource, fenced):
+def test_patch_carries_a_uid_or_version_precondition(patch, subresource, expected):
     harness = Harness(webapp(version="2"))
-    harness.send(patch, type="json", subresource=subresource, only=webapp())
-    assert harness.sent() == [fenced]
+    harness.send(patch, type="json", subresource=subresource, target=webapp())
+    assert harness.sent() == [expected]
 
 
 @pytest.mark.parametrize(("patch", "subresource"), [(LABEL, None), ([{"op": "x"}], None), (LABEL, "status")])
 def test_patch_has_no_precondition_without_uid_and_version(patch, subresource):
     nameless = {"metadata": {"name": "shop", "namespace": "ns"}}
     harness = Harness(nameless)
-    harness.send(patch, type="json", subresource=subresource, only=nameless)
+    harness.send(patch, type="json", subresource=subresource, target=nameless)
     assert harness.sent() == [patch]
 
 
@@ -243,20 +243,20 @@ def test_patch_has_no_precondition_without_uid_and_version(patch, subresource):
     ("shown", "version"), [([webapp(version="5")], "5"), ([webapp("u2", "9"), webapp(version="5")], "5"), ([], "1")]
 )
 def test_precondition_uses_the_latest_known_version_of_the_same_uid(shown, version):
-    harness = Harness(webapp(version="6"), shown=shown, looks=[webapp()])
-    harness.send({"status": 1}, subresource="status", only=webapp())
+    harness = Harness(webapp(version="6"), shown=shown, reads=[webapp()])
+    harness.send({"status": 1}, subresource="status", target=webapp())
     assert harness.sent()[0]["metadata"] == {"resourceVersion": version}
 
 
 @pytest.mark.parametrize("status", [409, 422])
 def test_stale_version_is_retried_with_the_fresh_one(status):
-    harness = Harness(ApiError(status=status), LABELLED, looks=[webapp(version="2")])
-    assert harness.send({"status": 1}, subresource="status", only=webapp()) is LABELLED
+    harness = Harness(ApiError(status=status), LABELLED, reads=[webapp(version="2")])
+    assert harness.send({"status": 1}, subresource="status", target=webapp()) is LABELLED
     assert [body["metadata"]["resourceVersion"] for body in harness.sent()] == ["1", "2"]
 
 
 @pytest.mark.parametrize(
-    ("refusal", "looks", "gets"),
+    ("refusal", "reads", "gets"),
     [
         (ApiError("no", status=403), [webapp(version="2")], 0),
         (ApiError("no", status=409), [webapp(version="1")], 1),
@@ -264,45 +264,45 @@ def test_stale_version_is_retried_with_the_fresh_one(status):
         (ApiError("no", status=422), [NO_PATH], 1),
     ],
 )
-def test_error_unrelated_to_the_version_is_raised_without_a_retry(refusal, looks, gets):
-    harness = Harness(refusal, LABELLED, looks=looks)
+def test_error_unrelated_to_the_version_is_raised_without_a_retry(refusal, reads, gets):
+    harness = Harness(refusal, LABELLED, reads=reads)
     with pytest.raises(ApiError) as raised:
-        harness.send(LABEL, only=webapp())
+        harness.send(LABEL, target=webapp())
     assert raised.value is refusal
     assert [verb for verb, _ in harness.requests] == ["patch"] + ["get"] * gets
 
 
-@pytest.mark.parametrize("look", [GONE, webapp("u2", "2")], ids=["gone", "replaced"])
-def test_object_deleted_during_the_patch_raises_object_gone(look):
-    harness = Harness(ApiError(status=409), LABELLED, looks=[look])
+@pytest.mark.parametrize("live", [GONE, webapp("u2", "2")], ids=["gone", "replaced"])
+def test_object_deleted_during_the_patch_raises_object_gone(live):
+    harness = Harness(ApiError(status=409), LABELLED, reads=[live])
     with pytest.raises(ObjectGone):
-        harness.send(LABEL, only=webapp())
+        harness.send(LABEL, target=webapp())
     assert len(harness.sent()) == 1
 
 
 @pytest.mark.rule("7.9")
 def test_a_patch_is_tried_ten_times():
-    harness = Harness(*[ApiError(status=409)] * 20, looks=[webapp(version=str(number)) for number in range(2, 30)])
+    harness = Harness(*[ApiError(status=409)] * 20, reads=[webapp(version=str(number)) for number in range(2, 30)])
     with pytest.raises(ApiError):
-        harness.send(LABEL, only=webapp())
+        harness.send(LABEL, target=webapp())
     assert len(harness.sent()) == 10
 
 
 def test_fresh_raises_object_gone_only_for_a_deleted_or_recreated_object():
 
-    def fresh(look):
-        return asyncio.run(Harness(looks=[look]).writer.fresh(WEBAPPS, webapp()))
+    def get_live(live):
+        return asyncio.run(Harness(reads=[live]).writer.get_live(WEBAPPS, webapp()))
 
-    assert fresh(now := webapp(version="2")) is now
-    for look in (GONE, webapp("u2")):
+    assert get_live(now := webapp(version="2")) is now
+    for live in (GONE, webapp("u2")):
         with pytest.raises(ObjectGone):
-            fresh(look)
+            get_live(live)
     with pytest.raises(NotFound) as raised:
-        fresh(NO_PATH)
+        get_live(NO_PATH)
     assert raised.value is NO_PATH
 
 
-# Origins of watch events.
+# The attribution of watch events.
 
 
 @pytest.mark.parametrize(
@@ -321,7 +321,7 @@ def test_response_with_additional_changes_counts_as_external(shown, is_ours):
     assert harness.echo_for() == (MINE if is_ours else None)
 
 
-def test_patch_that_does_not_change_the_version_has_no_origin():
+def test_patch_that_does_not_change_the_version_is_not_attributed():
     harness = Harness(LABELLED, LABELLED)
     harness.send({"metadata": {"resourceVersion": "2", "labels": {"a": "b"}}})
     assert harness.echo_for() is None
@@ -344,7 +344,7 @@ def test_status_patch_of_the_cached_version_is_ours_despite_defaulting(known, su
 
 def test_create_is_attributed_to_its_creator():
     harness = Harness(created := webapp(spec={"n": 1}))
-    asyncio.run(harness.writer.create(WEBAPPS, webapp(), "ns", origin=MINE))
+    asyncio.run(harness.writer.create(WEBAPPS, webapp(), "ns", written_by=MINE))
     assert harness.ended == [("shop", created, MINE, True)]
 
 
@@ -352,7 +352,7 @@ def test_create_is_attributed_to_its_creator():
 def test_create_with_generate_name_is_ours_unless_already_cached(is_known):
     created = webapp(name="shop-x7")
     harness = Harness(created, shown=[created] if is_known else [])
-    asyncio.run(harness.writer.create(WEBAPPS, {"metadata": {"generateName": "shop-"}}, "ns", origin=MINE))
+    asyncio.run(harness.writer.create(WEBAPPS, {"metadata": {"generateName": "shop-"}}, "ns", written_by=MINE))
     assert harness.ended == ([] if is_known else [("shop-x7", created, MINE, True)])
     assert harness.begun == ([] if is_known else ["shop-x7"])
     assert harness.notes == [("u1", "create", True)]
@@ -369,7 +369,7 @@ def test_status_response_is_not_treated_as_an_object():
 def test_apply_of_an_uncached_object_counts_as_a_create(is_known):
     body = webapp(spec={"n": 1})
     harness = Harness(body, shown=[webapp(spec={"n": 2}, other=1)] if is_known else [])
-    asyncio.run(harness.writer.apply(WEBAPPS, "shop", "ns", LABEL, manager="me", origin=MINE))
+    asyncio.run(harness.writer.apply(WEBAPPS, "shop", "ns", LABEL, manager="me", written_by=MINE))
     assert harness.ended == [("shop", body, None if is_known else MINE, not is_known)]
 
 
@@ -409,10 +409,10 @@ def test_objects_in_write_responses_are_tracked(verb, answer, met):
 def test_read_objects_are_tracked_if_watched(is_watched):
     harness, found = Harness(is_watched=is_watched), [webapp(), webapp("u2")]
 
-    async def look():
+    async def read():
         return found
 
-    assert asyncio.run(harness.writer.read(WEBAPPS, look)) is found
+    assert asyncio.run(harness.writer.read(WEBAPPS, read)) is found
     assert harness.met == (found if is_watched else [])
 
 
@@ -424,7 +424,7 @@ def test_delete_is_observed_but_its_event_is_never_suppressed():
 
 
 @pytest.mark.parametrize("verb", ["patch", "replace", "apply", "create"])
-def test_write_without_an_origin_is_suppressed_for_all_controllers(verb):
+def test_write_of_no_controller_is_suppressed_for_all_controllers(verb):
     harness = Harness(LABELLED)
     match verb:
         case "patch":
