@@ -81,13 +81,13 @@ def _settings() -> Settings:
 async def _settled(session: aiohttp.ClientSession, count: int) -> None:
     """Wait until every object has been reconciled."""
     while True:
-        (one,) = (await _ask(session, "overview"))["controllers"]
+        (one,) = (await _get_json(session, "overview"))["controllers"]
         if (one["objects"], one["scheduled"]) == (count, count):
             return
         await asyncio.sleep(1)
 
 
-async def _ask(session: aiohttp.ClientSession, path: str) -> Any:
+async def _get_json(session: aiohttp.ClientSession, path: str) -> Any:
     async with session.get(path) as answer:
         return await answer.json()
 

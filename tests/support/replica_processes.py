@@ -140,7 +140,7 @@ class Site:
         answer = self.api.get(f"{self.leases}/op")
         return ((answer.body or {}).get("spec") or {}).get("holderIdentity", "").rpartition("_")[0]
 
-    def ask(self, name, task, n):
+    def add_task(self, name, task, n):
         """Create an object for one of the handlers."""
         meta = {"name": name, "labels": {"task": task}}
         self.api.post(self._configmaps, {"metadata": meta, "data": {"n": str(n)}}).ok(201)
@@ -172,7 +172,7 @@ class Promises:
 
     def test_standby_takes_over_before_the_lease_expires_after_a_graceful_shutdown(self, site):
         site.handlers.write_text(HANDLERS + LONG_LEASE)
-        site.ask("a", "quick", 1)
+        site.add_task("a", "quick", 1)
         leader, standby = site.pair()
         site.moment(leader, "a 1")
         leader.send(signal.SIGTERM)
@@ -182,7 +182,7 @@ class Promises:
 
     def test_paused_leader_resumes_as_a_standby_without_writing(self, site):
         leader, standby = site.pair()
-        site.ask("a", "writes", 0.5)
+        site.add_task("a", "writes", 0.5)
         site.moment(leader, "a begins")
         leader.send(signal.SIGSTOP)
         site.moment(standby, "a has written")

@@ -47,7 +47,7 @@ def test_released_redis_queue_can_be_used(release, tmp_path):
     stored = read_json(release / "redis.json")
     with redis_server(tmp_path) as server:
         for command in stored["commands"]:
-            server.ask(*command)
+            server.execute(*command)
         asyncio.run(check(server.url, stored))
 
 
@@ -57,5 +57,5 @@ def test_new_redis_queue_has_the_format_key_that_old_workers_check(release, tmp_
     recorded = {key: values[0] for _, key, *values in stored["commands"] if key.endswith(":format")}
     with redis_server(tmp_path) as server:
         asyncio.run(fill(server.url))
-        found = {key.decode(): server.ask("GET", key).decode() for key in server.ask("KEYS", "*:format")}
+        found = {key.decode(): server.execute("GET", key).decode() for key in server.execute("KEYS", "*:format")}
     assert found == (recorded or {"{opkit}:format": "1"})

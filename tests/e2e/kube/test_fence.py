@@ -101,7 +101,7 @@ def tried(api, namespace, timeout=1.0):
     """Probe the fence of the Lease `web`, and return the denial or None."""
     info = kopf.ConnectionInfo(server=api.url, ca_path=api.certificate, token=api.token)
 
-    async def ask():
+    async def probe():
         cluster = RemoteCluster(logins=[lambda **_: info])
         await cluster.open()
         try:
@@ -109,7 +109,7 @@ def tried(api, namespace, timeout=1.0):
         finally:
             await cluster.close()
 
-    return asyncio.run(ask())
+    return asyncio.run(probe())
 
 
 @pytest.fixture

@@ -33,7 +33,7 @@ def refused(kube, api, namespace):
     }
     api.post(f"{RBAC}/{namespace}/rolebindings", binding).ok(201)
 
-    def refused(ask):
+    def refused(send):
         async def main():
             info = kopf.ConnectionInfo(server=kube.url, ca_path=kube.certificate, token=token)
             cluster = RemoteCluster(logins=[lambda **_: info])
@@ -47,7 +47,7 @@ def refused(kube, api, namespace):
                             break
                     await asyncio.sleep(0.05)
                 with pytest.raises(Forbidden) as caught:
-                    await ask(cluster)
+                    await send(cluster)
                 return str(caught.value)
             finally:
                 await cluster.close()

@@ -35,13 +35,13 @@ class TestReplicas(Promises):
 @pytest.mark.smoke
 @pytest.mark.full
 def test_leader_recreates_a_deleted_lease_without_repeating_runs(site):
-    site.ask("a", "quick", 1)
+    site.add_task("a", "quick", 1)
     leader, _ = site.pair()
     site.moment(leader, "a 1")
     site.api.delete(f"{site.leases}/op").ok(200)
     eventually(lambda: site.holder() == leader.name, 1)
     time.sleep(DURATION + 1)  # by then a standby would have taken it
-    site.ask("b", "quick", 1)
+    site.add_task("b", "quick", 1)
     site.moment(leader, "b 1")
     assert site.holder() == leader.name and len(site.notes()) == 2
 
@@ -59,7 +59,7 @@ def test_partitioned_leader_is_replaced_and_writes_nothing_afterwards(kube, site
         eventually(lambda: first.said("Acquired leader lease"), 30)
         second = site.start("second")
         eventually(lambda: second.said("Waiting for leader lease"), 30)
-        site.ask("a", "writes", 0.3)
+        site.add_task("a", "writes", 0.3)
         site.moment(first, "a begins")
         proxy.cut(requests=way == "requests", replies=way == "replies")
         site.moment(second, "a has written")
@@ -74,7 +74,7 @@ def test_partitioned_leader_is_replaced_and_writes_nothing_afterwards(kube, site
 def test_api_server_outage_longer_than_the_lease_keeps_the_leader(own_server, tmp_path):
     api = Api(own_server.url, own_server.token, own_server.certificate)
     with opened(tmp_path, api, own_server.kubeconfig, "default") as site:
-        site.ask("a", "quick", 1)
+        site.add_task("a", "quick", 1)
         leader, standby = site.pair()
         site.moment(leader, "a 1")
         own_server.stop_apiserver(kill=True)
@@ -83,7 +83,7 @@ def test_api_server_outage_longer_than_the_lease_keeps_the_leader(own_server, tm
         time.sleep(DURATION)
         own_server.start_apiserver()
         eventually(lambda: leader.said("Renewed the Lease; resuming work"), 30)
-        site.ask("b", "quick", 1)
+        site.add_task("b", "quick", 1)
         site.moment(leader, "b 1")
         assert [what for _, _, what in site.notes()] == ["a 1", "b 1"]
         assert leader.process.poll() is None and standby.process.poll() is None

@@ -11,7 +11,7 @@ from benchmarks.workers import working
 from tests.e2e.shared_queue.postgres_server import postgres_server
 
 
-def look(url, *arguments):
+def queue_output(url, *arguments):
     command = [sys.executable, "-m", "opkit", "queue", "--queue", url, *arguments]
     return subprocess.run(command, check=True, capture_output=True, text=True, timeout=60).stdout
 
@@ -27,7 +27,9 @@ def test_killed_workers_lose_nothing(kube, tmp_path):
                 await asyncio.gather(crew.change(30), crew.disturb())
             await crew.finished()
             assert crew.check_alone() >= 300 + 4 * 30 - 10
-            return await asyncio.to_thread(look, url, "-o", "json"), await asyncio.to_thread(look, url, "configmaps")
+            return await asyncio.to_thread(queue_output, url, "-o", "json"), await asyncio.to_thread(
+                queue_output, url, "configmaps"
+            )
 
     with postgres_server() as server:
         found, text = asyncio.run(work(server.url()))

@@ -53,13 +53,13 @@ class RedisServer:
 
     def _answers(self):
         try:
-            return self.ask("PING")
+            return self.execute("PING")
         except redis.AuthenticationError:
             return True
         except redis.ConnectionError:  # also while it loads its data
             return False
 
-    def ask(self, *command):
+    def execute(self, *command):
         """Run a command and return its reply."""
         # By default, the client retries a refused connection or password for seconds.
         with redis.Redis(port=self.port, retry=Retry(NoBackoff(), 0)) as client:

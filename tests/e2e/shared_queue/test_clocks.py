@@ -25,11 +25,11 @@ from opkit.shared_queue import End, from_url
 from opkit.testing._conformance.backends import KIND, WEB, entry
 
 async def work():
-    backlog = from_url(sys.argv[1], name=sys.argv[2])
-    await backlog.open()
-    taken = await backlog.take(KIND, WEB, 2, holder="stranger", hold=1.5)
+    backend = from_url(sys.argv[1], name=sys.argv[2])
+    await backend.open()
+    taken = await backend.take(KIND, WEB, 2, holder="stranger", hold=1.5)
     later = next(hold for hold in taken.holds if hold.entry.request.key == "later")
-    assert not await backlog.done([End(later, entry("later", 1.0))])
+    assert not await backend.done([End(later, entry("later", 1.0))])
     os.kill(os.getpid(), signal.SIGKILL)
 
 asyncio.run(work())
@@ -50,10 +50,10 @@ def url(request, tmp_path):
 def test_delays_and_claim_expiry_ignore_the_workers_clock(url):
 
     async def follow():
-        backlog = from_url(url, name="clocks")
-        await backlog.open()
+        backend = from_url(url, name="clocks")
+        await backend.open()
         try:
-            await backlog.put([entry("later"), entry("lost")])
+            await backend.put([entry("later"), entry("lost")])
             begun = time.monotonic()
             command = [sys.executable, "-c", STRANGER, url, "clocks"]
             done = await asyncio.to_thread(subprocess.run, command, env=os.environ, timeout=60)
@@ -62,14 +62,14 @@ def test_delays_and_claim_expiry_ignore_the_workers_clock(url):
             found = {}
             while len(found) < 2:
                 assert time.monotonic() - ended < 30
-                await backlog.reclaim(lambda lost: 0.0)
-                for hold in await take(backlog):
+                await backend.reclaim(lambda lost: 0.0)
+                for hold in await take(backend):
                     found[hold.entry.request.key] = time.monotonic(), hold.entry.returns
-                await backlog.wait(KIND, WEB, 0.05)
+                await backend.wait(KIND, WEB, 0.05)
             assert 0.9 <= found["later"][0] - begun < 30
             assert 1.4 <= found["lost"][0] - begun < 30
             assert (found["later"][1], found["lost"][1]) == (0, 1)
         finally:
-            await backlog.close()
+            await backend.close()
 
     asyncio.run(follow())

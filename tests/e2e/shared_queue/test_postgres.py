@@ -65,10 +65,10 @@ async def retrying(call, *arguments):
 async def another_identity(client, before):
     """Wait until the queue's identity differs from `before`."""
 
-    async def ask():
+    async def new_identity():
         return [found for found in [await retrying(client.identity)] if found != before]
 
-    await eventually(ask)
+    await eventually(new_identity)
 
 
 class TestFailures(PostgresSuite):
@@ -271,11 +271,11 @@ class TestOpening(PostgresSuite):
         )
 
         async def open_it():
-            backlog = postgres(self.server.url(**url), name=name)
+            backend = postgres(self.server.url(**url), name=name)
             try:
-                await backlog.open()
+                await backend.open()
             finally:
-                await backlog.close()
+                await backend.close()
 
         with pytest.raises(QueueBackendError) as refusal:
             asyncio.run(open_it())

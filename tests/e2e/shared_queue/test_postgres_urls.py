@@ -25,15 +25,15 @@ def server():
 
 
 async def use(url):
-    backlog = from_url(url)
+    backend = from_url(url)
     try:
-        await backlog.open()
-        await backlog.put([entry("a")])
-        holds = await take(backlog)
-        await backlog.done([Completion(hold) for hold in holds])
+        await backend.open()
+        await backend.put([entry("a")])
+        holds = await take(backend)
+        await backend.done([Completion(hold) for hold in holds])
         assert uids_of(holds) == ["a"]
     finally:
-        await backlog.close()
+        await backend.close()
 
 
 @pytest.mark.parametrize(

@@ -42,11 +42,11 @@ def test_changes_go_first_and_listed_objects_get_every_fifth_run(url, monkeypatc
             async with asyncio.timeout(60), contextlib.AsyncExitStack() as stack:
                 assert await started.get() == "old"
                 await create(cluster, [f"new{number}" for number in range(12)])
-                backlog = from_url(url, name="priorities")
-                stack.push_async_callback(backlog.close)
-                await backlog.open()
+                backend = from_url(url, name="priorities")
+                stack.push_async_callback(backend.close)
+                await backend.open()
                 # Wait until all are stored, and the worker has released what it prefetched.
-                while sum(one.holder is None for one in await backlog.waiting()) < 41:  # noqa: ASYNC110
+                while sum(one.holder is None for one in await backend.waiting()) < 41:  # noqa: ASYNC110
                     await asyncio.sleep(0.05)
                 gate.set()
                 return [await started.get() for _ in range(41)]

@@ -53,13 +53,13 @@ def postgres_standby(_):
 def redis_replica(folder):
     with redis_server(folder) as server:
         primary = {True: ("127.0.0.1", free_port()), False: ("NO", "ONE")}
-        yield server.url, lambda on: server.ask("REPLICAOF", *primary[on]), "read only replica"
+        yield server.url, lambda on: server.execute("REPLICAOF", *primary[on]), "read only replica"
 
 
 @contextlib.contextmanager
 def redis_full(folder):
     with redis_server(folder) as server:
-        yield server.url, lambda on: server.ask("CONFIG", "SET", "maxmemory", int(on)), "raise maxmemory"
+        yield server.url, lambda on: server.execute("CONFIG", "SET", "maxmemory", int(on)), "raise maxmemory"
 
 
 @pytest.mark.parametrize("from_start", [False, True], ids=["later", "from-start"])

@@ -43,22 +43,22 @@ class TestRedisBackend(QueueBackendConformance):
 
 @contextlib.asynccontextmanager
 async def opened(url, name="opkit"):
-    backlog = opkit.shared_queue.from_url(url, name=name)
+    backend = opkit.shared_queue.from_url(url, name=name)
     try:
-        await backlog.open()
-        yield backlog
+        await backend.open()
+        yield backend
     finally:
-        await backlog.close()
+        await backend.close()
 
 
-async def hears(backlog, change):
+async def hears(backend, change):
     """Check that an idle client is notified of a change."""
-    assert await take(backlog) == []
+    assert await take(backend) == []
     await change()
     async with asyncio.timeout(20):
-        while not (holds := await take(backlog)):
-            await backlog.wait(KIND, WEB, LONG)
-    await backlog.done([Completion(hold) for hold in holds])
+        while not (holds := await take(backend)):
+            await backend.wait(KIND, WEB, LONG)
+    await backend.done([Completion(hold) for hold in holds])
 
 
 def test_restart_keeps_claims_and_clients_reconnect(server):
@@ -87,19 +87,19 @@ def test_restart_keeps_claims_and_clients_reconnect(server):
 def test_lost_writes_after_a_crash_change_the_identity(server):
 
     async def check():
-        async with opened(server.url) as backlog:
-            identity = await backlog.identity()
-            await backlog.put([entry("kept")])
+        async with opened(server.url) as backend:
+            identity = await backend.identity()
+            await backend.put([entry("kept")])
             # The append-only file can lag behind the replies by a second.
             eventually(lambda: b"name-of-kept" in server.append_only_file().read_bytes())
             size = server.append_only_file().stat().st_size
-            await backlog.put([entry("lost")])
+            await backend.put([entry("lost")])
         server.stop(signal.SIGKILL)
         os.truncate(server.append_only_file(), size)
         server.start()
-        async with opened(server.url) as backlog:
-            assert uids_of(await take(backlog)) == ["kept"]
-            assert await backlog.identity() != identity
+        async with opened(server.url) as backend:
+            assert uids_of(await take(backend)) == ["kept"]
+            assert await backend.identity() != identity
 
     asyncio.run(check())
 
@@ -107,16 +107,16 @@ def test_lost_writes_after_a_crash_change_the_identity(server):
 def test_flushall_changes_the_identity_and_tokens_keep_increasing(server):
 
     async def check():
-        async with opened(server.url) as backlog:
-            identity = await backlog.identity()
-            await backlog.put([entry("a")])
-            (before,) = await take(backlog)
-            server.ask("FLUSHALL")
-            assert await backlog.identity() != identity
-            await backlog.put([entry("a")])
-            (after,) = await take(backlog)
+        async with opened(server.url) as backend:
+            identity = await backend.identity()
+            await backend.put([entry("a")])
+            (before,) = await take(backend)
+            server.execute("FLUSHALL")
+            assert await backend.identity() != identity
+            await backend.put([entry("a")])
+            (after,) = await take(backend)
             assert after.token > before.token
-            assert list(await backlog.done([Completion(before)])) == [before]
+            assert list(await backend.done([Completion(before)])) == [before]
 
     asyncio.run(check())
 
@@ -125,18 +125,18 @@ def test_frozen_server_times_out_as_unavailable(server, monkeypatch):
     monkeypatch.setattr(connections, "TIMEOUT", 0.5)
 
     async def check():
-        async with opened(server.url) as backlog:
-            assert await take(backlog) == []
+        async with opened(server.url) as backend:
+            assert await take(backend) == []
             with server.frozen():
                 started = time.monotonic()
                 with pytest.raises(QueueBackendUnavailable, match=r"did not respond within 0\.5 s"):
-                    await backlog.counts()
+                    await backend.counts()
                 with pytest.raises(QueueBackendUnavailable):
                     while True:
-                        await backlog.wait(KIND, WEB, LONG)
-                        await take(backlog)
+                        await backend.wait(KIND, WEB, LONG)
+                        await take(backend)
                 assert time.monotonic() - started < LONG / 2
-            await hears(backlog, lambda: backlog.put([entry("b")]))
+            await hears(backend, lambda: backend.put([entry("b")]))
 
     asyncio.run(check())
 
@@ -148,7 +148,7 @@ def test_lost_pubsub_connection_is_restored(server):
             await hears(one, lambda: other.put([entry("a")]))
 
             async def change():
-                server.ask("CLIENT", "KILL", "TYPE", "pubsub")
+                server.execute("CLIENT", "KILL", "TYPE", "pubsub")
                 await other.put([entry("b")])
 
             await hears(one, change)
@@ -161,7 +161,7 @@ def test_cancellation_propagates_even_if_the_driver_swallows_it(shared, monkeypa
     """The driver sometimes mistakes a cancellation for its own timeout."""
 
     async def check():
-        async with opened(shared.url) as backlog:
+        async with opened(shared.url) as backend:
             is_asked = asyncio.Event()
 
             async def answer(**_):
@@ -170,8 +170,8 @@ def test_cancellation_propagates_even_if_the_driver_swallows_it(shared, monkeypa
                     await asyncio.sleep(LONG)
                 return b'["0"]'
 
-            monkeypatch.setattr(backlog._connections, "_script", answer)
-            call = asyncio.create_task(backlog.cancel([]))
+            monkeypatch.setattr(backend._connections, "_script", answer)
+            call = asyncio.create_task(backend.cancel([]))
             await is_asked.wait()
             call.cancel()
             with pytest.raises(asyncio.CancelledError):
@@ -183,16 +183,16 @@ def test_cancellation_propagates_even_if_the_driver_swallows_it(shared, monkeypa
 def test_full_server_rejects_writes_and_keeps_claims(server):
 
     async def check():
-        async with opened(server.url) as backlog:
-            await backlog.put([entry("a")])
-            (hold,) = await take(backlog)
-            server.ask("CONFIG", "SET", "maxmemory", "1")
-            for call in (lambda: backlog.put([entry("b")]), lambda: backlog.done([Completion(hold, entry("a"))])):
+        async with opened(server.url) as backend:
+            await backend.put([entry("a")])
+            (hold,) = await take(backend)
+            server.execute("CONFIG", "SET", "maxmemory", "1")
+            for call in (lambda: backend.put([entry("b")]), lambda: backend.done([Completion(hold, entry("a"))])):
                 with pytest.raises(QueueBackendUnavailable, match="maxmemory"):
                     await call()
-            server.ask("CONFIG", "SET", "maxmemory", "0")
-            assert await backlog.counts() == {(KIND, WEB): Counts(held=1)}
-            assert list(await backlog.done([Completion(hold, entry("a"))])) == []
+            server.execute("CONFIG", "SET", "maxmemory", "0")
+            assert await backend.counts() == {(KIND, WEB): Counts(held=1)}
+            assert list(await backend.done([Completion(hold, entry("a"))])) == []
 
     asyncio.run(check())
 
@@ -200,30 +200,30 @@ def test_full_server_rejects_writes_and_keeps_claims(server):
 def test_blocked_entries_are_scanned_only_once(server):
 
     async def check():
-        async with opened(server.url) as backlog:
+        async with opened(server.url) as backend:
             uids = [f"u{number}" for number in range(2000)]
-            await backlog.put([entry(uid, -LONG, controller=AUDIT) for uid in uids])
-            await backlog.put([entry(uid) for uid in uids])
-            assert len(await take(backlog, 2000)) == 2000
-            assert await take(backlog, 10, controller=AUDIT) == []
-            server.ask("CONFIG", "RESETSTAT")
-            assert await take(backlog, 10, controller=AUDIT) == []
-            calls = {name: facts["calls"] for name, facts in server.ask("INFO", "commandstats").items()}
+            await backend.put([entry(uid, -LONG, controller=AUDIT) for uid in uids])
+            await backend.put([entry(uid) for uid in uids])
+            assert len(await take(backend, 2000)) == 2000
+            assert await take(backend, 10, controller=AUDIT) == []
+            server.execute("CONFIG", "RESETSTAT")
+            assert await take(backend, 10, controller=AUDIT) == []
+            calls = {name: facts["calls"] for name, facts in server.execute("INFO", "commandstats").items()}
             assert sum(calls.values()) < 20, calls
 
     asyncio.run(check())
 
 
 def test_user_without_admin_commands_can_use_the_queue(server):
-    server.ask("ACL", "SETUSER", "worker", "on", ">word", "~*", "&*", "+@all", "-@dangerous", "-@admin")
+    server.execute("ACL", "SETUSER", "worker", "on", ">word", "~*", "&*", "+@all", "-@dangerous", "-@admin")
 
     async def check():
-        async with opened(server.url.replace("//", "//worker:word@")) as backlog:
-            identity = await backlog.identity()
-            await hears(backlog, lambda: backlog.put([entry("a")]))
-            assert await backlog.identity() == identity
-            server.ask("FLUSHALL")
-            assert await backlog.identity() != identity
+        async with opened(server.url.replace("//", "//worker:word@")) as backend:
+            identity = await backend.identity()
+            await hears(backend, lambda: backend.put([entry("a")]))
+            assert await backend.identity() == identity
+            server.execute("FLUSHALL")
+            assert await backend.identity() != identity
 
     asyncio.run(check())
 
@@ -253,15 +253,15 @@ def test_the_format_version_is_written_with_the_first_entry(server):
     """Reading writes nothing, and a queue without a version is version 1."""
 
     async def check():
-        async with opened(server.url) as backlog:
-            assert await backlog.counts() == {}
-            assert server.ask("KEYS", "*") == []
-            await backlog.put([entry("a")])
-            assert server.ask("GETDEL", "{opkit}:format") == b"1"
-        async with opened(server.url) as backlog:
-            await backlog.put([entry("b")])
-            assert server.ask("GET", "{opkit}:format") == b"1"
-            assert sorted(uids_of(await take(backlog))) == ["a", "b"]
+        async with opened(server.url) as backend:
+            assert await backend.counts() == {}
+            assert server.execute("KEYS", "*") == []
+            await backend.put([entry("a")])
+            assert server.execute("GETDEL", "{opkit}:format") == b"1"
+        async with opened(server.url) as backend:
+            await backend.put([entry("b")])
+            assert server.execute("GET", "{opkit}:format") == b"1"
+            assert sorted(uids_of(await take(backend))) == ["a", "b"]
 
     asyncio.run(check())
 
@@ -271,24 +271,24 @@ def test_an_unknown_format_is_rejected_and_left_unchanged(server, version):
     """This applies to new clients, and to those that were connected when the queue was migrated."""
 
     def stored():
-        return {key: server.ask("DUMP", key) for key in server.ask("KEYS", "{opkit}*")}
+        return {key: server.execute("DUMP", key) for key in server.execute("KEYS", "{opkit}*")}
 
     async def check():
-        async with opened(server.url) as backlog:
-            await backlog.put([entry("a"), entry("b")])
-            (hold,) = await take(backlog, 1)
-            server.ask("SET", "{opkit}:format", version)
+        async with opened(server.url) as backend:
+            await backend.put([entry("a"), entry("b")])
+            (hold,) = await take(backend, 1)
+            server.execute("SET", "{opkit}:format", version)
             before = stored()
             for call in (
                 RedisBackend(server.url).open,
-                backlog.counts,
-                backlog.waiting,
-                lambda: take(backlog),
-                lambda: backlog.put([entry("c")]),
-                lambda: backlog.done([Completion(hold)]),
-                lambda: backlog.extend([hold], LONG),
-                lambda: backlog.reclaim(lambda _: 0),
-                lambda: backlog.cancel([entry("b").place]),
+                backend.counts,
+                backend.waiting,
+                lambda: take(backend),
+                lambda: backend.put([entry("c")]),
+                lambda: backend.done([Completion(hold)]),
+                lambda: backend.extend([hold], LONG),
+                lambda: backend.reclaim(lambda _: 0),
+                lambda: backend.cancel([entry("b").place]),
             ):
                 with pytest.raises(
                     QueueBackendError, match=r'format version ".{1,25}", .* version 1: upgrade'
@@ -329,13 +329,13 @@ def test_open_can_be_retried_after_an_outage(server):
     server.stop()
 
     async def check():
-        backlog = opkit.shared_queue.redis(server.url)
+        backend = opkit.shared_queue.redis(server.url)
         with pytest.raises(QueueBackendUnavailable):
-            await backlog.open()
+            await backend.open()
         server.start()
-        await backlog.open()
-        await backlog.put([entry("a")])
-        await backlog.close()
+        await backend.open()
+        await backend.put([entry("a")])
+        await backend.close()
 
     asyncio.run(check())
 
@@ -349,7 +349,7 @@ def test_settings_that_can_lose_entries_cause_warnings(server, caplog):
 
     assert asyncio.run(check()) == []
     for setting in (("maxmemory", "1gb"), ("maxmemory-policy", "allkeys-lru"), ("appendonly", "no")):
-        server.ask("CONFIG", "SET", *setting)
+        server.execute("CONFIG", "SET", *setting)
     assert asyncio.run(check()) == [
         "drops entries of the queue when it is full: set maxmemory-policy to noeviction, not allkeys-lru",
         "loses the queue when it restarts: set appendonly to yes",
@@ -382,10 +382,10 @@ def test_redis_cli_url_forms_connect(tmp_path, start):
     users = ("--user", "worker", "on", ">a@b:c", *rights, "--user", "guest", "on", "nopass", *rights)
 
     async def check():
-        async with opened(f"{start}127.0.0.1:{server.port}/3") as backlog:
-            await backlog.put([entry("a")])
-        async with opened(f"redis://worker:a%40b%3Ac@127.0.0.1:{server.port}?db=3") as backlog:
-            assert uids_of(await take(backlog)) == ["a"]
+        async with opened(f"{start}127.0.0.1:{server.port}/3") as backend:
+            await backend.put([entry("a")])
+        async with opened(f"redis://worker:a%40b%3Ac@127.0.0.1:{server.port}?db=3") as backend:
+            assert uids_of(await take(backend)) == ["a"]
 
     with redis_server(tmp_path, "--requirepass", "p/w?#+=", *users) as server:
         asyncio.run(check())
@@ -393,10 +393,10 @@ def test_redis_cli_url_forms_connect(tmp_path, start):
 
 def test_info_and_config_may_be_renamed(tmp_path):
     async def check():
-        async with opened(server.url) as backlog:
-            identity = await backlog.identity()
-            await hears(backlog, lambda: backlog.put([entry("a")]))
-            assert await backlog.identity() == identity
+        async with opened(server.url) as backend:
+            identity = await backend.identity()
+            await hears(backend, lambda: backend.put([entry("a")]))
+            assert await backend.identity() == identity
 
     with redis_server(tmp_path, "--rename-command", "INFO", "", "--rename-command", "CONFIG", "") as server:
         asyncio.run(check())

@@ -102,9 +102,9 @@ def warnings_of(texts):
     async def main():
         async with ApiServer(store) as server, aiohttp.ClientSession() as session:
             client = Client(server, session)
-            found = (await client.ask("POST", MAPS, {"metadata": {"name": "a"}}))[2].getall("Warning", [])
-            refused = (await client.ask("POST", MAPS, {"metadata": {"name": "a"}}))[2].getall("Warning", [])
-            after = (await client.ask("GET", MAPS))[2].getall("Warning", [])
+            found = (await client.request("POST", MAPS, {"metadata": {"name": "a"}}))[2].getall("Warning", [])
+            refused = (await client.request("POST", MAPS, {"metadata": {"name": "a"}}))[2].getall("Warning", [])
+            after = (await client.request("GET", MAPS))[2].getall("Warning", [])
             return found, refused, after
 
     return asyncio.run(main())

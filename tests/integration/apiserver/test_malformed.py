@@ -19,7 +19,7 @@ def server():
 
 
 @pytest.fixture
-def ask(server):
+def send_request(server):
     """Return a function that sends one request on a new connection."""
     address = urllib.parse.urlsplit(server.url)
 
@@ -62,8 +62,8 @@ def ask(server):
         pytest.param(b'{"apiVersion": 1, "kind": {}, "metadata": {"name": "a"}}', id="kind-type"),
     ],
 )
-def test_bad_bodies_are_400(ask, body):
-    status, answer = ask("POST", WHERE, body, Content_Type="application/json")
+def test_bad_bodies_are_400(send_request, body):
+    status, answer = send_request("POST", WHERE, body, Content_Type="application/json")
     assert (status, answer["kind"], answer["reason"]) == (400, "Status", "BadRequest")
 
 
@@ -79,8 +79,8 @@ def test_bad_bodies_are_400(ask, body):
         pytest.param(b"a: 1\n---\nb: 2", id="two-documents"),
     ],
 )
-def test_bad_yaml_is_400(ask, text):
-    status, answer = ask("POST", WHERE, text, Content_Type="application/yaml")
+def test_bad_yaml_is_400(send_request, text):
+    status, answer = send_request("POST", WHERE, text, Content_Type="application/yaml")
     assert (status, answer["reason"]) == (400, "BadRequest")
 
 
@@ -94,8 +94,8 @@ def test_bad_yaml_is_400(ask, text):
         pytest.param(b"k8s\x00\x0a\x0a\x0a\x02v1\x12\x04Shop\x12\x00", 400, id="unknown-kind"),
     ],
 )
-def test_invalid_protobuf_is_400(ask, body, code):
-    status, answer = ask("POST", WHERE, body, Content_Type="application/vnd.kubernetes.protobuf")
+def test_invalid_protobuf_is_400(send_request, body, code):
+    status, answer = send_request("POST", WHERE, body, Content_Type="application/vnd.kubernetes.protobuf")
     assert (status, answer["kind"]) == (code, "Status")
 
 
@@ -134,8 +134,8 @@ def test_body_of_50_mb_is_413(server):
         "watch=1&timeoutSeconds=soon",
     ],
 )
-def test_invalid_query_parameters_are_400(ask, query):
-    status, answer = ask("GET", f"{WHERE}?{query}")
+def test_invalid_query_parameters_are_400(send_request, query):
+    status, answer = send_request("GET", f"{WHERE}?{query}")
     assert (status, answer["reason"]) == (400, "BadRequest")
 
 
@@ -143,9 +143,9 @@ def test_invalid_query_parameters_are_400(ask, query):
     "path",
     ["/nope", "/apis/no.group/v1/things", "/api/v1/a/b/c/d/e/f", "//", "/api/v1/namespaces//x", "/%00"],
 )
-def test_unknown_paths_are_404(ask, path):
+def test_unknown_paths_are_404(send_request, path):
     """The exception is `//`, which is the root."""
-    assert ask("GET", path)[0] == (200 if path == "//" else 404)
+    assert send_request("GET", path)[0] == (200 if path == "//" else 404)
 
 
 @pytest.mark.parametrize(
@@ -159,43 +159,45 @@ def test_unknown_paths_are_404(ask, path):
         ("GET", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"),
     ],
 )
-def test_unsupported_methods_are_405(ask, method, path):
-    assert ask(method, path, b"{}")[0] == 405
+def test_unsupported_methods_are_405(send_request, method, path):
+    assert send_request(method, path, b"{}")[0] == 405
 
 
 @pytest.mark.parametrize(
     "authorization",
     [None, "", "Bearer", "Bearer wrong", "Basic dXNlcjpwYXNz", "Bearer " + "x" * 4000, "Bearer \u00e9"],
 )
-def test_wrong_tokens_are_401(ask, authorization):
-    status, answer = ask("GET", WHERE, Authorization=authorization)
+def test_wrong_tokens_are_401(send_request, authorization):
+    status, answer = send_request("GET", WHERE, Authorization=authorization)
     assert (status, answer["reason"]) == (401, "Unauthorized")
 
 
-def test_health_and_version_need_no_token_but_reject_a_wrong_one(ask):
+def test_health_and_version_need_no_token_but_reject_a_wrong_one(send_request):
     for path in ("/healthz", "/readyz", "/version"):
-        assert ask("GET", path, Authorization=None)[0] == 200
-        assert ask("GET", path, Authorization="Bearer wrong")[0] == 401
+        assert send_request("GET", path, Authorization=None)[0] == 200
+        assert send_request("GET", path, Authorization="Bearer wrong")[0] == 401
 
 
-def test_non_http_input_gets_an_error_and_the_server_continues(server, ask):
+def test_non_http_input_gets_an_error_and_the_server_continues(server, send_request):
     address = urllib.parse.urlsplit(server.url)
     with socket.create_connection((address.hostname, address.port), timeout=20) as connection:
         connection.sendall(b"\x16\x03\x01 this is no http\r\n\r\n")
         assert connection.recv(100).startswith(b"HTTP/1.")
-    assert ask("GET", WHERE)[0] == 200
+    assert send_request("GET", WHERE)[0] == 200
 
 
-def test_lone_surrogates_are_stored_as_replacement_characters(ask):
+def test_lone_surrogates_are_stored_as_replacement_characters(send_request):
     """This matches Go."""
     body = b'{"metadata": {"name": "odd"}, "data": {"k": "a\\ud800b"}}'
-    status, answer = ask("POST", WHERE, body, Content_Type="application/json")
+    status, answer = send_request("POST", WHERE, body, Content_Type="application/json")
     assert status == 201 and answer["data"] == {"k": "a\ufffdb"}
 
 
-def test_exponentially_growing_json_patch_is_413(ask):
-    ask("POST", WHERE, json.dumps({"metadata": {"name": "bomb"}, "data": {"k": "x" * 1000}}))
+def test_exponentially_growing_json_patch_is_413(send_request):
+    send_request("POST", WHERE, json.dumps({"metadata": {"name": "bomb"}, "data": {"k": "x" * 1000}}))
     patch = [{"op": "add", "path": "/a", "value": ["x" * 100]}]
     patch += [{"op": "copy", "from": "/a", "path": "/a/-"} for _ in range(40)]
-    status, answer = ask("PATCH", f"{WHERE}/bomb", json.dumps(patch), Content_Type="application/json-patch+json")
+    status, answer = send_request(
+        "PATCH", f"{WHERE}/bomb", json.dumps(patch), Content_Type="application/json-patch+json"
+    )
     assert (status, answer["reason"]) == (413, "RequestEntityTooLarge")

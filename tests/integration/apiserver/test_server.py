@@ -26,7 +26,7 @@ class Client:
         self.server = server
         self.session = session
 
-    async def ask(self, method, path, body=None, **headers):
+    async def request(self, method, path, body=None, **headers):
         data = None if body is None else json.dumps(body)
         headers = {
             "Authorization": f"Bearer {self.server.token}",
@@ -131,7 +131,7 @@ def test_200_watchers_get_every_event_in_order():
     async def test(client):
         responses = [await client.watch() for _ in range(200)]
         for number in range(10):
-            await client.ask("POST", MAPS, body(f"m{number}"))
+            await client.request("POST", MAPS, body(f"m{number}"))
         for response in responses:
             names = [(await next_event(response))["object"]["metadata"]["name"] for _ in range(10)]
             assert names == [f"m{number}" for number in range(10)]
@@ -167,9 +167,9 @@ def test_injected_error_has_retry_after_and_skips_the_write():
 
     async def test(client):
         faults.fail("create", "configmaps").once(status=429, retry_after=3)
-        status, answer, headers = await client.ask("POST", MAPS, body("a"))
+        status, answer, headers = await client.request("POST", MAPS, body("a"))
         assert (status, answer["reason"], headers["Retry-After"]) == (429, "TooManyRequests", "3")
-        assert (await client.ask("POST", MAPS, body("a")))[0] == 201
+        assert (await client.request("POST", MAPS, body("a")))[0] == 201
 
     run(test, faults=faults)
 
@@ -180,12 +180,12 @@ def test_lost_response_applies_the_write_and_unreachable_does_not():
     async def test(client):
         faults.fail("create", "configmaps").reply_lost()
         with pytest.raises(aiohttp.ClientError):
-            await client.ask("POST", MAPS, body("a"))
-        assert (await client.ask("GET", f"{MAPS}/a"))[0] == 200
+            await client.request("POST", MAPS, body("a"))
+        assert (await client.request("GET", f"{MAPS}/a"))[0] == 200
         faults.fail("create", "configmaps").unreachable()
         with pytest.raises(aiohttp.ClientError):
-            await client.ask("POST", MAPS, body("b"))
-        assert (await client.ask("GET", f"{MAPS}/b"))[0] == 404
+            await client.request("POST", MAPS, body("b"))
+        assert (await client.request("GET", f"{MAPS}/b"))[0] == 404
 
     run(test, faults=faults)
 
@@ -199,7 +199,7 @@ def test_injected_faults_disconnect_expire_and_silence_watches():
             with pytest.raises(aiohttp.ClientError):
                 await next_event(response)
         async with client.watch(resourceVersion=str(client.server.store.version)) as response:
-            await client.ask("POST", MAPS, body("a"))
+            await client.request("POST", MAPS, body("a"))
             assert (await next_event(response))["type"] == "ADDED"
             faults.watch("configmaps").expire()
             event = await next_event(response)
@@ -209,7 +209,7 @@ def test_injected_faults_disconnect_expire_and_silence_watches():
             assert (await next_event(response))["object"]["code"] == 410
         async with client.watch(resourceVersion=str(client.server.store.version)) as response:
             assert faults.watch("configmaps").silence() == 1
-            await client.ask("POST", MAPS, body("b"))
+            await client.request("POST", MAPS, body("b"))
             with pytest.raises(TimeoutError):
                 await asyncio.wait_for(response.content.readline(), 0.2)
 
@@ -222,7 +222,7 @@ def test_watch_events_can_be_held_and_injected():
     async def test(client):
         async with client.watch(resourceVersion=str(client.server.store.version)) as response:
             faults.watch("configmaps").hold()
-            await client.ask("POST", MAPS, body("a"))
+            await client.request("POST", MAPS, body("a"))
             line = asyncio.create_task(response.content.readline())
             done, _ = await asyncio.wait([line], timeout=0.1)
             assert not done
@@ -239,9 +239,9 @@ def test_internal_error_is_500_and_logged(monkeypatch, caplog):
     async def test(client):
         with monkeypatch.context() as patched:
             patched.setattr(client.server.store, "list", None)
-            status, answer, _ = await client.ask("GET", MAPS)
+            status, answer, _ = await client.request("GET", MAPS)
         assert (status, answer["reason"]) == (500, "InternalError")
-        assert (await client.ask("GET", MAPS))[0] == 200
+        assert (await client.request("GET", MAPS))[0] == 200
 
     run(test)
     assert "failed in the embedded API server" in caplog.text
@@ -249,17 +249,17 @@ def test_internal_error_is_500_and_logged(monkeypatch, caplog):
 
 def test_responses_are_yaml_if_the_client_prefers_it():
 
-    async def ask(client, path):
+    async def get_as_yaml(client, path):
         headers = {"Authorization": f"Bearer {client.server.token}", "Accept": "application/yaml, */*;q=0.1"}
         async with client.session.get(client.server.url + path, headers=headers) as response:
             assert response.content_type == "application/yaml"
             return response.status, yaml.safe_load(await response.text())
 
     async def test(client):
-        await client.ask("POST", MAPS, {**body("a"), "data": {"k": "yes\n"}})
-        assert (await ask(client, f"{MAPS}/a"))[1]["data"] == {"k": "yes\n"}
-        assert (await ask(client, MAPS))[1]["kind"] == "ConfigMapList"
-        status, answer = await ask(client, f"{MAPS}/b")
+        await client.request("POST", MAPS, {**body("a"), "data": {"k": "yes\n"}})
+        assert (await get_as_yaml(client, f"{MAPS}/a"))[1]["data"] == {"k": "yes\n"}
+        assert (await get_as_yaml(client, MAPS))[1]["kind"] == "ConfigMapList"
+        status, answer = await get_as_yaml(client, f"{MAPS}/b")
         assert (status, answer["reason"]) == (404, "NotFound")
 
     run(test)

@@ -27,11 +27,11 @@ async def next_event(socket):
 def test_each_event_is_a_text_message():
 
     async def test(client):
-        await client.ask("POST", MAPS, body("a"))
+        await client.request("POST", MAPS, body("a"))
         async with connect(client, fieldSelector="metadata.name=a") as socket:
             assert (await next_event(socket))["type"] == "ADDED"
-            await client.ask("POST", MAPS, body("b"))
-            await client.ask("DELETE", f"{MAPS}/a")
+            await client.request("POST", MAPS, body("b"))
+            await client.request("DELETE", f"{MAPS}/a")
             event = await next_event(socket)
             assert (event["type"], event["object"]["metadata"]["name"]) == ("DELETED", "a")
 
@@ -41,9 +41,9 @@ def test_each_event_is_a_text_message():
 def test_timeout_sends_a_bookmark_and_closes_the_socket():
 
     async def test(client):
-        version = (await client.ask("GET", MAPS))[1]["metadata"]["resourceVersion"]
+        version = (await client.request("GET", MAPS))[1]["metadata"]["resourceVersion"]
         async with connect(client, timeoutSeconds="3", allowWatchBookmarks="true", resourceVersion=version) as socket:
-            await client.ask("POST", "/api/v1/namespaces", body("other"))
+            await client.request("POST", "/api/v1/namespaces", body("other"))
             assert (await next_event(socket))["type"] == "BOOKMARK"
             assert await next_event(socket) is aiohttp.WSMsgType.CLOSE
             assert socket.close_code == 1000

@@ -41,7 +41,7 @@ def test_browser_opens_only_in_a_local_interactive_session(monkeypatch, environm
 
 
 def test_browser_opens_once_the_port_is_listening(monkeypatch):
-    looks, answers = [], dev._is_listening
+    probes, answers = [], dev._is_listening
 
     async def main():
         opened, loop = asyncio.Future(), asyncio.get_running_loop()
@@ -49,18 +49,18 @@ def test_browser_opens_once_the_port_is_listening(monkeypatch):
             listener.bind(("127.0.0.1", 0))
             address = Address(*listener.getsockname())
 
-            async def look(address):
-                looks.append(await answers(address))
-                if len(looks) == 2:
+            async def probe(address):
+                probes.append(await answers(address))
+                if len(probes) == 2:
                     listener.listen()
-                return looks[-1]
+                return probes[-1]
 
             monkeypatch.setattr(dev, "_POLL_INTERVAL", 0.0)
-            monkeypatch.setattr(dev, "_is_listening", look)
+            monkeypatch.setattr(dev, "_is_listening", probe)
             monkeypatch.setattr("webbrowser.open", lambda url: loop.call_soon_threadsafe(opened.set_result, url))
             async with dev.open_in_browser(address, "http://there/"), asyncio.timeout(10):
                 assert await opened == "http://there/"
-        assert looks == [False, False, True]
+        assert probes == [False, False, True]
 
     asyncio.run(main())
 

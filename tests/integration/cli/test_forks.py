@@ -180,7 +180,7 @@ def go(name):
     {wait} fork_and_exit("STARTED")
 
 @opkit.poll(of="namespaces", interval=3600)
-{function} look():
+{function} observe():
     return {wait} fork_and_exit("RESULT")
 """
 

@@ -37,7 +37,7 @@ def apply(cluster, folder):
 
 
 @pytest.fixture
-def ask(cluster, opkit_command, monkeypatch):
+def lease_command(cluster, opkit_command, monkeypatch):
     """Return a function that runs `opkit lease` against the server, whose kubeconfig namespace is `default`."""
     monkeypatch.setenv("KUBECONFIG", str(cluster.kubeconfig))
     monkeypatch.delenv("POD_NAMESPACE", raising=False)
@@ -58,12 +58,12 @@ def ring(apply):
     return map
 
 
-def test_leader_is_shown_as_text_and_json(apply, ask):
+def test_leader_is_shown_as_text_and_json(apply, lease_command):
     body = lease("one", "web-1_0123456789")
     apply(body)
-    text = ask("one").stdout
+    text = lease_command("one").stdout
     assert "web-1_0123456789 holds the Lease default/one since" in text and "leader transitions: 3" in text
-    found = json.loads(ask("one", "-o", "json").stdout)
+    found = json.loads(lease_command("one", "-o", "json").stdout)
     assert 0 <= found.pop("age") < 600
     assert found == {
         "lease": "one",
@@ -78,10 +78,10 @@ def test_leader_is_shown_as_text_and_json(apply, ask):
     }
 
 
-def test_expired_and_released_leases_are_reported(apply, ask):
+def test_expired_and_released_leases_are_reported(apply, lease_command):
     apply(lease("silent", "web-1_0123456789", age=25 * HOUR), lease("free", age=25 * HOUR))
-    assert "The Lease has expired (last renewed 1 d 1 h ago" in ask("silent").stdout
-    assert ask("free").stdout.startswith("The Lease default/free has no holder")
+    assert "The Lease has expired (last renewed 1 d 1 h ago" in lease_command("silent").stdout
+    assert lease_command("free").stdout.startswith("The Lease default/free has no holder")
 
 
 @pytest.mark.parametrize(
@@ -93,15 +93,17 @@ def test_expired_and_released_leases_are_reported(apply, ask):
     ],
     ids=["kubeconfig", "pod", "option"],
 )
-def test_lease_namespace_is_resolved_as_in_the_operator(apply, ask, monkeypatch, arguments, environment, namespace):
+def test_lease_namespace_is_resolved_as_in_the_operator(
+    apply, lease_command, monkeypatch, arguments, environment, namespace
+):
     apply(*(lease("here", f"{name}_0", namespace=name) for name in ("default", "kube-system", "kube-public")))
     for name, value in environment.items():
         monkeypatch.setenv(name, value)
-    assert json.loads(ask("here", "-o", "json", *arguments).stdout)["holder"] == f"{namespace}_0"
+    assert json.loads(lease_command("here", "-o", "json", *arguments).stdout)["holder"] == f"{namespace}_0"
 
 
-def test_ring_lists_shard_counts_and_joining_members(ring, ask):
-    lines = ask("ring").stdout.splitlines()
+def test_ring_lists_shard_counts_and_joining_members(ring, lease_command):
+    lines = lease_command("ring").stdout.splitlines()
     assert lines[0] == (
         "The Lease default/ring divides the objects into 128 shards by uid (version 1 of the shard assignment)."
     )
@@ -109,15 +111,15 @@ def test_ring_lists_shard_counts_and_joining_members(ring, ask):
     assert lines[4].endswith("joining")
 
 
-def test_owner_option_shows_the_shard_owner_or_the_leader(ring, apply, ask):
+def test_owner_option_shows_the_shard_owner_or_the_leader(ring, apply, lease_command):
     apply(lease("one", "web-1_0123456789"))
     apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "home", "namespace": "default"}})
-    found = json.loads(ask("ring", "--owner", "configmap", "home", "-o", "json").stdout)
+    found = json.loads(lease_command("ring", "--owner", "configmap", "home", "-o", "json").stdout)
     assert found["slot"] in ring.members[f"ring-{found['owner']}"].shards
-    assert ask("ring", "--owner", "cm", "home").stdout == (
+    assert lease_command("ring", "--owner", "cm", "home").stdout == (
         f"configmaps default/home is assigned to {found['owner']} (shard {found['slot']}).\n"
     )
-    assert ask("one", "--owner", "cm", "home").stdout == "configmaps default/home is assigned to web-1.\n"
+    assert lease_command("one", "--owner", "cm", "home").stdout == "configmaps default/home is assigned to web-1.\n"
 
 
 @pytest.mark.parametrize(
@@ -131,25 +133,25 @@ def test_owner_option_shows_the_shard_owner_or_the_leader(ring, apply, ask):
     ],
     ids=["lease", "object", "resource", "word", "context"],
 )
-def test_not_found_exits_with_3_and_usage_error_with_2(ring, ask, arguments, status, said):
-    result = ask(*arguments)
+def test_not_found_exits_with_3_and_usage_error_with_2(ring, lease_command, arguments, status, said):
+    result = lease_command(*arguments)
     assert result.exit_code == status and said in result.stderr and result.stderr.count("\n") == 1
 
 
 @pytest.mark.parametrize("verb", ["get", "list"])
-def test_missing_permission_is_reported_with_the_rbac_rule(cluster, apply, ask, verb):
+def test_missing_permission_is_reported_with_the_rbac_rule(cluster, apply, lease_command, verb):
     apply(lease("one", "web-1_0123456789"))
     message = f'User "me" cannot {verb} resource "leases" in API group "coordination.k8s.io" in the namespace "default"'
     cluster.call(lambda: cluster.faults.fail(verb, "leases").once(403, message=message))
-    result = ask("one")
+    result = lease_command("one")
     assert result.exit_code == 1 and result.stderr.count("\n") == 1
     rule = f"{{apiGroups: [coordination.k8s.io], resources: [leases], verbs: [{verb}]}}"
     assert f"add to a Role in the namespace default: {rule}" in result.stderr
 
 
-def test_server_without_the_lease_api_is_reported(cluster, ask):
+def test_server_without_the_lease_api_is_reported(cluster, lease_command):
     """This differs from a Lease that does not exist."""
     cluster.call(lambda: cluster.faults.fail("get", "leases").once(404, message="could not find the resource"))
-    result = ask("one")
+    result = lease_command("one")
     assert result.exit_code == 1 and "the API server does not serve Leases" in result.stderr
     assert result.stderr.count("\n") == 1

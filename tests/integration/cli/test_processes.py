@@ -59,7 +59,7 @@ class Group:
     def command(*arguments):
         return [sys.executable, "-m", "opkit", *arguments]
 
-    def ask(self, *arguments):
+    def json_of(self, *arguments):
         """Run another opkit command, and return its JSON output."""
         command = self.command(*arguments, "-o", "json")
         return json.loads(subprocess.check_output(command, env=self.environment, cwd=self.folder, timeout=30))
@@ -200,12 +200,12 @@ def _check_state(group):
         assert len(found["objects"]) == 3 or found["next"] is None
         names, after = names + [one["name"] for one in found["objects"]], found["next"]
     assert len(names) == len(set(names)) == 20
-    found = group.ask("status")
+    found = group.json_of("status")
     assert found["operator"]["pid"] == group.process.pid
     assert [one["pid"] for one in found["operator"]["processes"]] == group.children()
     assert [(one["controller"], one["objects"]) for one in found["controllers"]] == [("configmaps", 20)]
     for name in ("long1", "long2", "long3", "long4"):
-        assert [one["outcome"] for one in group.ask("explain", "configmaps", name)["decisions"] if "outcome" in one]
+        assert [one["outcome"] for one in group.json_of("explain", "configmaps", name)["decisions"] if "outcome" in one]
 
 
 @pytest.mark.full

@@ -23,7 +23,7 @@ class TestReplicas(Promises):
 
 @pytest.mark.full
 def test_standby_takes_over_when_a_killed_leaders_lease_expires(site):
-    site.ask("a", "quick", 1)
+    site.add_task("a", "quick", 1)
     leader, standby = site.pair()
     killed = leader.send(signal.SIGKILL)
     assert DURATION - 0.8 < site.moment(standby, "a 1") - killed < DURATION + 1
@@ -34,7 +34,7 @@ def test_standby_takes_over_when_a_killed_leaders_lease_expires(site):
 @pytest.mark.full(keep=1)
 def test_thread_that_outlives_leadership_exits_the_process(site, task):
     """The process logs the handler's name, and exits before another replica starts the work."""
-    site.ask("a", task, 60)
+    site.add_task("a", task, 60)
     leader, standby = site.pair()
     site.moment(leader, "a begins")
     site.api.patch(f"{site.leases}/op", {"spec": {"holderIdentity": "me"}}).ok(200)
@@ -51,7 +51,7 @@ def test_the_lease_is_not_released_while_a_function_runs_in_a_thread(site):
     site.handlers.write_text(
         site.handlers.read_text().replace("election.max_loop_block = 5", "settings.shutdown.grace = 0.2")
     )
-    site.ask("a", "threads", 60)
+    site.add_task("a", "threads", 60)
     leader, standby = site.pair()
     site.moment(leader, "a begins")
     leader.send(signal.SIGTERM)
@@ -64,7 +64,7 @@ def test_the_lease_is_not_released_while_a_function_runs_in_a_thread(site):
 @pytest.mark.full
 def test_a_handler_that_blocks_the_loop_keeps_the_lease(site):
     """Another thread renews the Lease."""
-    site.ask("a", "blocks", 4)
+    site.add_task("a", "blocks", 4)
     leader, _ = site.pair()
     site.moment(leader, "a ends")
     assert site.holder() == leader.name and leader.process.poll() is None
@@ -73,7 +73,7 @@ def test_a_handler_that_blocks_the_loop_keeps_the_lease(site):
 @pytest.mark.rule("11.14")
 @pytest.mark.full
 def test_stalled_event_loop_exits_before_the_standby_takes_over(site):
-    site.ask("a", "blocks", 60)
+    site.add_task("a", "blocks", 60)
     leader, standby = site.pair()
     site.moment(leader, "a begins")
     assert leader.process.wait(20) == 70

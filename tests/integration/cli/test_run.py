@@ -509,7 +509,7 @@ def test_endpoints_share_a_port_and_stay_open_during_shutdown(folder):
         "token",
     ]
 
-    def ask(path):
+    def fetch(path):
         try:
             with urllib.request.urlopen(f"http://127.0.0.1:{port}{path}") as answer:
                 return answer.status, json.load(answer)
@@ -519,12 +519,12 @@ def test_endpoints_share_a_port_and_stay_open_during_shutdown(folder):
 
     with started(folder, *arguments) as process:
         assert f"Serving probes and triggers at 127.0.0.1:{port}." in wait_for(folder, "hello")
-        assert ask("/live")[0] == 200
-        assert ask("/readyz") == (200, {"ready": True, "phase": "ready", "reason": "caches synced"})
-        assert ask("/reconcile/widgets/default/w1")[0] == 405
+        assert fetch("/live")[0] == 200
+        assert fetch("/readyz") == (200, {"ready": True, "phase": "ready", "reason": "caches synced"})
+        assert fetch("/reconcile/widgets/default/w1")[0] == 405
         process.send_signal(signal.SIGTERM)
         wait_for(folder, "signal")
-        assert ask("/readyz") == (503, {"ready": False, "phase": "stopping", "reason": "shutting down"})
+        assert fetch("/readyz") == (503, {"ready": False, "phase": "stopping", "reason": "shutting down"})
         assert process.wait(20) == 0
 
 
@@ -557,7 +557,7 @@ HANGING = {
     "    await asyncio.to_thread(time.sleep, 60)\n",
     "own-thread": "@opkit.reconcile('v1', 'namespaces')\nasync def go():\n    print('in', flush=True)\n"
     "    threading.Thread(target=time.sleep, args=(60,)).start()\n",
-    "poll": "@opkit.poll(of=('v1', 'namespaces'), interval=60)\ndef look():\n"
+    "poll": "@opkit.poll(of=('v1', 'namespaces'), interval=60)\ndef observe():\n"
     "    print('in', flush=True)\n    time.sleep(60)\n",
     "startup": "@opkit.startup()\ndef begin():\n    print('in', flush=True)\n    time.sleep(60)\n",
     "retried-startup": "@opkit.startup()\ndef begin():\n    print('in', flush=True)\n"

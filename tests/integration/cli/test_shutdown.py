@@ -49,7 +49,7 @@ def go(name):
 """,
     "poll": f"""
 @opkit.poll(of="widgets", interval=60)
-async def look():
+async def observe():
     block()
 
 {WHERE})

@@ -55,7 +55,7 @@ class Source:
     """Fake changing credentials: `now` is current, and `next` replaces it after a rejection."""
 
     def __init__(self, url, **given):
-        self.url, self.helps, self.refusals = url, 0, 0
+        self.url, self.accepted, self.refusals = url, 0, 0
         self.now, self.next = self.make(token="one", **given), None
 
     def make(self, **given):
@@ -71,10 +71,10 @@ class Source:
         return self.now if self.now is not rejected else None
 
     def mark_accepted(self):
-        self.helps += 1
+        self.accepted += 1
 
 
-def ask_kubernetes(client):
+def send_with_kubernetes(client):
     from kubernetes.client import ApiException, CoreV1Api
 
     try:
@@ -83,7 +83,7 @@ def ask_kubernetes(client):
         return error.status
 
 
-def ask_pykube(client):
+def send_with_pykube(client):
     return client.get(url="namespaces").status_code - 200 or 0
 
 
@@ -92,45 +92,45 @@ def client(request, server):
     """Yield the credential source and a function that sends a request with one long-lived client."""
     source = Source(server.url)
     made = make_client(request.param, source)
-    ask = {"kubernetes": ask_kubernetes, "pykube": ask_pykube}[request.param]
+    send = {"kubernetes": send_with_kubernetes, "pykube": send_with_pykube}[request.param]
     with contextlib.closing(made.session if request.param == "pykube" else contextlib.ExitStack()):
-        yield source, lambda: ask(made)
+        yield source, lambda: send(made)
     if request.param == "kubernetes":
         made.rest_client.pool_manager.clear()
 
 
 @pytest.mark.rule("20.2")
 def test_client_uses_the_current_token(client, server):
-    source, ask = client
+    source, send = client
     for token in ("one", "two", "three"):
         source.now = source.make(token=token)
         server.good = {f"Bearer {token}"}
-        assert ask() == 0
+        assert send() == 0
     assert server.shown == ["Bearer one", "Bearer two", "Bearer three"] and source.refusals == 0
 
 
 @pytest.mark.rule("20.2")
 def test_rejected_request_is_retried_with_a_new_token(client, server):
-    source, ask = client
-    assert ask() == 0
+    source, send = client
+    assert send() == 0
     server.good, source.next = {"Bearer two"}, source.make(token="two")
-    assert ask() == 0 and ask() == 0
+    assert send() == 0 and send() == 0
     assert server.shown == ["Bearer one", "Bearer one", "Bearer two", "Bearer two"]
-    assert (source.refusals, source.helps) == (1, 1)
+    assert (source.refusals, source.accepted) == (1, 1)
 
 
 def test_client_reports_401_if_there_are_no_new_credentials(client, server):
-    source, ask = client
+    source, send = client
     server.good = set()
-    assert ask() in (401, 201)
-    assert server.shown == ["Bearer one"] and source.helps == 0
+    assert send() in (401, 201)
+    assert server.shown == ["Bearer one"] and source.accepted == 0
 
 
 def test_non_bearer_scheme_is_kept(client, server):
-    source, ask = client
+    source, send = client
     source.now = source.make(scheme="Basic", token="dTpw")
     server.good = {"Basic dTpw"}
-    assert ask() == 0
+    assert send() == 0
 
 
 def test_rejected_write_is_retried_with_its_body(server):
@@ -163,7 +163,7 @@ def test_rotated_certificate_is_written_to_the_clients_file(server, library):
     else:
         path = made.config.user["client-certificate"].filename()
     source.now = source.make(token="one", certificate_data=pem.format("new"), private_key_data=pem.format("key"))
-    {"kubernetes": ask_kubernetes, "pykube": ask_pykube}[library](made)
+    {"kubernetes": send_with_kubernetes, "pykube": send_with_pykube}[library](made)
     with open(path) as file:
         assert "new" in file.read()
     if library == "kubernetes":

@@ -434,10 +434,10 @@ V1, V1BETA1 = "client.authentication.k8s.io/v1", "client.authentication.k8s.io/v
 
 
 @pytest.fixture
-def ask(write, tmp_path):
+def load_with_plugin(write, tmp_path):
     """Return a function that loads credentials through a plugin, and returns the plugin's input and the result."""
 
-    def ask(status=None, cluster=None, version=V1, answer=None, **fields):
+    def load_with_plugin(status=None, cluster=None, version=V1, answer=None, **fields):
         exec_info = tmp_path / "exec-info"
         printed = {"apiVersion": version, "kind": "ExecCredential", "status": status or {"token": "t"}}
         body = (
@@ -449,12 +449,12 @@ def ask(write, tmp_path):
         found = kubeconfig.load()
         return json.loads(exec_info.read_text()), found
 
-    return ask
+    return load_with_plugin
 
 
 @pytest.mark.rule("20.3")
-def test_provide_cluster_info_passes_the_cluster_to_the_plugin(ask):
-    exec_info, _ = ask(
+def test_provide_cluster_info_passes_the_cluster_to_the_plugin(load_with_plugin):
+    exec_info, _ = load_with_plugin(
         provideClusterInfo=True,
         cluster={
             "certificate-authority-data": IN_BASE64,
@@ -482,19 +482,21 @@ def test_provide_cluster_info_passes_the_cluster_to_the_plugin(ask):
     }
 
 
-def test_plugin_receives_the_ca_file_as_data(ask, tmp_path):
+def test_plugin_receives_the_ca_file_as_data(load_with_plugin, tmp_path):
     (tmp_path / "ca.crt").write_text(AUTHORITY)
-    exec_info, _ = ask(provideClusterInfo=True, cluster={"certificate-authority": "../ca.crt"})
+    exec_info, _ = load_with_plugin(provideClusterInfo=True, cluster={"certificate-authority": "../ca.crt"})
     assert exec_info["spec"]["cluster"]["certificate-authority-data"] == IN_BASE64
 
 
-def test_plugin_receives_insecure_skip_tls_verify(ask):
-    exec_info, _ = ask(provideClusterInfo=True, cluster={"insecure-skip-tls-verify": True}, version=V1BETA1)
+def test_plugin_receives_insecure_skip_tls_verify(load_with_plugin):
+    exec_info, _ = load_with_plugin(
+        provideClusterInfo=True, cluster={"insecure-skip-tls-verify": True}, version=V1BETA1
+    )
     assert exec_info["spec"]["cluster"]["insecure-skip-tls-verify"] is True and exec_info["apiVersion"] == V1BETA1
 
 
-def test_plugin_receives_no_cluster_info_by_default(ask):
-    exec_info, found = ask()
+def test_plugin_receives_no_cluster_info_by_default(load_with_plugin):
+    exec_info, found = load_with_plugin()
     assert exec_info["spec"] == {"interactive": False}
     assert (found.token, found.from_plugin) == ("t", True)
 
@@ -544,8 +546,8 @@ def test_plugin_that_cannot_run_is_reported_in_one_line(write, monkeypatch, fiel
     assert "\n" not in str(caught.value)
 
 
-def test_v1beta1_plugin_needs_no_interactive_mode(ask):
-    _, found = ask(version=V1BETA1, interactiveMode=None)
+def test_v1beta1_plugin_needs_no_interactive_mode(load_with_plugin):
+    _, found = load_with_plugin(version=V1BETA1, interactiveMode=None)
     assert found.token == "t"
 
 
@@ -562,9 +564,9 @@ def test_v1beta1_plugin_needs_no_interactive_mode(ask):
         ),
     ],
 )
-def test_invalid_plugin_output_is_rejected_without_being_shown(ask, answer, expected):
+def test_invalid_plugin_output_is_rejected_without_being_shown(load_with_plugin, answer, expected):
     with pytest.raises(CredentialsError, match=expected) as caught:
-        ask(answer=answer)
+        load_with_plugin(answer=answer)
     assert "secret" not in str(caught.value)
 
 
@@ -591,8 +593,8 @@ def test_plugin_is_not_run_if_the_user_has_static_credentials(write, own):
     assert (found.token, found.username) == (own.get("token"), own.get("username"))
 
 
-def test_naive_expiration_timestamp_is_utc(ask):
-    _, found = ask(status={"token": "t", "expirationTimestamp": "2030-01-01T00:00:10.123456789"})
+def test_naive_expiration_timestamp_is_utc(load_with_plugin):
+    _, found = load_with_plugin(status={"token": "t", "expirationTimestamp": "2030-01-01T00:00:10.123456789"})
     assert found.expiration.utcoffset() == datetime.timedelta(0)
 
 

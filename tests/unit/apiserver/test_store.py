@@ -111,13 +111,13 @@ def test_compaction_expires_old_versions_and_continue_tokens(store, shops):
     old, token = store.version - 1, store.list(shops, Selection(), limit=1).token
     store.create(shops, shop("d"), "default")
     store.compact()
-    for ask in (
+    for request in (
         lambda: store.watch(shops, Selection(), old, lambda: None),
         lambda: store.list(shops, Selection(), limit=1, token=token),
         lambda: store.list(shops, Selection(), exactly=old),
     ):
         with pytest.raises(ApiError) as caught:
-            ask()
+            request()
         assert caught.value.status == 410
     assert store.watch(shops, Selection(), store.version, lambda: None).drain() == []
 

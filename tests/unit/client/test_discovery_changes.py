@@ -385,7 +385,7 @@ def test_discovery_requests_are_rate_limited(scenario, answer):
     one = scenario.follow(FLOATING)
     one.server.found["example.com"] = answer
 
-    async def ask():
+    async def keep_marking_stale():
         while True:
             one.discovery.mark_stale("example.com")
             try:
@@ -394,7 +394,7 @@ def test_discovery_requests_are_rate_limited(scenario, answer):
                 pass
             await asyncio.sleep(0.01)
 
-    one.loop.create_task(ask())
+    one.loop.create_task(keep_marking_stale())
     one.go(60)
     assert max(one.server.count("example.com", at) for _, at in one.server.asked) <= 10
     assert one.server.count("example.com", 50) <= 4

@@ -100,12 +100,12 @@ def test_truncated_list_raises_value_error(cut):
 
 def test_large_object_is_scanned_only_a_few_times(monkeypatch):
     """A scan for each chunk would take a minute for an object of several megabytes."""
-    looks = []
+    scanned = []
     monkeypatch.setattr(listing, "_ENOUGH", 1000)
-    monkeypatch.setattr(ListDecoder, "_split", lambda self, text: looks.append(len(text)) or ((), text))
+    monkeypatch.setattr(ListDecoder, "_split", lambda self, text: scanned.append(len(text)) or ((), text))
     text = compact(listed([thing("a", spec="x" * 200_000)]))
     decoded(text, range(1000, len(text), 100))
-    assert len(looks) < 20
+    assert len(scanned) < 20
 
 
 @pytest.mark.rule("1.16")

@@ -223,11 +223,11 @@ def test_timers_follow_the_replicas_clock_drift(replicas, rate, runs):
 def test_wall_clock_offset_survives_a_restart_and_spares_timers(replicas):
     seen = []
 
-    async def looks(now):
+    async def reads_clock(now):
         seen.append(now.hour)
         return opkit.success(requeue_after=60)
 
-    replica_group = replicas(operator(looks), n=1)
+    replica_group = replicas(operator(reads_clock), n=1)
     replica_group.add("webapps", "shop")
     replica_group.advance(1)
     replica_group[0].set_clock(7200)

@@ -65,14 +65,14 @@ def registered():
 def scrape(operator, times=1, accept="*/*", path="/metrics"):
     """Send concurrent scrapes, and return the status, content type and body of each."""
 
-    async def ask(session, address):
+    async def fetch(session, address):
         async with session.get(f"http://{address}{path}", headers={"Accept": accept}) as response:
             return response.status, response.headers["Content-Type"], await response.text()
 
     async def main():
         endpoint = HttpEndpoint("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
         async with opened(group_by_address([endpoint])) as [address], aiohttp.ClientSession() as session:
-            return await asyncio.gather(*(ask(session, address) for _ in range(times)))
+            return await asyncio.gather(*(fetch(session, address) for _ in range(times)))
 
     return asyncio.run(main())
 

@@ -17,7 +17,7 @@ from opkit._endpoints.server.routes import HttpEndpoint, RouteGroup
 from opkit.testing._ports import free_port
 
 
-async def ask(address, path, method="GET"):
+async def request(address, path, method="GET"):
     async with aiohttp.request(method, f"http://{address}{path}") as answer:
         return answer.status, await answer.text()
 
@@ -29,10 +29,10 @@ def test_endpoints_with_the_same_address_share_a_listener(make_endpoint):
 
     async def main():
         async with opened(group_by_address(endpoints)) as (address,):
-            assert await ask(address, "/a") == (200, "health")
-            assert await ask(address, "/b") == (200, "metrics")
-            assert await ask(address, "/b", "HEAD") == (200, "")
-            assert (await ask(address, "/c"))[0] == 404
+            assert await request(address, "/a") == (200, "health")
+            assert await request(address, "/b") == (200, "metrics")
+            assert await request(address, "/b", "HEAD") == (200, "")
+            assert (await request(address, "/c"))[0] == 404
 
     asyncio.run(main())
 
@@ -102,7 +102,7 @@ def test_route_group_context_and_lag_meter_run_while_listening(make_endpoint):
     async def main():
         async with opened(group_by_address([make_endpoint("/a", lifespan=lifespan)])) as (address,):
             assert steps == ["begin"]
-            assert (await ask(address, "/a"))[0] == 200
+            assert (await request(address, "/a"))[0] == 200
             assert meter.running.is_running
         assert steps == ["begin", "end"]
         assert not meter.running.is_running
@@ -118,7 +118,7 @@ def reachable(endpoint):
         async with opened(group_by_address([endpoint])) as (address,):
             for host in ("127.0.0.1", "::1"):
                 with contextlib.suppress(aiohttp.ClientConnectorError):
-                    assert await ask(Address(host, address.port), "/a") == (200, "it")
+                    assert await request(Address(host, address.port), "/a") == (200, "it")
                     found.add(host)
         return found
 
@@ -181,7 +181,7 @@ def test_a_500_is_logged_with_its_traceback(caplog, error, status):
 
     async def main():
         async with serving(fail) as (address,):
-            assert (await ask(address, "/a?token=secret"))[0] == status
+            assert (await request(address, "/a?token=secret"))[0] == status
 
     asyncio.run(main())
     expected = [("Request GET /a failed.", error)] if status == 500 else []

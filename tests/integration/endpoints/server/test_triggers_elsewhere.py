@@ -38,7 +38,7 @@ class Replica:
         return self.owner
 
 
-async def ask(replicas, token="secret"):
+async def send_trigger(replicas, token="secret"):
     """Serve all replicas, resolve each `owner` to its address, and send a trigger to the first."""
     endpoints = [
         HttpEndpoint("--trigger", Address("127.0.0.1", 0), trigger_server.route_group(one, "secret"))
@@ -56,7 +56,7 @@ async def ask(replicas, token="secret"):
 def test_trigger_is_forwarded_to_the_owner():
     first, second = Replica(has_it=False), Replica(has_it=True)
     first.owner = second
-    assert asyncio.run(ask([first, second])) == (202, None)
+    assert asyncio.run(send_trigger([first, second])) == (202, None)
     assert second.asked == [("webapps", "shop", "default")]
 
 
@@ -64,15 +64,15 @@ def test_trigger_is_forwarded_at_most_once():
     """During a handover, two replicas may each consider the other the owner."""
     first, second = Replica(has_it=False), Replica(has_it=False)
     first.owner, second.owner = second, first
-    assert asyncio.run(ask([first, second])) == (503, "1")
+    assert asyncio.run(send_trigger([first, second])) == (503, "1")
     assert len(first.asked) == len(second.asked) == 1
 
 
 @pytest.mark.parametrize("owner", [None, "127.0.0.1:1", opkit.ApiError("busy", status=503)], ids=str)
 def test_unknown_or_unreachable_owner_returns_503_with_retry_after(owner):
-    assert asyncio.run(ask([Replica(has_it=False, owner=owner)])) == (503, "1")
+    assert asyncio.run(send_trigger([Replica(has_it=False, owner=owner)])) == (503, "1")
 
 
 def test_nonexistent_object_returns_404():
     """A replica that caches only its own shards learns this from the API server."""
-    assert asyncio.run(ask([Replica(has_it=False, owner=opkit.NotFound("gone", status=404))])) == (404, None)
+    assert asyncio.run(send_trigger([Replica(has_it=False, owner=opkit.NotFound("gone", status=404))])) == (404, None)

@@ -24,7 +24,7 @@ def places(tmp_path, monkeypatch):
         monkeypatch.setenv(name, str(tmp_path))
 
 
-def ask(path):
+def fetch_overview(path):
     """Fetch the overview. This blocks, so call it in a thread."""
     connection = http.client.HTTPConnection("localhost")
     connection.sock = sockets.connect(path)
@@ -42,7 +42,7 @@ def test_socket_serves_requests_and_is_removed_on_exit(registry):
         async with serving_status(opkit.Operator(registry=registry)):
             (path,) = await asyncio.to_thread(sockets.live_sockets)
             for _ in range(2):
-                found = await asyncio.to_thread(ask, path)
+                found = await asyncio.to_thread(fetch_overview, path)
                 assert found["operator"]["phase"] == "starting"
         assert not path.exists()
 

@@ -26,7 +26,7 @@ def test_content_security_policy_has_a_new_nonce_per_response():
         async with served(route_group) as (client, _):
             nonces = set()
             for _ in range(2):
-                status, text, headers = await client.ask("/")
+                status, text, headers = await client.request("/")
                 assert (status, headers["Content-Type"]) == (200, "text/html; charset=utf-8")
                 (nonce,) = set(re.findall(r'nonce="([^"]+)"', text))
                 assert headers["Content-Security-Policy"] == (
@@ -44,8 +44,8 @@ def test_document_needs_no_token_but_checks_the_host():
 
     async def main():
         async with served(route_group, token="secret") as (client, _):
-            assert (await client.ask("/"))[0] == 200
-            assert (await client.ask("/api/v1/overview"))[0] == 401
-            assert (await client.ask("/", Host="evil.example"))[0] == 421
+            assert (await client.request("/"))[0] == 200
+            assert (await client.request("/api/v1/overview"))[0] == 401
+            assert (await client.request("/", Host="evil.example"))[0] == 421
 
     asyncio.run(main())

@@ -31,7 +31,7 @@ class Client:
     def __init__(self, session, address):
         self.session, self.address = session, address
 
-    async def ask(self, path, method="GET", **headers):
+    async def request(self, path, method="GET", **headers):
         async with self.session.request(method, f"http://{self.address}{path}", headers=headers) as answer:
             text = await answer.text()
             return answer.status, json.loads(text) if text.startswith("{") else text, answer.headers
@@ -77,7 +77,7 @@ def test_responses_contain_no_data_labels_or_annotations():
             place = {"resource": "secrets", "namespace": "shop", "name": "bad"}
             for path in PATHS:
                 if path != "/api/v1/stream":
-                    status, body, headers = await client.ask(path.format(**place))
+                    status, body, headers = await client.request(path.format(**place))
                     assert (status, headers["Cache-Control"], headers["X-Content-Type-Options"]) == (
                         200,
                         "no-store",
@@ -97,10 +97,10 @@ def test_only_get_and_head_are_allowed():
     async def main():
         async with served() as (client, _):
             for method in ("POST", "PUT", "PATCH", "DELETE"):
-                assert (await client.ask("/api/v1/overview", method))[0] == 405
-                assert (await client.ask("/sign-in", method))[0] == 405
-            assert (await client.ask("/api/v1/overview", "HEAD"))[:2] == (200, "")
-            assert (await client.ask("/api/v1/stream", "HEAD"))[:2] == (200, "")
+                assert (await client.request("/api/v1/overview", method))[0] == 405
+                assert (await client.request("/sign-in", method))[0] == 405
+            assert (await client.request("/api/v1/overview", "HEAD"))[:2] == (200, "")
+            assert (await client.request("/api/v1/stream", "HEAD"))[:2] == (200, "")
 
     asyncio.run(main())
 
@@ -113,8 +113,8 @@ def test_each_path_checks_the_host_and_the_token(path):
 
     async def main():
         async with served(token="secret") as (client, _):
-            assert (await client.ask(path, Host="evil.example"))[0] == 421
-            assert (await client.ask(path))[0] == 401
+            assert (await client.request(path, Host="evil.example"))[0] == 421
+            assert (await client.request(path))[0] == 401
 
     asyncio.run(main())
 
@@ -126,13 +126,13 @@ def test_sign_in_cookie_authenticates_requests_and_event_streams():
         async with served(token="secret") as (client, _):
             async with aiohttp.ClientSession(cookie_jar=aiohttp.CookieJar(unsafe=True)) as session:  # for an IP address
                 browser = Client(session, client.address)
-                assert (await browser.ask("/sign-in", Authorization="Bearer wrong"))[0] == 401
-                assert (await browser.ask("/api/v1/overview"))[0] == 401
-                assert (await browser.ask("/sign-in", Authorization="Bearer secret"))[:2] == (204, "")
-                assert (await browser.ask("/api/v1/overview"))[0] == 200
+                assert (await browser.request("/sign-in", Authorization="Bearer wrong"))[0] == 401
+                assert (await browser.request("/api/v1/overview"))[0] == 401
+                assert (await browser.request("/sign-in", Authorization="Bearer secret"))[:2] == (204, "")
+                assert (await browser.request("/api/v1/overview"))[0] == 200
                 async with session.get(f"http://{client.address}/api/v1/stream") as answer:
                     assert "controllers" in await event(answer)
-            assert (await client.ask("/api/v1/overview"))[0] == 401
+            assert (await client.request("/api/v1/overview"))[0] == 401
 
     asyncio.run(main())
 
@@ -162,10 +162,10 @@ def test_unknown_object_returns_404_and_invalid_query_400():
 
     async def main():
         async with served() as (client, _):
-            status, body, _ = await client.ask("/api/v1/objects/secrets/shop/nobody")
+            status, body, _ = await client.request("/api/v1/objects/secrets/shop/nobody")
             assert status == 404 and "secrets shop/nobody not found in the operator's cache" in body["message"]
-            assert (await client.ask("/api/v1/objects?state=x"))[0] == 400
-            assert (await client.ask("/api/v1/stream?object=x"))[0] == 400
+            assert (await client.request("/api/v1/objects?state=x"))[0] == 400
+            assert (await client.request("/api/v1/stream?object=x"))[0] == 400
 
     asyncio.run(main())
 
@@ -243,9 +243,9 @@ def test_number_of_event_streams_is_limited(monkeypatch):
         async with served() as (client, _):
             async with client.session.get(f"http://{client.address}/api/v1/stream") as answer:
                 assert "controllers" in await event(answer)
-                assert (await client.ask("/api/v1/stream"))[0] == 503
+                assert (await client.request("/api/v1/stream"))[0] == 503
             async with asyncio.timeout(10):
-                while (await client.ask("/api/v1/stream", "HEAD"))[0] == 503:  # noqa: ASYNC110  (there is no event to wait for)
+                while (await client.request("/api/v1/stream", "HEAD"))[0] == 503:  # noqa: ASYNC110  (there is no event to wait for)
                     await asyncio.sleep(0.01)
 
     asyncio.run(main())

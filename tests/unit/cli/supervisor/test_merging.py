@@ -16,10 +16,10 @@ def test_health_fails_and_names_the_process_if_any_check_fails():
     assert body["failing"] == 2 and body["probes"] == {"process 1: p": 1, "process 2: p": 2}
 
 
-@pytest.mark.parametrize(("ill", "ok"), [([], True), ([2], False)])
-def test_unresponsive_process_is_unhealthy_unless_it_is_starting(ill, ok):
+@pytest.mark.parametrize(("unhealthy", "ok"), [([], True), ([2], False)])
+def test_unresponsive_process_is_unhealthy_unless_it_is_starting(unhealthy, ok):
     """Restarting the pod would not help a process that is still starting."""
-    body = merging.health({1: healthy()}, {2: "says nothing"}, ill)
+    body = merging.health({1: healthy()}, {2: "says nothing"}, unhealthy)
     assert body["ok"] is ok and body["checks"]["process 2"] == {"ok": ok, "detail": "says nothing"}
 
 

@@ -30,20 +30,20 @@ class Seen:
         self.operator = op._process.operator
         self.state = OperatorStatus(self.operator)
 
-    def ask(self, method, *args):
+    def request(self, method, *args):
         """Call a method of the status in the operator's event loop."""
 
-        async def ask():
+        async def call():
             found = getattr(self.state, method)(*args)
             return await found if hasattr(found, "__await__") else found
 
-        task = self.op._loop.create_task(ask())
+        task = self.op._loop.create_task(call())
         self.op._loop.run_now()
         return task.result()
 
     def controller(self, name="widgets"):
         self.op.advance(1)  # the overview is cached for half a second
-        return next(one for one in self.ask("overview")["controllers"] if one["controller"] == name)
+        return next(one for one in self.request("overview")["controllers"] if one["controller"] == name)
 
 
 @pytest.fixture

@@ -35,10 +35,10 @@ def turns(monkeypatch):
 
 @pytest.mark.rule("16.12")
 def test_listing_objects_yields_to_the_event_loop(seen, turns):
-    look = seen()
+    status = seen()
     for number in range(MANY):
-        look.op.add("widgets", f"w{number}")
-    look.op.drain()
+        status.op.add("widgets", f"w{number}")
+    status.op.drain()
     for query, rows in (
         ({"limit": "1000"}, 1000),
         ({"q": "w10"}, 111),
@@ -46,7 +46,7 @@ def test_listing_objects_yields_to_the_event_loop(seen, turns):
         ({"state": "terminating"}, 0),
     ):
         turns[:] = [{"bodies": 0, "rows": 0}]
-        assert len(look.ask("objects", Query.parse(query))["objects"]) == rows
+        assert len(status.request("objects", Query.parse(query))["objects"]) == rows
         assert sum(turn["bodies"] for turn in turns) >= 1000
         assert max(turn["bodies"] for turn in turns) <= 500
         assert max(turn["rows"] for turn in turns) <= 50

@@ -12,50 +12,50 @@ from tests.unit.endpoints.status.conftest import WIDGETS
 WIDGET = ("widgets", "a")
 
 
-def decision_lines(look):
+def decision_lines(status):
     """Return the decision lines of the object, without durations."""
-    look.op.drain()
-    return [line["text"].replace(" for 0 ms", "") for line in look.ask("explain", *WIDGET[:1], None, "a")["told"]]
+    status.op.drain()
+    return [line["text"].replace(" for 0 ms", "") for line in status.request("explain", *WIDGET[:1], None, "a")["told"]]
 
 
 def test_change_is_not_reported_as_merged_into_a_distant_resync(seen):
-    look = seen()
-    look.op.add("widgets", "a")
-    look.op.drain()
-    for ask in (lambda: look.op.modify(WIDGET, {"spec": {"size": 2}}), lambda: look.op.trigger(WIDGET)):
-        ask()
-        assert not any("Request merged" in line for line in decision_lines(look))
-    assert "Reconcile ran because the object changed: success" in decision_lines(look)
+    status = seen()
+    status.op.add("widgets", "a")
+    status.op.drain()
+    for change in (lambda: status.op.modify(WIDGET, {"spec": {"size": 2}}), lambda: status.op.trigger(WIDGET)):
+        change()
+        assert not any("Request merged" in line for line in decision_lines(status))
+    assert "Reconcile ran because the object changed: success" in decision_lines(status)
 
 
 def test_trigger_before_the_next_resync_is_shown_as_scheduled(seen):
-    look = seen()
-    look.op.add("widgets", "a")
-    look.op.drain()
-    look.op.trigger(WIDGET, after=60)
-    assert decision_lines(look)[-1] == "Reconcile scheduled in 1 min because it was triggered manually"
+    status = seen()
+    status.op.add("widgets", "a")
+    status.op.drain()
+    status.op.trigger(WIDGET, after=60)
+    assert decision_lines(status)[-1] == "Reconcile scheduled in 1 min because it was triggered manually"
 
 
 def test_triggers_during_a_run_are_shown_as_merged_with_a_count(seen):
-    look = seen()
-    with look.op.pause("reconcile"):
-        look.op.add("widgets", "a")
-        look.op.advance(1)
+    status = seen()
+    with status.op.pause("reconcile"):
+        status.op.add("widgets", "a")
+        status.op.advance(1)
         for _ in range(4):
-            look.op.trigger(WIDGET)
-            look.op.advance(1)
+            status.op.trigger(WIDGET)
+            status.op.advance(1)
         joined = "Request merged into one that was already queued (it was triggered manually)"
-        assert decision_lines(look)[-2:] == [joined, f"{joined} (2 more times)"]
+        assert decision_lines(status)[-2:] == [joined, f"{joined} (2 more times)"]
 
 
 def test_deleted_object_shows_no_next_reconcile(seen):
-    look = seen()
-    look.op.add("widgets", "a", spec={"fail": "no"})
-    look.op.drain()
-    assert "Next reconcile" in decision_lines(look)[-1]
-    look.op.delete(WIDGET)
-    assert decision_lines(look)[-1] == "Object deleted"
-    assert not any("Next reconcile" in line for line in decision_lines(look))
+    status = seen()
+    status.op.add("widgets", "a", spec={"fail": "no"})
+    status.op.drain()
+    assert "Next reconcile" in decision_lines(status)[-1]
+    status.op.delete(WIDGET)
+    assert decision_lines(status)[-1] == "Object deleted"
+    assert not any("Next reconcile" in line for line in decision_lines(status))
 
 
 def test_delete_handler_run_names_the_deletion_as_its_cause(seen, registry):
@@ -64,11 +64,11 @@ def test_delete_handler_run_names_the_deletion_as_its_cause(seen, registry):
     async def gone():
         pass
 
-    look = seen()
-    look.op.add("widgets", "a")
-    look.op.drain()
-    look.op.delete(WIDGET)
-    assert decision_lines(look)[-2:] == [
+    status = seen()
+    status.op.add("widgets", "a")
+    status.op.drain()
+    status.op.delete(WIDGET)
+    assert decision_lines(status)[-2:] == [
         "Object deleted",
         "Delete handler ran because the object was deleted: success",
     ]
@@ -91,17 +91,17 @@ def test_finalizer_runs_and_retries_are_not_called_reconciles(seen, registry):
         if errors:
             raise errors.pop()
 
-    look = seen()
-    look.op.add("widgets", "a")
-    look.op.drain()
-    look.op.delete(WIDGET)
-    failed, planned = decision_lines(look)[-2:]
+    status = seen()
+    status.op.add("widgets", "a")
+    status.op.drain()
+    status.op.delete(WIDGET)
+    failed, planned = decision_lines(status)[-2:]
     assert failed.startswith("Finalizer ran because the object is being deleted")
     assert planned.startswith("Next finalizer call (attempt 2)")
-    *_, now = _text_lines(look.ask("explain", "widgets", None, "a"))
+    *_, now = _text_lines(status.request("explain", "widgets", None, "a"))
     assert "will finalize this object" in now and "The last attempt failed: ValueError: busy" in now
-    look.op.advance(60)
-    assert "Finalizer ran (attempt 2) because the previous run failed: success" in decision_lines(look)
+    status.op.advance(60)
+    assert "Finalizer ran (attempt 2) because the previous run failed: success" in decision_lines(status)
 
 
 @pytest.mark.parametrize("added", ["refused", "discarded"])

@@ -7,10 +7,10 @@ from opkit._endpoints.status.explain import UnknownObject
 
 
 def test_decisions_have_wall_clock_times_and_controller_names(seen):
-    look = seen()
-    look.op.add("widgets", "a")
-    look.op.drain()
-    found = look.ask("explain", "widgets", "default", "a")
+    status = seen()
+    status.op.add("widgets", "a")
+    status.op.drain()
+    found = status.request("explain", "widgets", "default", "a")
     assert [one["what"] for one in found["decisions"]] == ["event", "request", "run", "next"]
     assert all(one["at_wall"].startswith("2030-01-01T00:00:0") for one in found["decisions"])
     assert {one["controller"] for one in found["decisions"]} == {"widgets"}
@@ -19,28 +19,28 @@ def test_decisions_have_wall_clock_times_and_controller_names(seen):
 
 @pytest.mark.rule("16.6")
 def test_spec_labels_and_annotations_are_not_shown(seen):
-    look = seen()
-    look.op.add("widgets", "a", spec={"k": "s3cret"}, labels={"l": "s3cret"}, annotations={"a": "s3cret"})
-    look.op.drain()
-    assert "s3cret" not in str(look.ask("explain", "widgets", "default", "a"))
+    status = seen()
+    status.op.add("widgets", "a", spec={"k": "s3cret"}, labels={"l": "s3cret"}, annotations={"a": "s3cret"})
+    status.op.drain()
+    assert "s3cret" not in str(status.request("explain", "widgets", "default", "a"))
 
 
 @pytest.mark.full(keep=2)
 @pytest.mark.parametrize("name", ["widgets", "widget", "Widget", "widgets.example.com", "widgets.v1.example.com"])
 def test_resource_can_be_named_by_plural_singular_or_kind(seen, name):
-    look = seen()
-    look.op.add("widgets", "a")
-    look.op.drain()
-    assert look.ask("explain", name, None, "a")["namespace"] == "default"
+    status = seen()
+    status.op.add("widgets", "a")
+    status.op.drain()
+    assert status.request("explain", name, None, "a")["namespace"] == "default"
 
 
 def test_deleted_object_can_be_explained(seen):
-    look = seen()
-    look.op.add("widgets", "a", namespace="shop")
-    look.op.drain()
-    look.op.delete(("widgets", "a", "shop"))
-    look.op.drain()
-    found = look.ask("explain", "widgets", None, "a")
+    status = seen()
+    status.op.add("widgets", "a", namespace="shop")
+    status.op.drain()
+    status.op.delete(("widgets", "a", "shop"))
+    status.op.drain()
+    found = status.request("explain", "widgets", None, "a")
     assert (found["gone"], found["namespace"], found["controllers"]) == (True, "shop", [])
     assert found["decisions"][-1]["type"] == "DELETED"
 
@@ -51,14 +51,14 @@ def test_unknown_object_error_gives_the_possible_reasons(seen, registry):
     async def configured():
         pass
 
-    look = seen(namespaces=["shop", "default"])
-    look.op.add("widgets", "a", namespace="shop")
-    look.op.add("widgets", "a", namespace="default")
-    look.op.drain()
+    status = seen(namespaces=["shop", "default"])
+    status.op.add("widgets", "a", namespace="shop")
+    status.op.add("widgets", "a", namespace="default")
+    status.op.drain()
 
     def why(*place):
         with pytest.raises(UnknownObject) as raised:
-            look.ask("explain", *place)
+            status.request("explain", *place)
         return str(raised.value)
 
     assert why("pods", None, "x") == "the operator has no handler for pods; it handles configmaps, widgets.example.com"
@@ -69,24 +69,24 @@ def test_unknown_object_error_gives_the_possible_reasons(seen, registry):
     assert "the object does not match the selector a=b" in why("configmaps", "default", "x")
     assert "the object does not exist" in why("widgets", "default", "x")
     assert "can't be" in why("*", "default", "x") or "wildcard '*' is not supported" in why("*", "default", "x")
-    look.op.delete(("customresourcedefinitions", "widgets.example.com"))
-    look.op.advance(60)
+    status.op.delete(("customresourcedefinitions", "widgets.example.com"))
+    status.op.advance(60)
     assert "CustomResourceDefinition or the watched namespace is missing" in why("widgets", "default", "x")
 
 
 @pytest.mark.rule("16.6")
 def test_messages_are_truncated_and_can_be_hidden(seen):
     """They may contain data that a handler has read."""
-    look = seen()
-    look.op.add("widgets", "a", spec={"fail": "x" * 1000})
-    look.op.drain()
-    message = look.ask("explain", "widgets", "default", "a")["controllers"][0]["message"]
+    status = seen()
+    status.op.add("widgets", "a", spec={"fail": "x" * 1000})
+    status.op.drain()
+    message = status.request("explain", "widgets", "default", "a")["controllers"][0]["message"]
     assert len(message) == 300 and message.startswith("ValueError: xxx")
 
     settings = opkit.Settings()
     settings.ui.messages = False
-    look = seen(settings=settings)
-    look.op.add("widgets", "a", spec={"fail": "s3cret"})
-    look.op.drain()
-    found = look.ask("explain", "widgets", "default", "a")
+    status = seen(settings=settings)
+    status.op.add("widgets", "a", spec={"fail": "s3cret"})
+    status.op.drain()
+    found = status.request("explain", "widgets", "default", "a")
     assert found["controllers"][0]["message"] == "(hidden)" and "s3cret" not in str(found)

@@ -5,11 +5,11 @@ WORDS = ["alpha", "bravo", "charlie", "delta", "echo", "foxtrot", "golf", "hotel
 
 def test_only_the_fifty_most_frequent_errors_are_returned(seen):
     """An outage can cause hundreds of them, and the web UI polls every second."""
-    look = seen()
+    status = seen()
     reasons = [f"{one} {other}" for one in WORDS for other in WORDS]
     for number, reason in enumerate([*reasons, reasons[-1]]):
-        look.op.add("widgets", f"w{number}", spec={"fail": reason})
-    look.op.drain()
-    found = look.ask("failures")["failures"]
+        status.op.add("widgets", f"w{number}", spec={"fail": reason})
+    status.op.drain()
+    found = status.request("failures")["failures"]
     assert (len(found), found[0]["count"], found[0]["message"]) == (50, 2, "ValueError: hotel hotel")
     assert [one["name"] for one in found[0]["objects"]] == ["w63", "w64"]

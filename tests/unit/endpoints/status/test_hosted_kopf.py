@@ -40,14 +40,14 @@ def start(seen, tmp_path):
 
 def status(it):
     it.op.advance(1)  # the overview is cached
-    found = it.ask("overview")
+    found = it.request("overview")
     for state in ("running", "failing"):
-        found[state] = it.ask("objects", Query.parse({"state": state}))["objects"]
+        found[state] = it.request("objects", Query.parse({"state": state}))["objects"]
     return [" ".join(line.split()) for section in status_sections(found) for line in section.splitlines()]
 
 
 def explain(it, resource="things", name="a"):
-    return "\n".join(_text_lines(it.ask("explain", resource, None, name)))
+    return "\n".join(_text_lines(it.request("explain", resource, None, name)))
 
 
 def failing(it):
@@ -58,7 +58,7 @@ def test_a_handler_that_waits_for_a_retry_is_shown_until_it_succeeds(start):
     it = start(CREATE, fail="later")
     assert "kopf (provision) default/a 1 in 4 min TemporaryError: the database is not ready" in status(it)
     assert "Now: the kopf handler provision will be retried in 4 min (attempt 2). The last attempt" in explain(it)
-    assert [(one["controller"], one["count"]) for one in it.ask("failures")["failures"]] == [("kopf", 1)]
+    assert [(one["controller"], one["count"]) for one in it.request("failures")["failures"]] == [("kopf", 1)]
     assert failing(it) == it.op.metric("opkit_requests_scheduled", controller="kopf", trigger="retry") == 1
     assert it.op.metric("controller_runtime_reconcile_errors_total", controller="kopf") == 1
     assert it.op.metric("opkit_runs_total", handler="provision", outcome="failure") == 1
@@ -158,8 +158,8 @@ def test_an_object_with_both_kinds_of_handlers_has_one_explanation_and_counts_on
     it = start(CREATE, "@opkit.reconcile(*THINGS)\ndef reconcile(): raise OSError('full')", fail="forever")
     assert "The last reconcile failed: OSError: full" in explain(it) and "PermanentError: no such size" in explain(it)
     assert failing(it) == 1
-    first = it.ask("objects", Query(limit=1))
-    rest = it.ask("objects", Query(after=first["next"]))
+    first = it.request("objects", Query(limit=1))
+    rest = it.request("objects", Query(after=first["next"]))
     assert [one["controller"] for one in first["objects"] + rest["objects"]] == ["kopf", "things"]
 
 
@@ -173,7 +173,7 @@ def test_unknown_and_ambiguous_names_are_explained(start):
     it.op.settle()
     with pytest.raises(UnknownObject, match=r"choose one of .* default/a, .* other/a"):
         explain(it)
-    assert it.ask("explain", "things", "other", "a")["namespace"] == "other"
+    assert it.request("explain", "things", "other", "a")["namespace"] == "other"
 
 
 def test_messages_can_be_hidden(start):

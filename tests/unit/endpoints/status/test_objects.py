@@ -8,28 +8,28 @@ from opkit._endpoints.status.objects import Query
 from tests.unit.endpoints.status.conftest import WIDGETS
 
 
-def names(look, **query):
-    return [one["name"] for one in look.ask("objects", Query.parse(query))["objects"]]
+def names(status, **query):
+    return [one["name"] for one in status.request("objects", Query.parse(query))["objects"]]
 
 
 def test_objects_can_be_filtered_by_state_name_and_controller(seen):
     """Failing and terminating objects are also in one of the other states."""
-    look = seen()
-    look.op.add("widgets", "good")
-    look.op.add("widgets", "bad", spec={"fail": "no such thing"})
-    look.op.add("widgets", "leaving", finalizers=["others/hold"])
-    look.op.drain()
-    with look.op.pause("reconcile"):
-        look.op.add("widgets", "slow")
-        look.op.advance(0.01)
-        assert names(look, state="running") == ["slow"]
-        assert names(look, state="scheduled") == ["good", "bad", "leaving"]
-        look.op.delete(("widgets", "leaving"))
-        look.op.advance(0.01)
-        assert names(look, state="terminating") == ["leaving"]
-    assert names(look, state="failing") == ["bad"]
-    assert names(look, q="ault/goo") == names(look, q=" GOOD  default ") == ["good"]
-    assert names(look, controller="others") == []
+    status = seen()
+    status.op.add("widgets", "good")
+    status.op.add("widgets", "bad", spec={"fail": "no such thing"})
+    status.op.add("widgets", "leaving", finalizers=["others/hold"])
+    status.op.drain()
+    with status.op.pause("reconcile"):
+        status.op.add("widgets", "slow")
+        status.op.advance(0.01)
+        assert names(status, state="running") == ["slow"]
+        assert names(status, state="scheduled") == ["good", "bad", "leaving"]
+        status.op.delete(("widgets", "leaving"))
+        status.op.advance(0.01)
+        assert names(status, state="terminating") == ["leaving"]
+    assert names(status, state="failing") == ["bad"]
+    assert names(status, q="ault/goo") == names(status, q=" GOOD  default ") == ["good"]
+    assert names(status, controller="others") == []
 
 
 @pytest.mark.rule("2.19")
@@ -39,21 +39,21 @@ def test_a_paused_object_is_shown_as_paused(seen):
 
     registry = opkit.Registry()
     opkit.reconcile(*WIDGETS, when=is_active, registry=registry)(nothing)
-    look = seen(registry)
-    look.op.add("widgets", "active", spec={})
-    look.op.add("widgets", "resting", spec={"paused": True})
-    look.op.drain()
-    assert names(look, state="paused") == ["resting"]
-    rows = look.ask("objects", Query())["objects"]
+    status = seen(registry)
+    status.op.add("widgets", "active", spec={})
+    status.op.add("widgets", "resting", spec={"paused": True})
+    status.op.drain()
+    assert names(status, state="paused") == ["resting"]
+    rows = status.request("objects", Query())["objects"]
     assert [(one["paused"], one["paused_by"]) for one in rows] == [(False, None), (True, "is_active")]
     assert "paused this object, because when= (is_active) is false" in _controller_state(rows[1], {"deleted": None})
 
 
 def test_row_of_a_failing_object_has_its_message_and_next_attempt(seen):
-    look = seen()
-    look.op.add("widgets", "bad", spec={"fail": "no such thing"})
-    look.op.drain()
-    (row,) = look.ask("objects", Query())["objects"]
+    status = seen()
+    status.op.add("widgets", "bad", spec={"fail": "no such thing"})
+    status.op.drain()
+    (row,) = status.request("objects", Query())["objects"]
     assert row["message"] == "ValueError: no such thing"
     assert (row["state"], row["attempt"], row["triggers"], row["failing"]) == ("scheduled", 2, ["RETRY"], True)
     assert row["due_in"] > 0 and row["since"].startswith("2030-01-01T00:00:00")
@@ -65,18 +65,18 @@ def test_pagination_returns_each_object_once_while_others_are_added(seen):
         opkit.reconcile(*WIDGETS, controller=controller, on_update=lambda new, old: True, registry=registry)(
             (nothing, nothing_else)[number]
         )
-    look = seen(registry)
+    status = seen(registry)
     for number in range(5):
-        look.op.add("widgets", f"w{number}")
-    look.op.drain()
+        status.op.add("widgets", f"w{number}")
+    status.op.drain()
     found, after = [], ""
     while after is not None:
-        page = look.ask("objects", Query(limit=2, after=after))
+        page = status.request("objects", Query(limit=2, after=after))
         assert len(page["objects"]) <= 2
         found += [(one["controller"], one["name"]) for one in page["objects"]]
         after = page["next"]
-        look.op.add("widgets", f"a{len(found)}")
-        look.op.drain()
+        status.op.add("widgets", f"a{len(found)}")
+        status.op.drain()
     assert [one for one in found if one[1].startswith("w")] == [(c, f"w{n}") for c in ("one", "two") for n in range(5)]
     assert len(set(found)) == len(found)
 
@@ -96,15 +96,15 @@ def test_running_delete_handler_is_listed(seen, registry):
     async def gone():
         pass
 
-    look = seen()
-    look.op.add("widgets", "a")
-    look.op.drain()
-    with look.op.pause("gone"):
-        look.op.delete(("widgets", "a"))
-        look.op.advance(1)
-        (row,) = look.ask("objects", Query.parse({"state": "running"}))["objects"]
+    status = seen()
+    status.op.add("widgets", "a")
+    status.op.drain()
+    with status.op.pause("gone"):
+        status.op.delete(("widgets", "a"))
+        status.op.advance(1)
+        (row,) = status.request("objects", Query.parse({"state": "running"}))["objects"]
         assert (row["name"], row["terminating"]) == ("a", True)
-        assert look.controller()["running"] == 1
+        assert status.controller()["running"] == 1
 
 
 @pytest.mark.parametrize("after", ["widgets", "widgets -1 x", "widgets \u0661 x", f"widgets {'9' * 5000} x"])

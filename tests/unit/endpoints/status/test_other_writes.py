@@ -21,21 +21,21 @@ def start(seen):
     def run(handler):
         registry = opkit.Registry()
         opkit.reconcile(*WIDGETS, owns=[("v1", "configmaps")], registry=registry)(handler)
-        look = seen(registry)
-        look.op.add("widgets", "a")
-        return look
+        status = seen(registry)
+        status.op.add("widgets", "a")
+        return status
 
     return run
 
 
-def explained(look):
-    look.op.drain()
-    return look.ask("explain", "widgets", None, "a")
+def explained(status):
+    status.op.drain()
+    return status.request("explain", "widgets", None, "a")
 
 
-def lines(look, tone="write"):
+def lines(status, tone="write"):
     """Return the lines of the history that have this tone, or all lines for `None`."""
-    history = explained(look)["told"]  # the released name of this JSON field
+    history = explained(status)["told"]  # the released name of this JSON field
     return [line["text"] for line in history if tone in (None, line["tone"])]
 
 
@@ -47,14 +47,14 @@ def test_writes_to_other_objects_are_named_without_their_bodies(start):
         await cluster.patch(WIDGETS, name, "default", {"metadata": {"labels": {"seen": "yes"}}})
         event("Done", "done")
 
-    look = start(reconcile)
-    assert lines(look) == [
+    status = start(reconcile)
+    assert lines(status) == [
         "Applied ConfigMap default/shop",
         "Deleted ConfigMap default/shop",
         "Created Namespace other",
         "Patch of widgets.v1.example.com was sent",
     ]
-    (entry,) = [one for one in explained(look)["decisions"] if one["what"] == "writes"]
+    (entry,) = [one for one in explained(status)["decisions"] if one["what"] == "writes"]
     assert entry["writes"][0] == {
         "verb": "apply",
         "kind": "ConfigMap",
@@ -63,7 +63,7 @@ def test_writes_to_other_objects_are_named_without_their_bodies(start):
         "subresource": None,
         "confirmed": True,
     }
-    assert "s3cret" not in str(explained(look))
+    assert "s3cret" not in str(explained(status))
 
 
 @pytest.mark.rule("15.5")
@@ -76,13 +76,13 @@ def test_many_children_leave_the_rest_of_the_history_and_deletions_visible(start
             if child.meta["name"] not in wanted:
                 await cluster.delete(("v1", "configmaps"), child.meta["name"])
 
-    look = start(reconcile)
-    assert lines(look)[9:] == ["Applied ConfigMap default/c9", "And 190 more writes to other objects"]
-    look.op.modify(("widgets", "a"), {"spec": {"size": 198}})
-    assert {"Deleted ConfigMap default/c198", "Deleted ConfigMap default/c199"} <= set(lines(look))
-    look.op.modify(("widgets", "a"), {"spec": {"size": 1}})
-    assert "And 177 more writes to other objects, including 177 deletions" in lines(look)
-    history = lines(look, tone=None)
+    status = start(reconcile)
+    assert lines(status)[9:] == ["Applied ConfigMap default/c9", "And 190 more writes to other objects"]
+    status.op.modify(("widgets", "a"), {"spec": {"size": 198}})
+    assert {"Deleted ConfigMap default/c198", "Deleted ConfigMap default/c199"} <= set(lines(status))
+    status.op.modify(("widgets", "a"), {"spec": {"size": 1}})
+    assert "And 177 more writes to other objects, including 177 deletions" in lines(status)
+    history = lines(status, tone=None)
     assert history[0] == "Object first seen: reconcile queued"
     assert any("and 194 more changed" in text for text in history)
 
@@ -93,38 +93,38 @@ def test_skipped_applies_share_one_line(start):
         for number in range(spec.get("size", 1)):
             await cluster.apply(config_map(name=f"c{number}"), owner=body)
 
-    look = start(reconcile)
-    look.op.drain()
-    look.op.modify(("widgets", "a"), {"spec": {"size": 12}})
-    assert "Skipped 1 apply that would change nothing: ConfigMap default/c0" in lines(look, tone="ignored")
-    look.op.trigger(("widgets", "a"))
+    status = start(reconcile)
+    status.op.drain()
+    status.op.modify(("widgets", "a"), {"spec": {"size": 12}})
+    assert "Skipped 1 apply that would change nothing: ConfigMap default/c0" in lines(status, tone="ignored")
+    status.op.trigger(("widgets", "a"))
     names = ", ".join(f"ConfigMap default/c{number}" for number in range(10))
-    assert f"Skipped 12 applies that would change nothing: {names} and 2 more" in lines(look, tone="ignored")
-    assert "s3cret" not in str(explained(look))
+    assert f"Skipped 12 applies that would change nothing: {names} and 2 more" in lines(status, tone="ignored")
+    assert "s3cret" not in str(explained(status))
 
 
 def test_repeated_writes_are_counted_and_a_lost_response_is_marked(start):
     async def reconcile(cluster):
         await cluster.apply(config_map(name="shop"))
 
-    look = start(reconcile)
+    status = start(reconcile)
     for _ in range(3):
-        look.op.drain()
-        look.op.trigger(("widgets", "a"))
-    assert lines(look) == ["Applied ConfigMap default/shop", "Applied ConfigMap default/shop (3 more times)"]
-    look.op.fail("patch", "configmaps").reply_lost()
-    look.op.trigger(("widgets", "a"))
-    assert lines(look)[-1] == "Tried to apply ConfigMap default/shop; the outcome is unknown"
+        status.op.drain()
+        status.op.trigger(("widgets", "a"))
+    assert lines(status) == ["Applied ConfigMap default/shop", "Applied ConfigMap default/shop (3 more times)"]
+    status.op.fail("patch", "configmaps").reply_lost()
+    status.op.trigger(("widgets", "a"))
+    assert lines(status)[-1] == "Tried to apply ConfigMap default/shop; the outcome is unknown"
 
 
 def test_write_of_an_injected_client_is_shown_on_one_line(start):
     async def reconcile():
         write = parse_write("http://server", "POST", "http://server/api/v1/namespaces/default/secrets", None)
         write.confirm('{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a\\nb", "uid": "1"}}')
-        look.operator._on_client_write(write)
+        status.operator._on_client_write(write)
 
-    look = start(reconcile)
-    assert lines(look) == ["Created Secret default/a b"]
+    status = start(reconcile)
+    assert lines(status) == ["Created Secret default/a b"]
 
 
 def test_stream_sends_only_the_group_that_has_grown():

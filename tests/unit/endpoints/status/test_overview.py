@@ -17,37 +17,37 @@ def test_each_object_is_either_running_due_or_scheduled(seen):
     """A request that waits for a run of the same object is counted with that run."""
     settings = opkit.Settings()
     settings.parallel.limit = 2
-    look = seen(settings=settings)
-    with look.op.pause("reconcile"):
-        look.op.add("widgets", "a")
-        look.op.advance(1)
-        look.op.modify(("widgets", "a"), {"spec": {"n": 2}})
+    status = seen(settings=settings)
+    with status.op.pause("reconcile"):
+        status.op.add("widgets", "a")
+        status.op.advance(1)
+        status.op.modify(("widgets", "a"), {"spec": {"n": 2}})
         for name in "bcd":
-            look.op.add("widgets", name)
-        look.op.advance(1)
-        found = numbers(look.controller())
+            status.op.add("widgets", name)
+        status.op.advance(1)
+        found = numbers(status.controller())
         assert found["running"] + found["due"] + found["scheduled"] == found["objects"] == 4
         assert found["running"] == 1
-    look.op.drain()
-    assert numbers(look.controller()) == {"objects": 4, "running": 0, "due": 0, "scheduled": 4, "failing": 0}
+    status.op.drain()
+    assert numbers(status.controller()) == {"objects": 4, "running": 0, "due": 0, "scheduled": 4, "failing": 0}
 
 
 @pytest.mark.rule("16.7")
 def test_failing_object_counts_once_despite_retries(seen):
-    look = seen()
-    look.op.add("widgets", "a", spec={"fail": "no"})
-    look.op.advance(60)
-    found = look.controller()
+    status = seen()
+    status.op.add("widgets", "a", spec={"fail": "no"})
+    status.op.advance(60)
+    found = status.controller()
     assert found["failing"] == 1 and found["failures_per_minute"] > 1
 
 
 @pytest.mark.rule("16.12")
 def test_overview_reads_no_object_from_the_cache(seen, monkeypatch):
-    look = seen()
-    look.op.add("widgets", "a")
-    look.op.drain()
+    status = seen()
+    status.op.add("widgets", "a")
+    status.op.drain()
     monkeypatch.setattr(Store, "get", None)
-    assert look.ask("overview")["controllers"][0]["objects"] == 1
+    assert status.request("overview")["controllers"][0]["objects"] == 1
     monkeypatch.undo()
 
 
@@ -56,11 +56,11 @@ def test_only_selected_objects_count_with_a_shared_watch(seen):
     settings.watch.strategy = WatchStrategy.SHARED
     for controller in ("one", "two"):
         opkit.reconcile(*WIDGETS, controller=controller, label_selector=f"for={controller}", registry=registry)(nothing)
-    look = seen(registry, settings=settings)
+    status = seen(registry, settings=settings)
     for name in "abc":
-        look.op.add("widgets", name, labels={"for": "one"})
-    look.op.drain()
-    assert [look.controller(name)["objects"] for name in ("one", "two")] == [3, 0]
+        status.op.add("widgets", name, labels={"for": "one"})
+    status.op.drain()
+    assert [status.controller(name)["objects"] for name in ("one", "two")] == [3, 0]
 
 
 async def nothing():
@@ -68,15 +68,15 @@ async def nothing():
 
 
 def test_standby_phase_is_reported(seen):
-    look = seen()
-    look.op.lose_leadership()
-    operator = look.ask("overview")["operator"]
+    status = seen()
+    status.op.lose_leadership()
+    operator = status.request("overview")["operator"]
     assert (operator["phase"], operator["leads"]) == ("standby", False)
 
 
 def test_controller_without_a_crd_is_reported_as_not_served(seen):
-    look = seen()
-    look.op.delete(("customresourcedefinitions", "widgets.example.com"))
-    look.op.advance(60)
-    found = look.controller()
+    status = seen()
+    status.op.delete(("customresourcedefinitions", "widgets.example.com"))
+    status.op.advance(60)
+    found = status.controller()
     assert (found["served"], found["resource"]) == (False, "widgets.v1.example.com")

@@ -17,7 +17,7 @@ def test_status_shows_how_many_objects_wait_and_for_how_long(seen):
             raise opkit.Throttled(delays.pop())
 
     def text():
-        return "\n".join(status_sections({**status.ask("overview"), "running": [], "failing": []}))
+        return "\n".join(status_sections({**status.request("overview"), "running": [], "failing": []}))
 
     status = seen(registry)
     status.op.add("widgets", "first", spec={})

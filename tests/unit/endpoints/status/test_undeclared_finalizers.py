@@ -13,34 +13,34 @@ pytestmark = pytest.mark.rule("8.14")
 OLD = "example.com/old"
 
 
-def counts(look):
-    look.op.advance(1)  # the overview is cached for half a second
-    found = look.ask("overview")["undeclared_finalizers"]
+def counts(status):
+    status.op.advance(1)  # the overview is cached for half a second
+    found = status.request("overview")["undeclared_finalizers"]
     return [(one["finalizer"], one["objects"], one["terminating"]) for one in found]
 
 
 def test_objects_are_counted_until_the_finalizer_is_removed(seen):
-    look = seen()
-    first, second = (look.op.add("widgets", name, finalizers=[OLD, "other.io/theirs"]) for name in "ab")
-    assert counts(look) == [(OLD, 2, 0)]
-    look.op.delete(first)
-    assert counts(look) == [(OLD, 2, 1)]
-    look.op.modify(first, {"metadata": {"finalizers": None}})
-    assert counts(look) == [(OLD, 1, 0)]
-    look.op.modify(second, {"metadata": {"finalizers": None}})
-    assert counts(look) == []
+    status = seen()
+    first, second = (status.op.add("widgets", name, finalizers=[OLD, "other.io/theirs"]) for name in "ab")
+    assert counts(status) == [(OLD, 2, 0)]
+    status.op.delete(first)
+    assert counts(status) == [(OLD, 2, 1)]
+    status.op.modify(first, {"metadata": {"finalizers": None}})
+    assert counts(status) == [(OLD, 1, 0)]
+    status.op.modify(second, {"metadata": {"finalizers": None}})
+    assert counts(status) == []
 
 
 def test_status_and_explain_give_the_remedy(seen):
-    look = seen()
-    widget = look.op.add("widgets", "a", finalizers=[OLD])
+    status = seen()
+    widget = status.op.add("widgets", "a", finalizers=[OLD])
     for verb in ("will wait", "waits"):
-        look.op.advance(1)
-        status = "\n".join(status_sections({**look.ask("overview"), "running": [], "failing": []}))
-        explained = "\n".join(_text_lines(look.ask("explain", "widgets", "default", "a")))
-        for text in (status, explained):
+        status.op.advance(1)
+        overview = "\n".join(status_sections({**status.request("overview"), "running": [], "failing": []}))
+        explained = "\n".join(_text_lines(status.request("explain", "widgets", "default", "a")))
+        for text in (overview, explained):
             assert f"default/a {verb} for the finalizer {OLD}" in text and f'name="{OLD}"' in text
-        look.op.delete(widget)
+        status.op.delete(widget)
     assert "idle" not in explained
 
 
@@ -55,12 +55,12 @@ def test_only_selected_objects_count(seen, strategy):
     @opkit.reconcile(*WIDGETS, label_selector="b", registry=registry)
     def second(): ...
 
-    look = seen(registry, settings=settings)
-    widget = look.op.add("widgets", "a", finalizers=[OLD])
-    assert counts(look) == []
+    status = seen(registry, settings=settings)
+    widget = status.op.add("widgets", "a", finalizers=[OLD])
+    assert counts(status) == []
     for labels, count in [({"a": "", "b": ""}, 1), ({"a": None}, 1), ({"b": None}, 0)]:
-        look.op.modify(widget, {"metadata": {"labels": labels}})
-        assert counts(look) == [(OLD, 1, 0)] * count
+        status.op.modify(widget, {"metadata": {"labels": labels}})
+        assert counts(status) == [(OLD, 1, 0)] * count
 
 
 def test_versions_share_their_declarations_and_one_count(seen, registry):
@@ -70,23 +70,23 @@ def test_versions_share_their_declarations_and_one_count(seen, registry):
     @opkit.finalizer("example.com", "v2", "widgets", registry=registry)
     def clean_up(): ...
 
-    look = seen()
-    look.op.add(WIDGETS, "a", finalizers=[OLD])
-    assert counts(look) == [(OLD, 1, 0)]
+    status = seen()
+    status.op.add(WIDGETS, "a", finalizers=[OLD])
+    assert counts(status) == [(OLD, 1, 0)]
 
 
 def test_a_standby_reports_them(seen):
-    look = seen()
-    look.op.lose_leadership()
-    look.op.add("widgets", "a", finalizers=[OLD])
-    assert counts(look) == [(OLD, 1, 0)]
+    status = seen()
+    status.op.lose_leadership()
+    status.op.add("widgets", "a", finalizers=[OLD])
+    assert counts(status) == [(OLD, 1, 0)]
 
 
 def test_they_are_logged_at_startup(seen, caplog):
-    look = seen()
-    look.op.add("widgets", "a", finalizers=[OLD])
-    look.op.drain()
+    status = seen()
+    status.op.add("widgets", "a", finalizers=[OLD])
+    status.op.drain()
     caplog.clear()
-    look.op.restart()
-    look.op.drain()
+    status.op.restart()
+    status.op.drain()
     assert caplog.text.count(f"will wait for the finalizer {OLD}") == 1

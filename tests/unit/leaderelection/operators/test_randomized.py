@@ -49,7 +49,7 @@ def operator():
         await asyncio.sleep(1)
 
     @opkit.poll(of=WEBAPPS, interval=40, each=True, registry=registry)
-    async def look(name, cluster):
+    async def observe(name, cluster):
         return (await cluster.get("webapps", name)).spec["n"]
 
     return registry

@@ -322,7 +322,7 @@ def test_object_is_polled_only_by_its_owner(ring):
     handlers = registry()
 
     @opkit.poll(of=WEBAPPS, interval=60, each=True, registry=handlers)
-    async def look(name):
+    async def observe(name):
         polled[name] += 1
 
     replica_group = ring(handlers, count=12)

@@ -565,7 +565,7 @@ def test_resumed_former_leader_does_not_poll(led):
     get_requests, registry = [], operator(copies)
 
     @opkit.poll(of=WEBAPPS, interval=30, each=True, registry=registry)
-    async def look(name):
+    async def observe(name):
         get_requests.append(name)
 
     replica_group = led(registry)

@@ -156,11 +156,11 @@ def all_filters(**answers):
     asked = []
 
     def make(kind):
-        def ask(*bodies):
+        def predicate(*bodies):
             asked.append((kind, len(bodies)))
             return answers.get(kind, True)
 
-        return ask
+        return predicate
 
     options = {
         "on_add": opkit.filter.add(make("add")),
@@ -223,7 +223,7 @@ def test_first_rejecting_filter_ends_evaluation(webapps, refusing, asked_then):
     op.modify(web, {"spec": {"n": 2}})
     op.settle()
     assert [kind for kind, _ in asked] == asked_then
-    assert "ask" in op.filtered()[-1].by
+    assert "predicate" in op.filtered()[-1].by
 
 
 @pytest.mark.rule("2.1")
@@ -369,11 +369,11 @@ def test_filters_get_a_private_copy_of_the_body(webapps):
 def test_delete_filter_receives_final_state_unknown(webapps):
     asked = []
 
-    def ask(body, final_state_unknown):
+    def predicate(body, final_state_unknown):
         asked.append((body.name, final_state_unknown))
         return True
 
-    op = webapps(on_delete=opkit.filter.delete(ask))
+    op = webapps(on_delete=opkit.filter.delete(predicate))
     for name in "ab":
         op.add("webapps", name)
     op.settle()

@@ -469,7 +469,7 @@ V2 = dataclasses.replace(V1, version="v2", namespaced=False)
 
 
 @pytest.fixture
-def look():
+def get_object():
     """Return a function that gets an object through a fake discovery."""
 
     def get(discovery, resource, name="shop"):
@@ -479,31 +479,31 @@ def look():
     return get
 
 
-def test_path_404_is_retried_with_the_newly_discovered_version(look):
+def test_path_404_is_retried_with_the_newly_discovered_version(get_object):
     discovery = Discovery(V1, V2)
-    assert look(discovery, "webapps").name == "shop"
+    assert get_object(discovery, "webapps").name == "shop"
     assert discovery.asked == [("v1", "default"), ("v2", None)]
 
 
-def test_path_404_is_not_retried_if_discovery_is_unchanged(look):
+def test_path_404_is_not_retried_if_discovery_is_unchanged(get_object):
     discovery = Discovery(V1)
     with pytest.raises(opkit.NotFound):
-        look(discovery, "webapps")
+        get_object(discovery, "webapps")
     assert discovery.asked == [("v1", "default")] and discovery.resolved == 2
 
 
-def test_missing_object_does_not_trigger_discovery(look):
+def test_missing_object_does_not_trigger_discovery(get_object):
     discovery = Discovery(V1, V2)
     with pytest.raises(opkit.NotFound):
-        look(discovery, "webapps", "gone")
+        get_object(discovery, "webapps", "gone")
     assert discovery.asked == [("v1", "default")] and discovery.resolved == 1
 
 
-def test_resource_object_is_used_without_discovery(look):
+def test_resource_object_is_used_without_discovery(get_object):
     discovery = Discovery(V1)
-    assert look(discovery, V2).name == "shop" and discovery.resolved == 0
+    assert get_object(discovery, V2).name == "shop" and discovery.resolved == 0
     with pytest.raises(opkit.NotFound):
-        look(discovery, V1)
+        get_object(discovery, V1)
     assert discovery.asked == [("v2", None), ("v1", "default")]
 
 

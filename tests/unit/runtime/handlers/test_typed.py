@@ -223,16 +223,16 @@ def test_cluster_returns_typed_objects_for_a_resource_class(typed, blocks):
     seen = []
     child = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "child"}}
 
-    def look(webapp, found, others):
+    def record(webapp, found, others):
         seen.append((type(found), found.spec.replicas, [one.name for one in others], found["apiVersion"]))
 
     async def reconcile(webapp: WebApp, cluster, event):
-        look(webapp, await cluster.get(WebApp, "shop"), await cluster.list(WebApp))
+        record(webapp, await cluster.get(WebApp, "shop"), await cluster.list(WebApp))
         await cluster.apply(child, owner=webapp)
         event("Seen", "It is there.", about=webapp)
 
     def reconcile_in_a_thread(webapp: WebApp, cluster, event):
-        look(webapp, cluster.get(WebApp, "shop"), cluster.list(WebApp))
+        record(webapp, cluster.get(WebApp, "shop"), cluster.list(WebApp))
         cluster.apply(child, owner=webapp)
         event("Seen", "It is there.", about=webapp)
 

@@ -45,8 +45,8 @@ def polled(registry):
         return {}
 
     @opkit.poll(of=WEBAPPS, interval=100, registry=registry)
-    async def look():
-        calls.append("look")
+    async def observe():
+        calls.append("observe")
         return {}
 
     return calls
@@ -244,11 +244,11 @@ def test_polls_run_only_while_their_resource_is_served(event_injector, registry,
         return sorted(polled)
 
     op = event_injector(registry)
-    assert polls_in_one_interval() == ["fetch", "look"]
+    assert polls_in_one_interval() == ["fetch", "observe"]
     spec = uninstall(op, "webapps")
     assert polls_in_one_interval() == []
     install(op, "webapps", spec)
-    assert polls_in_one_interval() == ["fetch", "look"]
+    assert polls_in_one_interval() == ["fetch", "observe"]
 
 
 # Lookups.

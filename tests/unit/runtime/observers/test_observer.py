@@ -25,8 +25,8 @@ def test_observers_are_called_in_order_for_the_hooks_they_override():
     calls = []
     first, second, bugs = Warned(calls), Warned(calls), Bugs(calls)
     observers = Observers(first, second, bugs)
-    observers.on_warning("u", "look")
-    assert calls == [(first, "u", "look"), (second, "u", "look")]
+    observers.on_warning("u", "careful")
+    assert calls == [(first, "u", "careful"), (second, "u", "careful")]
     calls.clear()
     observers.on_bug(error := OSError())
     assert calls == [(bugs, error)]

@@ -146,17 +146,17 @@ class World:
             self.values[name] = "right"
 
         async def of_all():
-            self.look("*")
+            self.observe("*")
             return dict(self.values)
 
         async def of_each(name):
-            self.look(name)
+            self.observe(name)
             return self.values.get(name)
 
         opkit.poll(of=PRIMARY, interval=interval, each=each, registry=registry)(of_each if each else of_all)
         self.op = event_injector(registry)
 
-    def look(self, name):
+    def observe(self, name):
         self.polled.append((name, self.op.now))
         if name in self.down:
             raise OSError(f"{name} is down")
@@ -269,7 +269,7 @@ def test_one_hanging_object_does_not_delay_other_polls(event_injector, registry,
     polled = []
 
     @opkit.poll(of=PRIMARY, interval=10, each=True, registry=registry)
-    async def look(name):
+    async def observe(name):
         polled.append(name)
         if name.startswith("bad"):
             await asyncio.sleep(10_000)
@@ -281,14 +281,14 @@ def test_one_hanging_object_does_not_delay_other_polls(event_injector, registry,
         op.add("webs", name)
     op.advance(3600)
     assert polled.count("good") > 200
-    assert op._process.operator.polls() == {"look": "TimeoutError"}
+    assert op._process.operator.polls() == {"observe": "TimeoutError"}
 
 
 def test_invalid_key_is_logged_and_does_not_affect_others(event_injector, registry, reconciled, caplog):
     state = {"a": 1, 7: "what", ("x", 3): "else"}
 
     @opkit.poll(of=PRIMARY, interval=60, registry=registry)
-    async def look():
+    async def observe():
         return dict(state)
 
     op = event_injector(registry)
@@ -306,13 +306,13 @@ def test_invalid_key_is_logged_and_does_not_affect_others(event_injector, regist
 def test_base_exception_in_a_poll_does_not_stop_the_operator(event_injector, registry, reconciled, error):
 
     @opkit.poll(of=PRIMARY, interval=60, registry=registry)
-    async def look():
+    async def observe():
         raise error
 
     op = event_injector(registry)
     op.add("webs", "a")
     op.advance(200)
-    assert len(reconciled) == 1 and type(error).__name__ in op._process.operator.polls()["look"]
+    assert len(reconciled) == 1 and type(error).__name__ in op._process.operator.polls()["observe"]
 
 
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "sync"])
@@ -340,13 +340,13 @@ def test_poll_can_request_a_third_party_client(event_injector, registry, reconci
 def test_forgotten_await_fails_the_poll(event_injector, registry, reconciled):
 
     @opkit.poll(of=PRIMARY, interval=60, registry=registry)
-    async def look(cluster):
+    async def observe(cluster):
         cluster.list(("v1", "configmaps"))
         return {}
 
     op = event_injector(registry)
     op.settle()
-    assert "cluster.list(...): called without `await`" in op._process.operator.polls()["look"]
+    assert "cluster.list(...): called without `await`" in op._process.operator.polls()["observe"]
 
 
 @pytest.mark.parametrize("each", [True, False])
@@ -475,7 +475,7 @@ def test_cancelled_poll_may_clean_up(event_injector, registry, reconciled, each,
 def test_exception_from_a_cancelled_poll_is_logged(event_injector, registry, reconciled, caplog):
 
     @opkit.poll(of=PRIMARY, interval=600, registry=registry)
-    async def look():
+    async def observe():
         try:
             await asyncio.sleep(20)
         finally:
@@ -559,7 +559,7 @@ def test_concurrent_polls_respect_the_parallel_limit(event_injector, registry, r
     at_work, most, done = set(), [], []
 
     @opkit.poll(of=PRIMARY, interval=600, each=True, registry=registry)
-    async def look(name):
+    async def observe(name):
         at_work.add(name)
         most.append(len(at_work))
         await asyncio.sleep(5)
@@ -579,7 +579,7 @@ def test_due_poll_keeps_its_place_in_the_queue(event_injector, registry, reconci
     polled = []
 
     @opkit.poll(of=PRIMARY, interval=10, each=True, registry=registry)
-    async def look(name):
+    async def observe(name):
         polled.append(name)
         await asyncio.sleep(50 if name == "slow" else 0)
 
@@ -660,13 +660,13 @@ def test_per_object_poll_timeout_is_the_longer_of_a_minute_and_the_interval(
 ):
 
     @opkit.poll(of=PRIMARY, interval=interval, each=True, registry=registry)
-    async def look(name):
+    async def observe(name):
         await asyncio.sleep(takes)
 
     op = event_injector(registry)
     op.add("webs", "a")
     op.advance(interval + takes)
-    assert op._process.operator.polls() == {"look": "ok"}
+    assert op._process.operator.polls() == {"observe": "ok"}
 
 
 def test_deleted_object_does_not_affect_the_poll_of_the_others(world):
@@ -685,7 +685,7 @@ def test_uncopyable_value_is_logged_and_does_not_affect_others(event_injector, r
     state = {"a": 1, "b": (one for one in ()), "c": 1}
 
     @opkit.poll(of=PRIMARY, interval=60, registry=registry)
-    async def look():
+    async def observe():
         return dict(state)
 
     op = event_injector(registry)
@@ -696,7 +696,7 @@ def test_uncopyable_value_is_logged_and_does_not_affect_others(event_injector, r
     state.update(a=2, c=2)
     op.advance(60)
     assert sorted(reconciled) == [("a", "POLL"), ("c", "POLL")]
-    assert "The value that the poll look returned can't be stored" in caplog.text
+    assert "The value that the poll observe returned can't be stored" in caplog.text
 
 
 @pytest.mark.parametrize("strategy", list(opkit.WatchStrategy))
@@ -710,7 +710,7 @@ def test_objects_selected_by_any_controller_are_polled(event_injector, registry,
     async def right(name): ...
 
     @opkit.poll(of=PRIMARY, interval=60, each=True, registry=registry)
-    async def look(name):
+    async def observe(name):
         polled.add(name)
 
     settings = opkit.Settings()
@@ -739,7 +739,7 @@ def test_finished_reconcile_of_an_unselected_object_causes_no_poll(event_injecto
     async def right(name): ...
 
     @opkit.poll(of=PRIMARY, interval=10, each=True, registry=registry)
-    async def look(name):
+    async def observe(name):
         polled.append(op.now)
 
     settings = opkit.Settings()
@@ -757,8 +757,8 @@ def test_finished_reconcile_of_an_unselected_object_causes_no_poll(event_injecto
 def test_per_object_poll_gets_handler_arguments(event_injector, registry, reconciled, argument):
     given = []
     namespace = {"given": given}
-    exec(f"async def look({argument}): given.append({argument})", namespace)
-    opkit.poll(of=PRIMARY, interval=60, each=True, registry=registry)(namespace["look"])
+    exec(f"async def observe({argument}): given.append({argument})", namespace)
+    opkit.poll(of=PRIMARY, interval=60, each=True, registry=registry)(namespace["observe"])
     op = event_injector(registry)
     op.add("webs", "a")
     op.settle()

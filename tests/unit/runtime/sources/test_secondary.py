@@ -597,7 +597,7 @@ async def patch(cluster, name, owner):
         await create(cluster, name, owner)
 
 
-async def look(cluster, name, owner):
+async def get_first(cluster, name, owner):
     try:
         await cluster.get(DEPLOYMENTS, name)
     except opkit.NotFound:
@@ -610,7 +610,7 @@ async def search(cluster, name, owner):
 
 
 @pytest.mark.rule("13.7")
-@pytest.mark.parametrize("ensure", [apply, create, patch, look, search])
+@pytest.mark.parametrize("ensure", [apply, create, patch, get_first, search])
 @pytest.mark.parametrize("is_there", [True, False])
 @pytest.mark.full(keep=4)
 def test_child_deleted_before_its_watch_event_is_recreated(event_injector, registry, ensure, is_there):

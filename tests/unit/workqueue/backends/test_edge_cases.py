@@ -15,15 +15,15 @@ from opkit.testing._conformance.backends import entry
 from tests.unit.workqueue.backends.group import Group, add, settings
 
 
-def fail_once(backlog, name, error):
+def fail_once(backend, name, error):
     """Make the next call of a backend method raise `error`."""
-    method = getattr(backlog, name)
+    method = getattr(backend, name)
 
     async def fail(*args, **options):
-        setattr(backlog, name, method)
+        setattr(backend, name, method)
         raise error
 
-    setattr(backlog, name, fail)
+    setattr(backend, name, fail)
 
 
 def test_requests_beyond_the_buffer_limit_are_enqueued_after_an_outage(registry, runs):
@@ -73,8 +73,8 @@ def test_lagging_standby_removes_nothing_from_the_queue():
 def test_any_backend_error_is_retried(group, runs, method, error):
     worker = group.start("a")
     group.advance(1)
-    backlog = group.watcher if method == "put" else worker.operator.settings.queue.strategy
-    fail_once(backlog, method, error)
+    backend = group.watcher if method == "put" else worker.operator.settings.queue.strategy
+    fail_once(backend, method, error)
     names = add(group, 3)
     group.advance(60)
     assert sorted(runs.names) == names
@@ -98,18 +98,18 @@ def test_claim_received_too_late_is_released(group, runs):
     short = settings(queue__hold=10.0, parallel__limit=2)
     group.add("secrets", "first")
     group.advance(1)
-    backlog = group.start("a", settings=short).operator.settings.queue.strategy
+    backend = group.start("a", settings=short).operator.settings.queue.strategy
     group.advance(2)
-    take = backlog.take
+    take = backend.take
 
     async def late(*args, **options):
         taken = await take(*args, **options)
         if taken.holds:
-            backlog.take = take
+            backend.take = take
             await asyncio.sleep(9.5)
         return taken
 
-    backlog.take = late
+    backend.take = late
     group.add("secrets", "second")
     while len(runs.names) < 2:
         group.advance(0.1)
@@ -228,13 +228,13 @@ def test_paused_worker_cancels_expired_reconciles_and_continues(group, runs):
 
 
 def test_persistent_backend_error_is_logged_once_with_its_traceback(group, runs, caplog):
-    backlog = group.start("a").operator.settings.queue.strategy
+    backend = group.start("a").operator.settings.queue.strategy
     group.advance(1)
 
     async def broken(*args, **options):
         raise ValueError("no engine should do that")
 
-    backlog.take = backlog.reclaim = broken
+    backend.take = backend.reclaim = broken
     add(group, 1)
     group.advance(50)
     logged = [record for record in caplog.records if "can't be used" in record.message]
