@@ -36,13 +36,13 @@ def reviewer_for(cluster):
     return Reviewer(types.SimpleNamespace(cluster=cluster))
 
 
-def review(cluster, token):
+def review_once(cluster, token):
     return asyncio.run(reviewer_for(cluster)(token))
 
 
 def test_access_review_includes_all_user_attributes():
     server = Server()
-    assert review(server, "token-of-ann") is None
+    assert review_once(server, "token-of-ann") is None
     assert server.asked == [
         ("tokenreviews", {"token": "token-of-ann"}),
         (
@@ -59,8 +59,8 @@ def test_access_review_includes_all_user_attributes():
 
 
 def test_unknown_token_gets_401_and_unauthorized_user_403():
-    assert review(Server(), "token-of-eve") == (401, "invalid token")
-    assert review(Server(), "token-of-bob") == (
+    assert review_once(Server(), "token-of-eve") == (401, "invalid token")
+    assert review_once(Server(), "token-of-bob") == (
         403,
         "bob is not authorized: the user needs the RBAC verb get on the non-resource URL /opkit",
     )
@@ -70,7 +70,7 @@ def test_unknown_token_gets_401_and_unauthorized_user_403():
 def test_malformed_token_is_rejected_without_a_review(token):
     """The server would reject the review request instead of the token."""
     server = Server()
-    assert review(server, token)[0] == 401
+    assert review_once(server, token)[0] == 401
     assert not server.asked
 
 
@@ -95,7 +95,7 @@ def test_unreachable_server_is_logged_once_per_outage(caplog):
 
 def test_missing_review_api_is_logged_with_an_alternative(caplog):
     store = ClusterStore(lambda: datetime.datetime.now(datetime.UTC), random.Random(0))
-    assert review(SimulatedCluster(store), "any")[0] == 500
+    assert review_once(SimulatedCluster(store), "any")[0] == 500
     (record,) = caplog.records
     assert record.getMessage().endswith(
         "the API server has no TokenReview or SubjectAccessReview API; use --ui-token FILE instead"
@@ -104,7 +104,7 @@ def test_missing_review_api_is_logged_with_an_alternative(caplog):
 
 def test_tokens_are_rejected_until_the_operator_is_connected():
     """The listener opens before the operator has logged in."""
-    assert review(None, "token-of-ann") == (500, "the operator is not connected to the API server yet")
+    assert review_once(None, "token-of-ann") == (500, "the operator is not connected to the API server yet")
 
 
 class Asked:
