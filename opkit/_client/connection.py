@@ -203,18 +203,11 @@ class Connection:
         """
         target = f"{path}?{_encode_query(tuple(params.items()))}" if params else path
         body = None if payload is None else serialize(payload)
-        headers = {} if body is None else {"Content-Type": media_type}
-        if accept:
-            headers["Accept"] = accept
-        if user_agent:
-            headers["User-Agent"] = user_agent
+        headers = _headers(None if body is None else media_type, accept, user_agent)
         if total is None:
-            total = self._total
-            if total == REQUEST_TIMEOUT:
-                total, read_timeout = (
-                    (total, read_timeout or RESPONSE_TIMEOUT) if is_list else (RESPONSE_TIMEOUT, read_timeout)
-                )
-        pauses, logins = iter(self._retries if backoffs is None else backoffs), 0
+            total, read_timeout = self._default_timeouts(read_timeout, is_list=is_list)
+        pauses = iter(self._retries if backoffs is None else backoffs)
+        logins = 0
         unconfirmed: ApiError | None = None
         attempts = itertools.count()
         while True:
@@ -228,10 +221,7 @@ class Connection:
                 if error.status == 401 and logins < _MAX_LOGINS_PER_REQUEST and await self._reload_after_401(used):
                     logins += 1
                     continue
-                is_safe = is_repeatable(method, payload) or not has_unknown_outcome(error)
-                pause = (
-                    next(pauses, None) if is_transient(error) and is_safe and not is_version_on_create(error) else None
-                )
+                pause = next(pauses, None) if _may_retry(error, method, payload) else None
                 if pause is None:
                     self._on_failure(error, path)
                 failure = with_rbac_hint(error, method, path, params=params, media_type=media_type, payload=payload)
@@ -245,6 +235,14 @@ class Connection:
             if logins:
                 self._cache.mark_accepted(used)
             return response
+
+    def _default_timeouts(self, read_timeout: float | None, *, is_list: bool) -> tuple[float | None, float | None]:
+        """Return the total and the read timeout of a request that has no total timeout of its own."""
+        if self._total != REQUEST_TIMEOUT:
+            return self._total, read_timeout
+        if is_list:
+            return self._total, read_timeout or RESPONSE_TIMEOUT
+        return RESPONSE_TIMEOUT, read_timeout
 
     def _on_failure(self, error: ApiError, path: str) -> None:
         """Do nothing. Subclasses override this hook, which is called when a request fails and will not be retried."""
@@ -341,3 +339,18 @@ async def _read_error(response: Response) -> ApiError:
         place = without_credentials(response.headers.get("location", "elsewhere"))
         return ApiError(f"the server redirects to {place}: use that address instead", status=response.status)
     return response_error(response.status, response.headers, body)
+
+
+def _headers(media_type: str | None, accept: str | None, user_agent: str | None) -> dict[str, str]:
+    headers = {} if media_type is None else {"Content-Type": media_type}
+    if accept:
+        headers["Accept"] = accept
+    if user_agent:
+        headers["User-Agent"] = user_agent
+    return headers
+
+
+def _may_retry(error: ApiError, method: str, payload: Any) -> bool:
+    """Return whether a failure is temporary, and another attempt can't apply a write twice."""
+    is_safe = is_repeatable(method, payload) or not has_unknown_outcome(error)
+    return is_transient(error) and is_safe and not is_version_on_create(error)

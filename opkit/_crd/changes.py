@@ -122,15 +122,22 @@ def replacement_value(value: Any, stored: Any, schema: Schema) -> Any:
             return known
         return {**{key: clone(one) for key, one in stored.items() if key not in schema["properties"]}, **known}
     if isinstance(value, list):
-        keys, items = schema.get(LIST_KEYS, []), schema.get("items", {})
-        has_twins = keys and isinstance(stored, list)
-        twins = {_identity(one, keys): one for one in stored if isinstance(one, dict)} if has_twins else {}
-        for side in (stored, value) if has_twins else ():
-            # Built-in kinds allow duplicate keys, which identify no item.
-            uses = collections.Counter(_identity(one, keys) for one in side)
-            twins = {key: one for key, one in twins.items() if uses[key] < 2}
-        return [replacement_value(one, twins.get(_identity(one, keys)) if keys else None, items) for one in value]
+        keys = schema.get(LIST_KEYS, [])
+        items = schema.get("items", {})
+        stored_items = _by_identity(stored, value, keys) if keys and isinstance(stored, list) else {}
+        return [
+            replacement_value(item, stored_items.get(_identity(item, keys)) if keys else None, items) for item in value
+        ]
     return value
+
+
+def _by_identity(stored: list[Any], wanted: list[Any], keys: list[str]) -> dict[Any, Any]:
+    """Return a list's stored items by their merge keys. Built-in kinds allow duplicates, which identify no item."""
+    found = {_identity(item, keys): item for item in stored if isinstance(item, dict)}
+    for side in (stored, wanted):
+        uses = collections.Counter(_identity(item, keys) for item in side)
+        found = {key: item for key, item in found.items() if uses[key] < 2}
+    return found
 
 
 def _identity(item: Any, keys: list[str]) -> tuple[Any, ...]:

@@ -49,23 +49,33 @@ class UnsupportedType(ValueError):
 def merged_union(alternatives: Sequence[Schema]) -> Schema:
     """Return the schema of a union without a discriminator."""
     first, *others = alternatives
-    if all(one == first for one in others):
+    if all(other == first for other in others):
         return first
-    types = {one.get("type") for one in alternatives}
-    if len(types) == 1 and all("enum" in one for one in alternatives):
-        return {**first, "enum": list(dict.fromkeys(value for one in alternatives for value in one["enum"]))}
-    if any("enum" in one for one in alternatives):
-        raise UnsupportedType(f"a CRD can't express a union of enum values and other types: {_ADVICE}")
+    types = {alternative.get("type") for alternative in alternatives}
+    if any("enum" in alternative for alternative in alternatives):
+        return _merged_enums(alternatives, types)
     if len(types) == 1 and types <= _SCALARS:
-        return {key: value for key, value in first.items() if all(one.get(key) == value for one in others)}
+        return {key: value for key, value in first.items() if all(other.get(key) == value for other in others)}
+    return _merged_types(alternatives, types)
+
+
+def _merged_enums(alternatives: Sequence[Schema], types: set[Any]) -> Schema:
+    if len(types) > 1 or not all("enum" in alternative for alternative in alternatives):
+        raise UnsupportedType(f"a CRD can't express a union of enum values and other types: {_ADVICE}")
+    values = dict.fromkeys(value for alternative in alternatives for value in alternative["enum"])
+    return {**alternatives[0], "enum": list(values)}
+
+
+def _merged_types(alternatives: Sequence[Schema], types: set[Any]) -> Schema:
+    """Return the schema for one of the few pairs of types that a CRD can express."""
     if types == {"integer", "string"} and len(alternatives) == 2:
-        kept = {key: one[key] for one in alternatives for key in (*_OF_NUMBERS, *_OF_STRINGS) if key in one}
+        kept = {key: schema[key] for schema in alternatives for key in (*_OF_NUMBERS, *_OF_STRINGS) if key in schema}
         return {INT_OR_STRING: True, "anyOf": [{"type": "integer"}, {"type": "string"}], **kept}
-    if types == {"integer", "number"} and all(set(one) <= {"type", "format"} for one in alternatives):
+    if types == {"integer", "number"} and all(set(schema) <= {"type", "format"} for schema in alternatives):
         return {"type": "number"}
     if types == {"number", "string"} and len(alternatives) == 2:
         # Use the string form, which keeps all digits of a decimal.Decimal.
-        return next(one for one in alternatives if one["type"] == "string")
+        return next(schema for schema in alternatives if schema["type"] == "string")
     raise UnsupportedType(f"a CRD can't express a union of these types: {_ADVICE}")
 
 

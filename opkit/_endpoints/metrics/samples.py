@@ -152,22 +152,28 @@ def _resources(operator: Operator, hosted: HostedSnapshot | None) -> Iterator[_R
     for one in hosted.active if hosted is not None else ():
         active.setdefault(one.resource.kind_name, []).append(one)
     for name in dict.fromkeys([*kinds, *active]):
-        resources = kinds[name]
-        terminating = {uid: since for served in resources for uid, since in served.terminating.items()}
-        failing = {uid for served in resources for uid in served.failing()}
-        for one in active.get(name, ()):
-            if one.failures():
-                failing.add(identity(one.body))
-            if since := metadata(one.body).get("deletionTimestamp"):
-                terminating[identity(one.body)] = since
-        if resources:  # kopf has no cache
-            uids = (uid for served in resources for store in served.stores.values() for uid in store)
-            yield "opkit_objects", (name,), resources[0].count() if len(resources) == 1 else len(set(uids))
-            yield "opkit_objects_invalid", (name,), len({uid for served in resources for uid in served.invalid()})
-        yield "opkit_objects_failing", (name,), len(failing)
-        yield "opkit_objects_terminating", (name,), len(terminating)
-        yield "opkit_oldest_terminating_seconds", (name,), _since(min(terminating.values(), default=None), operator)
+        yield from _objects(operator, name, kinds[name], active.get(name, []))
     yield from _watches(operator)
+
+
+def _objects(
+    operator: Operator, name: str, resources: list[ServedResource], hosted: list[KopfObject]
+) -> Iterator[_Reading]:
+    """Yield the metrics of one kind's objects, in opkit's caches and in the work of hosted kopf handlers."""
+    terminating = {uid: since for served in resources for uid, since in served.terminating.items()}
+    failing = {uid for served in resources for uid in served.failing()}
+    for handled in hosted:
+        if handled.failures():
+            failing.add(identity(handled.body))
+        if since := metadata(handled.body).get("deletionTimestamp"):
+            terminating[identity(handled.body)] = since
+    if resources:  # kopf has no cache
+        uids = (uid for served in resources for store in served.stores.values() for uid in store)
+        yield "opkit_objects", (name,), resources[0].count() if len(resources) == 1 else len(set(uids))
+        yield "opkit_objects_invalid", (name,), len({uid for served in resources for uid in served.invalid()})
+    yield "opkit_objects_failing", (name,), len(failing)
+    yield "opkit_objects_terminating", (name,), len(terminating)
+    yield "opkit_oldest_terminating_seconds", (name,), _since(min(terminating.values(), default=None), operator)
 
 
 def _since(stamp: str | None, operator: Operator) -> float:

@@ -104,36 +104,49 @@ class _CollapsedHistory:
 
 
 def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
-    """
-    Yield the entries of an object's history that are worth showing.
+    """Yield the entries of an object's history that are worth showing, with what the other entries say about them."""
+    for entry in _with_subjects(_with_sources(_with_rejections(decisions))):
+        # A request that was due at once is shown as its run.
+        if not (entry["what"] == "request" and entry["added"] in _AS_ASKED and not entry["due_in"]):
+            yield entry
 
-    Each run is extended with the kind of handler that it called, and with its cause if that was the object's deletion
-    or a change to a secondary object.
-    """
-    deleted: dict[str, float] = {}
-    subjects: dict[str, str] = {}  # the kind of handler that each controller called last
-    requests: list[Decision] = []
+
+def _with_rejections(decisions: Iterable[Decision]) -> Iterator[Decision]:
+    """Mark each event whose request the queue has rejected."""
     for entry, following in itertools.pairwise([*decisions, {}]):
         is_next_rejected = following.get("added") in ("refused", "discarded")
         if entry["what"] == "event" and is_next_rejected and following["controller"] == entry["controller"]:
             entry = {**entry, "queued": False}
+        yield entry
+
+
+def _with_sources(decisions: Iterable[Decision]) -> Iterator[Decision]:
+    """Extend each run with the secondary objects whose changes have caused it."""
+    requests: list[Decision] = []
+    for entry in decisions:
         if "source" in entry:
             requests.append(entry)
         elif entry["what"] == "run" and "SECONDARY" in entry["trigger"]:
             # A request that arrived during this run belongs to the next one.
-            began = entry["at"] - entry["duration"] + _ROUNDING
+            began = _start_of(entry)
             causes = [
                 other for other in requests if other["controller"] == entry["controller"] and other["at"] <= began
             ]
             requests = [other for other in requests if other not in causes]
             entry = {**entry, "sources": tuple(dict.fromkeys(other["source"] for other in causes))}
             entry["more_sources"] = sum(other.get("more_sources", 0) for other in causes)
-        if entry["what"] == "request" and entry["added"] in _AS_ASKED and not entry["due_in"]:
-            continue  # the run itself is shown instead
+        yield entry
+
+
+def _with_subjects(decisions: Iterable[Decision]) -> Iterator[Decision]:
+    """Extend each past and planned run with the kind of handler that it calls, and with a deletion as its cause."""
+    deleted: dict[str, float] = {}
+    subjects: dict[str, str] = {}  # the kind of handler that each controller called last
+    for entry in decisions:
         if entry["what"] == "event":
             deleted[entry["controller"]] = entry["at"] if entry["type"] == "DELETED" else math.inf
         elif entry["what"] == "run":
-            is_gone = entry["at"] - entry["duration"] + _ROUNDING >= deleted.get(entry["controller"], math.inf)
+            is_gone = _start_of(entry) >= deleted.get(entry["controller"], math.inf)
             if is_gone and entry["trigger"] == ["MODIFIED"]:
                 entry = {**entry, "trigger": ["DELETED"]}
             subject = "finalizer" if entry.get("finalizing") else "delete handler" if is_gone else "reconcile"
@@ -143,6 +156,10 @@ def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
             subject = subjects.get(entry["controller"], "reconcile")
             entry = {**entry, "subject": subject if subject == "reconcile" else f"{subject} call"}
         yield entry
+
+
+def _start_of(run: Decision) -> float:
+    return float(run["at"] - run["duration"] + _ROUNDING)
 
 
 def _repeat_key(entry: Decision) -> Hashable:

@@ -142,50 +142,74 @@ def typed_argument(
     """
     is_lenient = role.is_lenient
     wanted, has_none = _without_none(annotation)
-    if cls is None and is_model(wanted) and issubclass(wanted, dict):
-        # A TypedDict also describes the plain dict, which is passed wherever it cannot serve as a model.
-        may_be_model = parameter in _PARTS and (has_none or not is_lenient)
-        if not (may_be_model and _can_validate(parameter, wanted)):
-            return None
+    if cls is None and _describes_plain_dict(parameter, wanted, gets_invalid=is_lenient and not has_none):
+        return None
     if isinstance(wanted, type) and model_name(wanted) is not None:
-        is_asyncio = wanted.__module__.startswith("kubernetes_asyncio.")  # such a parameter receives the dict
-        if not is_asyncio and (problem := version_problem(wanted)):
-            raise AnnotationError(f"annotated with {wanted.__name__}: {problem}")
+        _check_library_version(wanted)
         if is_typed_model(wanted) and _part(parameter, cls) is None:
             return _kubernetes_argument(parameter, wanted, has_none, role)
-    if isinstance(wanted, type) and issubclass(wanted, Object):
-        if cls is not None and wanted is not cls:
-            raise AnnotationError(f"annotated with {wanted.__name__}, but is called for objects of {cls.__name__}")
-        if wanted is Object:
-            raise AnnotationError(
-                "annotated with opkit.Object, which names no resource: use a subclass that is decorated with "
-                "@opkit.resource(...), or opkit.Body for a dict"
-            )
-        if not vars(wanted).get("__opkit_resource__"):
-            raise AnnotationError(
-                f"annotated with {wanted.__name__}, which names no resource: decorate the class with "
-                "@opkit.resource(...), or use opkit.Body for a dict"
-            )
-        found = TypedArgument(parameter, "", wanted, wanted, is_lenient, has_none)
-    elif (part := _part(parameter, cls)) is not None and (cls is not None or is_model(wanted)):
-        if cls is not None and not _matches_field(wanted, cls, part):
-            _reject_other_model(wanted, cls, part)
-            return None
-        is_none_if_invalid = is_lenient or (part == "status" and role.is_webhook)
-        found = TypedArgument(parameter, part, wanted, cls, is_none_if_invalid, has_none)
-    elif is_model(wanted) and (parameter in _PLAIN or not is_known):
-        raise AnnotationError(
-            f"annotated with {wanted.__name__}; use a model for 'spec' or 'status', and an opkit.Object "
-            "for the whole object"
-        )
-    else:
-        return None
-    if is_lenient and not has_none:
+    found = _model_argument(parameter, wanted, has_none, cls, is_known=is_known, role=role)
+    if found is not None and is_lenient and not has_none:
         name = getattr(wanted, "__name__", str(wanted))
         raise AnnotationError(
             f"annotated with {name}: make it `{name} | None`, because it receives None for objects that fail validation"
         )
     return found
+
+
+def _describes_plain_dict(parameter: str, wanted: Any, *, gets_invalid: bool) -> bool:
+    """
+    Return whether an annotation is a TypedDict that can't serve as a model, and so describes the plain dict.
+
+    `gets_invalid` means that the parameter is also filled for invalid objects, and does not allow `None`.
+    """
+    if not (is_model(wanted) and issubclass(wanted, dict)):
+        return False
+    return parameter not in _PARTS or gets_invalid or not _can_validate(parameter, wanted)
+
+
+def _check_library_version(wanted: type) -> None:
+    """Raise `AnnotationError` for a model of a `kubernetes` client that is too old."""
+    is_asyncio = wanted.__module__.startswith("kubernetes_asyncio.")  # such a parameter receives the dict
+    if not is_asyncio and (problem := version_problem(wanted)):
+        raise AnnotationError(f"annotated with {wanted.__name__}: {problem}")
+
+
+def _model_argument(
+    parameter: str, wanted: Any, has_none: bool, cls: type[Object] | None, *, is_known: bool, role: HandlerRole
+) -> TypedArgument | None:
+    """Return how to fill a parameter with an `opkit.Object` or the model of one of its fields, if it asks for that."""
+    if isinstance(wanted, type) and issubclass(wanted, Object):
+        _check_object_class(wanted, cls)
+        return TypedArgument(parameter, "", wanted, wanted, role.is_lenient, has_none)
+    if (part := _part(parameter, cls)) is not None and (cls is not None or is_model(wanted)):
+        if cls is not None and not _matches_field(wanted, cls, part):
+            _reject_other_model(wanted, cls, part)
+            return None
+        is_none_if_invalid = role.is_lenient or (part == "status" and role.is_webhook)
+        return TypedArgument(parameter, part, wanted, cls, is_none_if_invalid, has_none)
+    if is_model(wanted) and (parameter in _PLAIN or not is_known):
+        raise AnnotationError(
+            f"annotated with {wanted.__name__}; use a model for 'spec' or 'status', and an opkit.Object "
+            "for the whole object"
+        )
+    return None
+
+
+def _check_object_class(wanted: type[Object], cls: type[Object] | None) -> None:
+    """Raise `AnnotationError` unless an `opkit.Object` subclass names the handler's resource."""
+    if cls is not None and wanted is not cls:
+        raise AnnotationError(f"annotated with {wanted.__name__}, but is called for objects of {cls.__name__}")
+    if wanted is Object:
+        raise AnnotationError(
+            "annotated with opkit.Object, which names no resource: use a subclass that is decorated with "
+            "@opkit.resource(...), or opkit.Body for a dict"
+        )
+    if not vars(wanted).get("__opkit_resource__"):
+        raise AnnotationError(
+            f"annotated with {wanted.__name__}, which names no resource: decorate the class with "
+            "@opkit.resource(...), or use opkit.Body for a dict"
+        )
 
 
 def _kubernetes_argument(parameter: str, model: type, takes_none: bool, role: HandlerRole) -> TypedArgument:

@@ -66,16 +66,7 @@ class Claim:
         """Return the merge patch of an existing create-only child's metadata, which is empty if it needs none."""
         if action in (WriteAction.USE, WriteAction.ORPHAN):
             return {}
-        changes: Raw = {}
-        others = self._other_references(live)
-        if action not in _OWNING or self.intent.is_cross_namespace:
-            if not self.intent.is_cross_namespace and len(others) != len(references_of(live)):
-                changes["ownerReferences"] = others or None
-        # The garbage collector can't follow a reference in an API version that is no longer served.
-        elif (
-            action is WriteAction.ADOPT or (controller_of(live) or {}).get("apiVersion") != self.reference["apiVersion"]
-        ):
-            changes["ownerReferences"] = [*others, self.reference]
+        changes = self._reference_changes(live, action)
         is_marked = marks.group is not None or marks.keep is not None or self.intent.is_cross_namespace
         if not is_marked and action in _OWNING and not (action is WriteAction.ADOPT and self.intent.adopt):
             return changes  # a child that `sync` did not write stays unlabeled, and so is never pruned
@@ -84,6 +75,18 @@ class Claim:
             if changed := {key: value for key, value in wanted.items() if stored.get(key) != value}:
                 changes[part] = changed
         return changes
+
+    def _reference_changes(self, live: Raw, action: WriteAction) -> Raw:
+        """Return the merge patch that adds, updates or removes a create-only child's owner reference."""
+        if self.intent.is_cross_namespace:
+            return {}
+        others = self._other_references(live)
+        if action not in _OWNING:
+            return {"ownerReferences": others or None} if len(others) != len(references_of(live)) else {}
+        # The garbage collector can't follow a reference in an API version that is no longer served.
+        if action is WriteAction.ADOPT or (controller_of(live) or {}).get("apiVersion") != self.reference["apiVersion"]:
+            return {"ownerReferences": [*others, self.reference]}
+        return {}
 
     def is_settled(self, manifest: Raw, child: Raw, operator: str) -> bool:
         """Return whether a marked manifest leaves the ownership of a child as it is, and so needs no read."""

@@ -38,29 +38,47 @@ def without_creators(
     `owner` is the UID of the handled object, and `is_ours` tells the operator's own field managers. With `inherits`,
     the first apply gets the creator's other fields too, and so removes those that the manifest lacks.
     """
-    own, entries, inherited, is_changed = applied_by(live, manager), list[Raw](), Raw(), False
-    created = metadata(live).get("creationTimestamp") or ""
+    own = applied_by(live, manager)
     referrers = managers_of_owner(live, owner) if owner is not None else ()
+    entries: list[Raw] = []
+    inherited: Raw = {}
+    is_changed = False
     for entry in entries_of(live):
-        fields, name = field_sets.tree_of(entry), entry.get("manager") or ""
         if entry.get("operation") == "Update" and not entry.get("subresource"):
-            is_known = is_ours(name) or name in _PYTHON_CLIENTS
+            fields = field_sets.tree_of(entry)
+            name = entry.get("manager") or ""
             # Another operator may have the same default name, so only the manager itself needs no further evidence.
             is_creator = name in referrers and (name == manager or is_about_same_fields(fields, manifest))
-            # Later writes join the entry: a handler's patches, or those of any tool with the same client library.
-            is_only_creator = is_creator and (entry.get("time") or "") <= created
-            # Unlike `create_only`, `cluster.create` may set initial values for a `sync` in the same handler.
-            is_replaced = name in _PYTHON_CLIENTS or (is_ours(name) and name in managers_of_label(live, GROUP_LABEL))
-            if inherits and own is None and is_replaced and is_only_creator:
-                content = _content(fields)
-                inherited, fields = field_sets.union(inherited, content), field_sets.difference(fields, content)
-            elif own is not None and (is_known or is_creator) and field_sets.overlaps(fields, own):
-                # The creator also owns the defaults, which would remain of a dropped probe or container.
-                fields = field_sets.difference({step: fields[step] for step in _INDEPENDENT if step in fields}, own)
+            if own is None:
+                if inherits and is_creator and _is_replaced(entry, live, is_ours):
+                    content = _content(fields)
+                    inherited = field_sets.union(inherited, content)
+                    fields = field_sets.difference(fields, content)
+            elif is_creator or is_ours(name) or name in _PYTHON_CLIENTS:
+                fields = _unshared(fields, own)
             if fields != field_sets.tree_of(entry):
-                entry, is_changed = field_sets.with_tree(entry, fields), True
+                entry = field_sets.with_tree(entry, fields)
+                is_changed = True
         entries.append(entry)
     return with_applied(entries, manager, manifest["apiVersion"], inherited) if is_changed else None
+
+
+def _is_replaced(entry: Raw, live: Raw, is_ours: Callable[[str], bool]) -> bool:
+    """Return whether a creator's entry holds only the creation, by code that the apply replaces."""
+    # Later writes join the entry: a handler's patches, or those of any tool with the same client library.
+    if (entry.get("time") or "") > (metadata(live).get("creationTimestamp") or ""):
+        return False
+    name = entry.get("manager") or ""
+    # Unlike `create_only`, `cluster.create` may set initial values for a `sync` in the same handler.
+    return name in _PYTHON_CLIENTS or (is_ours(name) and name in managers_of_label(live, GROUP_LABEL))
+
+
+def _unshared(fields: Raw, applied: Raw) -> Raw:
+    """Return the fields that a creator keeps beside an apply."""
+    if not field_sets.overlaps(fields, applied):
+        return fields
+    # The creator also owns the defaults, which would remain of a dropped probe or container.
+    return field_sets.difference({step: fields[step] for step in _INDEPENDENT if step in fields}, applied)
 
 
 def _content(fields: Raw) -> Raw:

@@ -31,13 +31,7 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
 
     Raises `TypeError` or `ValueError` if it identifies no object, or if it `overwrites` one with only its metadata.
     """
-    if isinstance(body, Object):
-        raise TypeError(f"a {type(body).__name__} can't be sent as a whole: use the handler's patch, or send a dict")
-    if isinstance(body, type):
-        raise TypeError(f"cluster.{verb}() takes an object, not the class {body.__name__}")
-    if isinstance(body, (CreateOnly, Retained)):
-        wrapper = "retain" if isinstance(body, Retained) else "create_only"
-        raise TypeError(f"cluster.{verb}(): opkit.{wrapper}(...) is only for cluster.sync(); pass the body itself")
+    _check_type(body, verb)
     manifest = as_json(body) if type(body) is dict or not is_library_object(body) else body_of(body)
     is_partial = isinstance(body, MetadataBody) or isinstance(manifest, MetadataBody)
     if overwrites and is_partial and manifest.keys() <= {"apiVersion", "kind", "metadata"}:
@@ -48,20 +42,43 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
     if not isinstance(manifest, dict):
         raise TypeError(f"cluster.{verb}() takes one manifest as a dict, not a {type(body).__name__}")
     if not (_is_text(manifest.get("apiVersion")) and _is_text(manifest.get("kind"))):
-        missing = [key for key in ("apiVersion", "kind") if not _is_text(manifest.get(key))]
-        if "api_version" in manifest:
-            raise TypeError(f"cluster.{verb}(): the body has api_version; pass the model itself, not its to_dict()")
-        if is_library_object(body):
-            raise TypeError(
-                f"cluster.{verb}(): can't infer the API version and kind of a {type(body).__name__}; set them on the "
-                "object, or put it inside a manifest if it is only a part of one"
-            )
-        raise TypeError(
-            f"cluster.{verb}(): the body needs apiVersion and kind; set {' and '.join(missing)} to a string"
-        )
+        raise _without_kind(body, manifest, verb)
     meta = manifest["metadata"] = omit_all(manifest.get("metadata") or {})
     if not isinstance(meta, dict):
         raise TypeError(f"cluster.{verb}(): metadata must be a dict, not a {type(meta).__name__}")
+    _check_target(manifest, verb)
+    if verb != "replace":
+        _remove_copied_marks(meta)
+    return manifest
+
+
+def _check_type(body: Any, verb: str) -> None:
+    """Raise `TypeError` for the values that are often mistaken for a manifest."""
+    if isinstance(body, Object):
+        raise TypeError(f"a {type(body).__name__} can't be sent as a whole: use the handler's patch, or send a dict")
+    if isinstance(body, type):
+        raise TypeError(f"cluster.{verb}() takes an object, not the class {body.__name__}")
+    if isinstance(body, (CreateOnly, Retained)):
+        wrapper = "retain" if isinstance(body, Retained) else "create_only"
+        raise TypeError(f"cluster.{verb}(): opkit.{wrapper}(...) is only for cluster.sync(); pass the body itself")
+
+
+def _without_kind(body: Any, manifest: Raw, verb: str) -> TypeError:
+    """Return the error for a manifest that lacks `apiVersion` or `kind`."""
+    missing = [key for key in ("apiVersion", "kind") if not _is_text(manifest.get(key))]
+    if "api_version" in manifest:
+        return TypeError(f"cluster.{verb}(): the body has api_version; pass the model itself, not its to_dict()")
+    if is_library_object(body):
+        return TypeError(
+            f"cluster.{verb}(): can't infer the API version and kind of a {type(body).__name__}; set them on the "
+            "object, or put it inside a manifest if it is only a part of one"
+        )
+    return TypeError(f"cluster.{verb}(): the body needs apiVersion and kind; set {' and '.join(missing)} to a string")
+
+
+def _check_target(manifest: Raw, verb: str) -> None:
+    """Raise `ValueError` unless a manifest is one object that this verb can write."""
+    meta = manifest["metadata"]
     if _is_list(manifest):
         raise ValueError(f"cluster.{verb}() takes one object, not a {manifest['kind']}; pass each of its items")
     if verb != "create" and is_eviction(manifest):
@@ -71,9 +88,6 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
             hint = ", or use cluster.create() for generateName" if verb != "create" and "generateName" in meta else ""
             raise ValueError(f"cluster.{verb}(): the {manifest['kind']} has no name; set metadata.name{hint}")
         path_segment(meta["name"], "name")
-    if verb != "replace":
-        _remove_copied_marks(meta)
-    return manifest
 
 
 def _remove_copied_marks(meta: Raw) -> None:

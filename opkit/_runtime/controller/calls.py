@@ -155,7 +155,8 @@ class HandlerCalls:
     async def _call(self, handler: Handler, run: Run, uid: str) -> Report:
         if wait := self._throttle.pause(run.raw):  # the requests that prepare a call take time
             return _waiting(wait)
-        timeout, started, subject = self._timeout, self._clock.now(), _subject(run)
+        started = self._clock.now()
+        subject = _subject(run)
         call: Call | None = None
         refusals: list[Throttled] = []
         if self._on_call is not None:
@@ -165,7 +166,7 @@ class HandlerCalls:
             try:
                 if self._tools.external_fields.is_used:
                     await self._tools.hide_foreign_ids(run, handler)
-                returned = await self._invoker.call(handler, run, timeout)
+                returned = await self._invoker.call(handler, run, self._timeout)
             finally:
                 # Deliver a pending cancellation here, not in the code that follows.
                 if (task := asyncio.current_task()) is not None and task.cancelling():
@@ -175,22 +176,12 @@ class HandlerCalls:
             report = Report(Outcome.SUCCESS) if returned is None else _report_of(returned, handler)
         except asyncio.CancelledError as error:
             if self._coordinator.is_cancelling(uid):
-                calls = self._stats.calls[handler.name, Outcome.CANCELLED]
-                calls[0] += 1
-                calls[1] += self._clock.now() - started
-                if call is not None:
-                    call.outcome, call.duration = Outcome.CANCELLED, self._clock.now() - started
-                with contextlib.suppress(Exception):  # an invalid model must not replace the cancellation
-                    self._results.complete_patch(run)
+                self._note_cancelled(handler, run, call, started)
                 raise
             _withdraw_cancellation()
             report = _failed(error, "the handler was cancelled, but not by opkit")
         except TimeoutError as error:
-            expired = timeout is not None and self._clock.now() - started >= timeout
-            # asyncio's TimeoutError has no message. One with a message came from the handler.
-            ours = expired and not str(error)
-            report = _failed(error, f"took longer than {timeout} s" if ours else describe(error))
-            report.timed_out = expired
+            report = _timed_out(error, self._timeout, self._clock.now() - started)
         except BaseException as error:
             # No exception may stop the operator. Even SystemExit only fails this reconcile.
             refusals, others = split_throttled(error)
@@ -203,14 +194,28 @@ class HandlerCalls:
                 self._results.keep(run, subject)
         if not refusals:
             self._throttle.note_accepted(run.raw, started)
+        report.subject = subject
+        self._complete(report, handler, run, call, started)
+        return report
+
+    def _note_cancelled(self, handler: Handler, run: Run, call: Call | None, started: float) -> None:
+        """Count a call that opkit has cancelled, and complete its patch, which is kept."""
+        duration = self._clock.now() - started
+        self._count(handler, Outcome.CANCELLED, duration)
+        if call is not None:
+            call.outcome = Outcome.CANCELLED
+            call.duration = duration
+        with contextlib.suppress(Exception):  # an invalid model must not replace the cancellation
+            self._results.complete_patch(run)
+
+    def _complete(self, report: Report, handler: Handler, run: Run, call: Call | None, started: float) -> None:
+        """Add the duration and the handler's writes to the report of a finished call, and count the call."""
         if run.reason is None:
             self._status_warnings.check(run)
-        report.handler, report.duration = handler.name, self._clock.now() - started
+        report.handler = handler.name
+        report.duration = self._clock.now() - started
+        self._count(handler, report.outcome, report.duration)
         made = run.__dict__  # holds only the arguments that the handler used
-        report.subject = subject
-        calls = self._stats.calls[handler.name, report.outcome]
-        calls[0] += 1
-        calls[1] += report.duration
         report.patch = made.get("patch") or None
         if "conditions" in made and are_changed(run.conditions):
             report.conditions = run.conditions
@@ -218,9 +223,15 @@ class HandlerCalls:
             report.saw_conditions = _saw_conditions(handler, run)
         if call is not None:
             call.duration = report.duration
-            call.outcome, call.result, call.error = report.outcome, report.result, report.error
+            call.outcome = report.outcome
+            call.result = report.result
+            call.error = report.error
             report.call = call
-        return report
+
+    def _count(self, handler: Handler, outcome: Outcome, duration: float) -> None:
+        calls = self._stats.calls[handler.name, outcome]
+        calls[0] += 1
+        calls[1] += duration
 
     def _note_refused(self, raw: Raw, refusals: list[Throttled], started: float) -> Report:
         """Pause for the longest of the requested delays, and return the report of a throttled call."""
@@ -281,6 +292,15 @@ def _waiting(seconds: float) -> Report:
 
 def _failed(error: BaseException, why: str) -> Report:
     return Report(Outcome.FAILURE, why=why, error=error)
+
+
+def _timed_out(error: TimeoutError, timeout: float | None, duration: float) -> Report:
+    is_expired = timeout is not None and duration >= timeout
+    # asyncio's TimeoutError has no message. One with a message came from the handler.
+    is_ours = is_expired and not str(error)
+    report = _failed(error, f"took longer than {timeout} s" if is_ours else describe(error))
+    report.timed_out = is_expired
+    return report
 
 
 def _withdraw_cancellation() -> None:

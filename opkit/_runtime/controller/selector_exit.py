@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from opkit import _tracing
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
@@ -20,6 +20,7 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import OnLeave, Settings
 from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.triggers import Trigger
+from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.cache.store import Change, ChangeType
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
 from opkit._runtime.controller.run_spans import traced
@@ -207,21 +208,32 @@ class SelectorExit:
                 reference(raw),
             )
             return None
-        present = [finalizer for finalizer in self._finalizers.of(raw) if only is None or finalizer.name in only]
         if is_pending or self._policy is OnLeave.FINALIZE:
-            report = await self._finalizer_calls.finalize(raw, request, only)
-            _tracing.note_report(report)
-            again = self._retries.after_selector_exit(request, report, self._now(), self._random)
-            if again is None and not is_deleting(raw):  # the children of a live object are not deleted
-                self._report_skipped(raw, [finalizer.name for finalizer in present if finalizer.is_builtin])
-            return again
+            return await self._finalize(raw, request, only)
+        await self._detach(raw, only)
+        return None
+
+    async def _finalize(self, raw: Raw, request: Request, only: Collection[str] | None) -> Request | None:
+        """Call an object's finalizers, or `only` these. Return a retry request if needed."""
+        builtin = [finalizer.name for finalizer in self._present(raw, only) if finalizer.is_builtin]
+        report = await self._finalizer_calls.finalize(raw, request, only)
+        _tracing.note_report(report)
+        again = self._retries.after_selector_exit(request, report, self._now(), self._random)
+        if again is None and not is_deleting(raw):  # the children of a live object are not deleted
+            self._report_skipped(raw, builtin)
+        return again
+
+    async def _detach(self, raw: Raw, only: Collection[str] | None) -> None:
+        """Remove an object's finalizers, or `only` these, without calling them."""
         level = logging.WARNING if is_deleting(raw) else logging.INFO
         logger.log(level, "%s is no longer selected: its finalizers are removed without calling them.", reference(raw))
         # Report first, because a retry finds no finalizer if only the removal's response was lost.
-        self._report_skipped(raw, [finalizer.name for finalizer in present])
+        self._report_skipped(raw, [finalizer.name for finalizer in self._present(raw, only)])
         await self._finalizers.strip(raw, self._field_manager, only)
         _tracing.note_outcome(Outcome.SUCCESS)
-        return None
+
+    def _present(self, raw: Raw, only: Collection[str] | None) -> list[Finalizer]:
+        return [finalizer for finalizer in self._finalizers.of(raw) if only is None or finalizer.name in only]
 
     def _report_skipped(self, raw: Raw, names: list[str]) -> None:
         if names:

@@ -320,58 +320,63 @@ class Secondaries:
         self, resource: Any, primary: Raw, handler: Handler, child: str | None, namespace: str | None
     ) -> list[Body]:
         self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
-        members = self._visible_to(handler)
-        available = [reader for member in members for reader in member._readers]
-        reasons = {one: reason for member in members for one, reason in member._unserved.items()}
-        selector = selector_of(name_parts(resource))
-        readers = [one for one in available if selector.select([one.resource])]
-        if isinstance(resource, Watch):
-            wanted = options.watch(resource)
-            readers = [one for one in readers if one.options == wanted]
-        unserved = [one for one in reasons if one.may_equal(selector)]
-        if reasons and all(any(kind.matches_kind(reader.resource) for kind in reasons) for reader in readers):
-            self.missing_kinds.add(identity(primary), selector)
-        if not readers and not unserved:
-            name = self._plan.name
-            watched = sorted({one.resource.plural for one in available} | {one.name for one in reasons})
-            if not watched:
-                raise LookupError(f"{name} watches no secondary resources; name them in owns=[...]")
-            shown = resource.__name__ if isinstance(resource, type) else repr(resource)
-            raise LookupError(f"{name} does not watch {shown} as secondary; it watches: {', '.join(watched)}")
-        for one in unserved:
-            if (reason := reasons[one]) is not None:
-                self._retry(identity(primary), is_timed=False)
-                raise NotSynced(f"{one} can't be watched yet: {reason}")
+        readers = self._readers_for(resource, primary, handler)
         # A list of an object's own Secrets must not also have the credentials of what it refers to.
-        direct, chained = [one for one in readers if one.via is None], [one for one in readers if one.via is not None]
+        direct = [reader for reader in readers if reader.via is None]
+        chained = [reader for reader in readers if reader.via is not None]
         found = self._read_from(direct or chained, primary, handler, child, namespace)
         if not found and direct and chained and child is not _ALL:
             return self._read_from(chained, primary, handler, child, namespace)
         return found
 
+    def _readers_for(self, resource: Any, primary: Raw, handler: Handler) -> list[ObjectReader]:
+        """Return the readers of the resource that a handler names. Raises `LookupError` or `NotSynced`."""
+        members = self._visible_to(handler)
+        available = [reader for member in members for reader in member._readers]
+        reasons = {kind: reason for member in members for kind, reason in member._unserved.items()}
+        selector = selector_of(name_parts(resource))
+        readers = _selected(available, selector, resource)
+        unserved = [kind for kind in reasons if kind.may_equal(selector)]
+        if reasons and all(any(kind.matches_kind(reader.resource) for kind in reasons) for reader in readers):
+            self.missing_kinds.add(identity(primary), selector)
+        if not readers and not unserved:
+            raise _not_watched(self._plan.name, resource, available, reasons)
+        for kind in unserved:
+            if (reason := reasons[kind]) is not None:
+                self._retry(identity(primary), is_timed=False)
+                raise NotSynced(f"{kind} can't be watched yet: {reason}")
+        return readers
+
     def _read_from(
         self, readers: list[ObjectReader], primary: Raw, handler: Handler, child: str | None, namespace: str | None
     ) -> list[Body]:
-        uid, needed = identity(primary), [one for reader in readers for one in _chain_of(reader)]
-        problems = self._unrefreshed.get(uid, {})
-        try:
-            for reader in needed:
-                if reader in problems:
-                    raise NotSynced(f"{reader.resource.kind_name} {problems[reader]}")
-            # If several watches have an object, prefer a whole body, and then the newest.
-            ranked = [(one, raw) for one in readers for raw in one.read(primary, namespace)]
-        except NotSynced:
-            self._retry(uid, is_timed=any(one in problems or one.needs_refresh(primary) for one in needed))
-            raise
+        ranked = self._read_all(readers, primary, namespace)
         if len(readers) > 1:
-            ranked.sort(key=lambda one: (not one[0].options.metadata_only, version_number(one[1]) or 0))
-        found = {(one.resource.kind_key, reference(raw)): raw for one, raw in ranked}
-        partial = {id(raw) for one, raw in ranked if one.options.metadata_only}
+            # If several watches have an object, prefer a whole body, and then the newest.
+            ranked.sort(key=lambda pair: (not pair[0].options.metadata_only, version_number(pair[1]) or 0))
+        found = {(reader.resource.kind_key, reference(raw)): raw for reader, raw in ranked}
+        partial = {id(raw) for reader, raw in ranked if reader.options.metadata_only}
         narrowed = _narrowed(list(found.values()), primary, child, namespace)
         if child is _ALL or (child and not narrowed):
             self._note_read(primary, readers, Query(namespace, None if child is _ALL else child), narrowed)
             self._note_omissions(primary, handler, readers if namespace is None else ())
         return [(MetadataBody if id(raw) in partial else Body).of(raw) for raw in narrowed]
+
+    def _read_all(
+        self, readers: list[ObjectReader], primary: Raw, namespace: str | None
+    ) -> list[tuple[ObjectReader, Raw]]:
+        """Return the objects of these readers, each with its reader. Raises `NotSynced`, and has the run repeated."""
+        uid = identity(primary)
+        needed = [link for reader in readers for link in _chain_of(reader)]
+        problems = self._unrefreshed.get(uid, {})
+        try:
+            for reader in needed:
+                if reader in problems:
+                    raise NotSynced(f"{reader.resource.kind_name} {problems[reader]}")
+            return [(reader, raw) for reader in readers for raw in reader.read(primary, namespace)]
+        except NotSynced:
+            self._retry(uid, is_timed=any(reader in problems or reader.needs_refresh(primary) for reader in needed))
+            raise
 
     def _on_write(self, write: Write, response: Raw | None, written_by: WrittenBy | None) -> None:
         for selector in self._unserved:
@@ -412,6 +417,25 @@ def _may_add_child(write: Write) -> bool:
     patched = metadata(write.body) if write.verb == "patch" and isinstance(write.body, dict) else {}
     is_adoption = "ownerReferences" in patched or OWNER_LABEL in (patched.get("labels") or ())
     return is_adoption or write.verb in ("create", "apply")
+
+
+def _selected(available: list[ObjectReader], selector: ResourceSelector, resource: Any) -> list[ObjectReader]:
+    """Return the readers of a resource; for an `opkit.watch`, only those with its options."""
+    readers = [reader for reader in available if selector.select([reader.resource])]
+    if not isinstance(resource, Watch):
+        return readers
+    wanted = options.watch(resource)
+    return [reader for reader in readers if reader.options == wanted]
+
+
+def _not_watched(
+    controller: str, resource: Any, available: list[ObjectReader], unserved: Iterable[ResourceSelector]
+) -> LookupError:
+    watched = sorted({reader.resource.plural for reader in available} | {kind.name for kind in unserved})
+    if not watched:
+        return LookupError(f"{controller} watches no secondary resources; name them in owns=[...]")
+    shown = resource.__name__ if isinstance(resource, type) else repr(resource)
+    return LookupError(f"{controller} does not watch {shown} as secondary; it watches: {', '.join(watched)}")
 
 
 def _chain_of(reader: ObjectReader | None) -> list[ObjectReader]:

@@ -103,25 +103,9 @@ class LeadershipManager:
             self._log(logging.WARNING, "Lost leadership; cancelling all reconciles.")
             self.lose()
         if status.state is ElectionState.LEADING:
-            if not self.leader_state.is_open:
-                if not status.identity:
-                    self._log(logging.INFO, "Acquired leadership from the custom elector.")
-                elif self.sharing is None:
-                    self._log(logging.INFO, "Acquired leader lease as %s.", status.identity)
-                else:
-                    self._log(logging.INFO, "Joined the sharded replicas as %s.", status.identity)
-                self.gain(status.epoch, status.term)
-            elif self._is_in_doubt:
-                self._log(logging.INFO, "Renewed the Lease; resuming work.")
-                self._resume()
+            self._on_leading(status)
         elif status.state is ElectionState.SUSPECT and self.leader_state.is_open and not self._is_in_doubt:
-            cause = (
-                f"This replica is not ready, so it leaves the Lease to {status.successor}"
-                if status.successor
-                else "Failed to renew the Lease"
-            )
-            self._log(logging.WARNING, "%s; pausing reconciles and writes until it is renewed.", cause)
-            self._interrupt()
+            self._on_suspect(status)
         elif status.state is ElectionState.STANDBY and status.holder:
             if self.sharing is None:
                 self._log(logging.INFO, "Waiting for leader lease, held by %s.", status.holder)
@@ -130,6 +114,30 @@ class LeadershipManager:
             self.sharing.follow(status, self._watches)
             if status.shard_map is not None and status.map is not None and status.map.isdigit():
                 self.leader_state.term = int(status.map)  # increases with every reassignment of shards
+
+    def _on_leading(self, status: ElectionStatus) -> None:
+        """Start work, or resume it after a late renewal."""
+        if not self.leader_state.is_open:
+            if not status.identity:
+                self._log(logging.INFO, "Acquired leadership from the custom elector.")
+            elif self.sharing is None:
+                self._log(logging.INFO, "Acquired leader lease as %s.", status.identity)
+            else:
+                self._log(logging.INFO, "Joined the sharded replicas as %s.", status.identity)
+            self.gain(status.epoch, status.term)
+        elif self._is_in_doubt:
+            self._log(logging.INFO, "Renewed the Lease; resuming work.")
+            self._resume()
+
+    def _on_suspect(self, status: ElectionStatus) -> None:
+        """Pause work, because the Lease was not renewed in time."""
+        cause = (
+            f"This replica is not ready, so it leaves the Lease to {status.successor}"
+            if status.successor
+            else "Failed to renew the Lease"
+        )
+        self._log(logging.WARNING, "%s; pausing reconciles and writes until it is renewed.", cause)
+        self._interrupt()
 
     def _check_holder(self, status: ElectionStatus) -> None:
         """Warn if the Lease stays with a holder that is not an opkit replica, or that has this replica's name."""

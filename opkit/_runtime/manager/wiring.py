@@ -88,7 +88,8 @@ class Wiring:
 
     def resource(self, resource: Resource, plans: Sequence[ResourcePlan]) -> ServedResource:
         """Create the caches and the controllers of a resource. Raises `StartupError`."""
-        runtime, settings = self._runtime, self._runtime.settings
+        runtime = self._runtime
+        settings = runtime.settings
         declared = [finalizer for plan in plans for finalizer in plan.finalizers]
         planned = [controller for plan in plans for controller in plan.controllers]
         crosses_namespaces = resource.namespaced and any(plan.cross_namespace for plan in planned)
@@ -97,17 +98,15 @@ class Wiring:
         names = [finalizer.name for finalizer in declared]
         if runtime.kopf is not None:
             runtime.kopf.check_finalizers(resource, names)
-        tracked, kind = TrackedResource(resource), self._kind(resource)
+        tracked = TrackedResource(resource)
+        kind = self._kind(resource)
         caches = Caches(kind, runtime.clock.now, keep_managed_fields=settings.watch.keep_managed_fields)
         # The whole resource decides: an object may not show its external resource yet, as during its creation.
         may_leak = crosses_namespaces or any(plan.external_handlers for plan in plans)
         on_leave = settings.finalizers._on_leave_for(may_leak=may_leak)
-        # An object can only become unselected if every controller has a selector.
-        can_leave = bool(declared and planned) and all(plan.label_selector or plan.field_selector for plan in planned)
+        can_leave = bool(declared) and _can_be_unselected(planned)
         kept = KeptObjects(names if can_leave and on_leave is OnLeave.KEEP else [])
-        is_shared = settings.watch.strategy is WatchStrategy.SHARED and len(planned) > 1
-        watches = [_watch_options(plan, is_shared=is_shared, keeps_finalizers=bool(kept.names)) for plan in planned]
-        informers = [caches.informer(options) for options in watches]
+        informers = self._informers(planned, caches, keeps_finalizers=bool(kept.names))
         selectors = [self._selector(*pair, resource, kept) for pair in zip(planned, informers, strict=True)]
         selection = Selection(
             tracked,
@@ -128,18 +127,7 @@ class Wiring:
         )
         tracker = ObjectTracker(WatchedVersion(tracked, caches.stores, selection, finalizers), kind)
         served = ServedResource(tracked, plans, kind, caches, selection, finalizers, tracker)
-
-        self.usage.caches.append((tracked, caches.stores))
-        kind.finalizer_triggers.append(served.queue_finalizers)
-        kind.stores.append(caches.stores)
-        kind.selections.append(selection)
-        kind.primary_stores.update(informer.store for informer in informers)
-        kind.undeclared_finalizers.declared.update(names)
-        _note_external_fields(kind.external_fields, plans)
-        if planned and kind.note_write not in runtime.writer.listeners:
-            runtime.writer.listeners.append(kind.note_write)
-            runtime.writer.skip_listeners.append(kind.note_skipped_apply)
-
+        self._register(served, informers, names)
         siblings: list[Secondaries] = []
         for plan, informer, selector in zip(planned, informers, selectors, strict=True):
             controller = self._controller(plan, informer.options, selector, served, siblings)
@@ -147,12 +135,29 @@ class Wiring:
             informer.event_handlers.append(controller.event_handler)
         if can_leave:
             served.selector_exit = self._selector_exit(served, on_leave)
-        for informer in dict.fromkeys(informers):
-            if served.selector_exit is not None:
-                unseen = any(one.view.may_leave_unseen for one in selectors if one.store is informer.store)
-                informer.trackers.append(functools.partial(served.selector_exit.on_change, unseen))
-            informer.trackers.append(functools.partial(tracker.on_change, True, informer.options == EVERYTHING))
+        _add_trackers(served, informers, selectors)
         return served
+
+    def _informers(self, planned: list[ControllerPlan], caches: Caches, *, keeps_finalizers: bool) -> list[Informer]:
+        """Return the informer that feeds each controller. Several may share one."""
+        is_shared = self._runtime.settings.watch.strategy is WatchStrategy.SHARED and len(planned) > 1
+        watches = [_watch_options(plan, is_shared=is_shared, keeps_finalizers=keeps_finalizers) for plan in planned]
+        return [caches.informer(options) for options in watches]
+
+    def _register(self, served: ServedResource, informers: list[Informer], finalizer_names: list[str]) -> None:
+        """Make a resource known to the parts that all of its API versions, or all resources, share."""
+        kind = served.kind
+        writer = self._runtime.writer
+        self.usage.caches.append((served.served_as, served.caches.stores))
+        kind.finalizer_triggers.append(served.queue_finalizers)
+        kind.stores.append(served.caches.stores)
+        kind.selections.append(served.selection)
+        kind.primary_stores.update(informer.store for informer in informers)
+        kind.undeclared_finalizers.declared.update(finalizer_names)
+        _note_external_fields(kind.external_fields, served.plans)
+        if informers and kind.note_write not in writer.listeners:
+            writer.listeners.append(kind.note_write)
+            writer.skip_listeners.append(kind.note_skipped_apply)
 
     def _kind(self, resource: Resource) -> KindState:
         """Return the state that all API versions of a kind share, and create it for the first one."""
@@ -440,6 +445,20 @@ class Wiring:
             now=runtime.clock.now,
             random=runtime.random,
         )
+
+
+def _can_be_unselected(planned: list[ControllerPlan]) -> bool:
+    """Return whether an object can stop matching all controllers, because each has a selector."""
+    return bool(planned) and all(plan.label_selector or plan.field_selector for plan in planned)
+
+
+def _add_trackers(served: ServedResource, informers: list[Informer], selectors: list[ControllerSelector]) -> None:
+    """Report the changes in the controllers' informers to the parts that the controllers share."""
+    for informer in dict.fromkeys(informers):
+        if served.selector_exit is not None:
+            unseen = any(selector.view.may_leave_unseen for selector in selectors if selector.store is informer.store)
+            informer.trackers.append(functools.partial(served.selector_exit.on_change, unseen))
+        informer.trackers.append(functools.partial(served.tracker.on_change, True, informer.options == EVERYTHING))
 
 
 def _watch_options(plan: ControllerPlan, *, is_shared: bool, keeps_finalizers: bool) -> WatchOptions:

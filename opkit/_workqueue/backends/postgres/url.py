@@ -140,31 +140,40 @@ def _parameters(parts: re.Match[str]) -> dict[str, str]:
     """Return the decoded, non-empty parameters of a URL. The query overrides the other parts."""
     if "@" in (parts["dbname"] or "") and parts["user"] is None and ":" in parts["hosts"]:
         raise unreadable()  # a password with a slash
-    hosts, ports = [], []
-    for address in parts["hosts"].split(","):
-        if (found := _HOST.fullmatch(address)) is None:
-            raise unreadable()
-        hosts.append(found["ipv6"] or found["name"])
-        ports.append(found["port"] or "")
     user, _, password = (parts["user"] or "").partition(":")
-    values = {"user": user, "password": password, "dbname": parts["dbname"] or "", "host": ",".join(hosts)}
-    values["port"] = ",".join(ports) if any(ports) else ""
-    for pair in filter(None, (parts["query"] or "").split("&")):
-        name, equals, value = pair.partition("=")
-        name = unquote(name)
-        if not equals or not re.fullmatch(r"[\w.]+", name):
-            raise unreadable()
-        if (name, value) in (("ssl", "true"), ("requiressl", "1")):
-            name, value = "sslmode", "require"
-        elif (name, value) == ("requiressl", "0"):
-            name, value = "sslmode", "prefer"
-        elif name == "options" and "-c+" in value:
-            value = value.replace("+", " ")  # as urlencode() writes it; elsewhere, + is itself
-        values["dbname" if name == "database" else name] = value
+    values = {"user": user, "password": password, "dbname": parts["dbname"] or "", **_host_and_port(parts["hosts"])}
+    values.update(map(_query_parameter, filter(None, (parts["query"] or "").split("&"))))
     decoded = {name: unquote(value) for name, value in values.items() if value}
     if any("\0" in value for value in decoded.values()):
         raise unreadable()
     return decoded
+
+
+def _host_and_port(text: str) -> dict[str, str]:
+    """Return the parameters `host` and `port` for a URL's list of addresses."""
+    hosts = []
+    ports = []
+    for address in text.split(","):
+        if (found := _HOST.fullmatch(address)) is None:
+            raise unreadable()
+        hosts.append(found["ipv6"] or found["name"])
+        ports.append(found["port"] or "")
+    return {"host": ",".join(hosts), "port": ",".join(ports) if any(ports) else ""}
+
+
+def _query_parameter(pair: str) -> tuple[str, str]:
+    """Return the standard name and the encoded value of one `name=value` in a URL's query."""
+    name, equals, value = pair.partition("=")
+    name = unquote(name)
+    if not equals or not re.fullmatch(r"[\w.]+", name):
+        raise unreadable()
+    if (name, value) in (("ssl", "true"), ("requiressl", "1")):
+        return "sslmode", "require"
+    if (name, value) == ("requiressl", "0"):
+        return "sslmode", "prefer"
+    if name == "options" and "-c+" in value:
+        return name, value.replace("+", " ")  # as urlencode() writes it; elsewhere, + is itself
+    return "dbname" if name == "database" else name, value
 
 
 def _service(name: str | None) -> dict[str, str]:
