@@ -108,16 +108,7 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
 
     Example: opkit dev handlers.py --apply manifests
     """
-    if sys.platform == "win32":
-        raise click.UsageError("`opkit dev` does not work on Windows")
-    if given := [option for name, option in _UNSUPPORTED_OPTIONS.items() if options[name]]:
-        raise click.UsageError(f"{given[0]} is not supported by `opkit dev`; use `opkit run`")
-    if not cluster and (options["kubeconfig"] or options["context"]):
-        raise click.UsageError(
-            "--kubeconfig and --context need --cluster; without it, `opkit dev` uses an embedded API server"
-        )
-    if cluster and (options["embedded"] or options["apply"] or options["data"] or options["write_kubeconfig"]):
-        raise click.UsageError("--embedded, --apply, --data and --write-kubeconfig cannot be combined with --cluster")
+    _check_usage(options, has_cluster=cluster)
     command = [sys.executable, "-P", "-m", "opkit", "run", *context.meta[__name__]]
     page: _BrowserOpener = contextlib.nullcontext()
     if options["ui"] is None:
@@ -136,6 +127,19 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
         manifests = options["apply"] or [path for path in _MANIFESTS if Path(path).exists()]
         data, kubeconfig = options["data"], options["write_kubeconfig"]
         return asyncio.run(_run_embedded([*command, "--embedded"], handler_paths, manifests, data, kubeconfig, page))
+
+
+def _check_usage(options: dict[str, Any], *, has_cluster: bool) -> None:
+    if sys.platform == "win32":
+        raise click.UsageError("`opkit dev` does not work on Windows")
+    if given := [option for name, option in _UNSUPPORTED_OPTIONS.items() if options[name]]:
+        raise click.UsageError(f"{given[0]} is not supported by `opkit dev`; use `opkit run`")
+    if not has_cluster and (options["kubeconfig"] or options["context"]):
+        raise click.UsageError(
+            "--kubeconfig and --context need --cluster; without it, `opkit dev` uses an embedded API server"
+        )
+    if has_cluster and (options["embedded"] or options["apply"] or options["data"] or options["write_kubeconfig"]):
+        raise click.UsageError("--embedded, --apply, --data and --write-kubeconfig cannot be combined with --cluster")
 
 
 def _log(text: str) -> None:

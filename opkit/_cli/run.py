@@ -178,12 +178,7 @@ def run(
 
     Example: opkit run handlers.py --watch-namespace shop --metrics :8080
     """
-    if watch_namespace and all_namespaces:
-        raise click.UsageError("either --watch-namespace or --all-namespaces can be used, not both")
-    if timeout is not None and not until_idle:
-        raise click.UsageError("--timeout only works with --until-idle")
-    if processes is not None and sys.platform == "win32":
-        raise click.UsageError("--processes does not work on Windows")
+    _check_usage(watch_namespace, all_namespaces, until_idle, timeout, processes)
     worker = current_worker()
     # A child process uses its parent's server.
     has_server = cluster.embedded and worker is None and current_dev_child() is None
@@ -240,6 +235,21 @@ class _Servers:
     endpoints: contextlib.AbstractAsyncContextManager[object]
     webhooks: contextlib.AbstractAsyncContextManager[object] | None
     status: contextlib.AbstractAsyncContextManager[object]
+
+
+def _check_usage(
+    watch_namespace: tuple[str, ...],
+    all_namespaces: bool,
+    until_idle: bool,
+    timeout: float | None,
+    processes: int | None,
+) -> None:
+    if watch_namespace and all_namespaces:
+        raise click.UsageError("either --watch-namespace or --all-namespaces can be used, not both")
+    if timeout is not None and not until_idle:
+        raise click.UsageError("--timeout only works with --until-idle")
+    if processes is not None and sys.platform == "win32":
+        raise click.UsageError("--processes does not work on Windows")
 
 
 def _settings(

@@ -131,13 +131,16 @@ def _restrictions(old: Schema, new: Schema) -> Iterator[str]:
         yield from _stricter_bounds(old, new)
     if "array" in types:
         yield from _stricter_uniqueness(old, new)
-    junctors = _junctors(new)
-    yield from (f"has new {word} conditions" for word in junctors if not _is_implied(word, old, new))
-    # These constraints look at nested values, so a default can violate them without a change of their own.
-    nested = [*junctors, *(word for word in ("enum", "uniqueItems") if new.get(word))]
+    yield from (f"has new {word} conditions" for word in _junctors(new) if not _is_implied(word, old, new))
+    yield from _violating_defaults(old, new)
+
+
+def _violating_defaults(old: Schema, new: Schema) -> Iterator[str]:
+    """Yield the constraints on nested values that a new default can violate, without a change of their own."""
+    nested = [*_junctors(new), *(word for word in ("enum", "uniqueItems") if new.get(word))]
     if new.get(LIST_TYPE) == "set" and stored.types(stored.items(new)) & {"object", "array"}:
         nested.append(LIST_TYPE)
-    if nested and types & {"object", "array"} and any(changed_inputs(old, new, "value", Read())):
+    if nested and stored.types(old) & {"object", "array"} and any(changed_inputs(old, new, "value", Read())):
         yield f"has a changed type or default below its {nested[0]}"
     if "maxProperties" in new and _defaulted(new) - _defaulted(old) - stored.required(old):
         yield "has a new default that counts toward its maxProperties"

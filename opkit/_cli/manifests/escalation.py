@@ -26,11 +26,7 @@ def notes(
     plan: Plan, kinds: Kinds, rules: Mapping[RoleScope, Iterable[Rule]], recorded: Mapping[RoleScope, Iterable[Rule]]
 ) -> Iterator[str]:
     """Yield a line for each kind of role or binding that the handlers write without the verb that it may need."""
-    owned = [kinds.find(one) for resource in plan.resources for each in resource.controllers for one in each.owns]
-    # A reconciled role also has a rule for patches, but these usually change only its finalizers.
-    declared = {(one.group, one.plural) for one in owned}
-    declared |= {(one.group, one.resource) for one in plan.permissions if _WRITES.intersection(one.verbs)}
-    declared |= {(one.group, one.resource) for found in recorded.values() for one in found if _WRITES & {*one.verbs}}
+    declared = _written(plan, kinds, recorded)
     granted = {
         (rule.resource, verb)
         for rule in itertools.chain.from_iterable(rules.values())
@@ -46,3 +42,14 @@ def notes(
                 f"the operator writes {written}, which the API server rejects if they grant a permission that the "
                 f"operator lacks; declare those permissions with opkit.rbac, or allow it to {verb} with {calls}"
             )
+
+
+def _written(plan: Plan, kinds: Kinds, recorded: Mapping[RoleScope, Iterable[Rule]]) -> set[tuple[str, str]]:
+    """Return the group and plural of each resource that the handlers own, or declare or were seen to write."""
+    controllers = [controller for resource in plan.resources for controller in resource.controllers]
+    owned = [kinds.find(selector) for controller in controllers for selector in controller.owns]
+    # A reconciled role also has a rule for patches, but these usually change only its finalizers.
+    written = {(kind.group, kind.plural) for kind in owned}
+    written |= {(rule.group, rule.resource) for rule in plan.permissions if _WRITES.intersection(rule.verbs)}
+    recorded_rules = itertools.chain.from_iterable(recorded.values())
+    return written | {(rule.group, rule.resource) for rule in recorded_rules if _WRITES.intersection(rule.verbs)}

@@ -140,6 +140,16 @@ class Chart:
 
     def notes(self, undefined: Iterable[str]) -> Iterator[str]:
         """Yield a line about overridden options, unused values, unsafe templates, and missing `undefined` CRDs."""
+        yield from self._option_notes()
+        texts = {name: self._text(name) for name in self._templates() if self._is_users(name) or name in self.files}
+        users = "\n".join(text for name, text in texts.items() if name not in self.files)
+        # The schema accepts these keys from now on, so it no longer finds a misspelled one.
+        if unused := [path for path in self._added_values if path.rpartition(".")[2] not in users]:
+            yield f"no template uses {', '.join(unused)} in {self.target / _VALUES}; check the spelling"
+        yield from self._crd_notes(texts, undefined)
+
+    def _option_notes(self) -> Iterator[str]:
+        """Yield a line for each option that the release or the chart's values override."""
         installation = self._installation
         if installation.is_namespace_named:
             yield f"a chart follows the namespace of its release, so pass --namespace {installation.namespace} to helm"
@@ -153,12 +163,10 @@ class Chart:
                 f"image.digest in {self.target / _VALUES} keeps the same image whatever image.tag says; empty it, and "
                 "to pin a tag, write its digest there, as in tag: v1@sha256:..."
             )
+
+    def _crd_notes(self, texts: dict[str, str], undefined: Iterable[str]) -> Iterator[str]:
+        """Yield a line about the CRDs that these templates lack, and for each that an uninstall would delete."""
         ((key, value),) = KEEP.items()
-        texts = {name: self._text(name) for name in self._templates() if self._is_users(name) or name in self.files}
-        users = "\n".join(text for name, text in texts.items() if name not in self.files)
-        # The schema accepts these keys from now on, so it no longer finds a misspelled one.
-        if unused := [path for path in self._added_values if path.rpartition(".")[2] not in users]:
-            yield f"no template uses {', '.join(unused)} in {self.target / _VALUES}; check the spelling"
         crds = "".join(text for text in texts.values() if _HOLDS_OBJECTS.search(text))
         if missing := [name for name in undefined if name not in crds]:
             yield (
