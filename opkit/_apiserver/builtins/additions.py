@@ -210,6 +210,17 @@ def _allocate_cluster_ips(body: Raw, before: Raw) -> None:
     spec = body["spec"]
     if not before and "clusterIPs" in spec and "clusterIP" not in spec:
         return  # validation rejects this
+    _keep_cluster_ips(spec, before)
+    if "clusterIPs" in spec:
+        spec.setdefault("clusterIP", spec["clusterIPs"][0])
+    elif "clusterIP" not in spec:
+        number = _FIRST_ADDRESS + _from_uid(body, "address", _ADDRESSES)
+        spec["clusterIP"] = ".".join(str(number >> shift & 255) for shift in (24, 16, 8, 0))
+    spec.setdefault("clusterIPs", [spec["clusterIP"]])
+    _default_ip_families(spec)
+
+
+def _keep_cluster_ips(spec: Raw, before: Raw) -> None:
     if "clusterIP" not in spec and "clusterIPs" not in spec and before.get("type") != "ExternalName":
         # Keep the allocated values when an update omits them.
         spec.update({field: before[field] for field in _ALLOCATED if field in before and field not in spec})
@@ -218,12 +229,9 @@ def _allocate_cluster_ips(body: Raw, before: Raw) -> None:
         spec["clusterIPs"] = [spec["clusterIP"], *spec.get("clusterIPs", ())[1:]]
     if spec.get("clusterIP") and spec.get("clusterIP") == before.get("clusterIP"):
         spec.update({field: before[field] for field in _ALLOCATED if field in before and field not in spec})
-    if "clusterIPs" in spec:
-        spec.setdefault("clusterIP", spec["clusterIPs"][0])
-    elif "clusterIP" not in spec:
-        number = _FIRST_ADDRESS + _from_uid(body, "address", _ADDRESSES)
-        spec["clusterIP"] = ".".join(str(number >> shift & 255) for shift in (24, 16, 8, 0))
-    spec.setdefault("clusterIPs", [spec["clusterIP"]])
+
+
+def _default_ip_families(spec: Raw) -> None:
     is_free = spec["clusterIP"] == "None" and not spec.get("selector")
     spec.setdefault("ipFamilyPolicy", "RequireDualStack" if is_free else "SingleStack")
     first = "IPv6" if ":" in spec["clusterIP"] else "IPv4"

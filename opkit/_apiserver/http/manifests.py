@@ -95,14 +95,24 @@ def _objects(where: str, document: Any) -> list[Raw]:
     if not isinstance(document, dict):
         raise ManifestError(f"{where} is not an object; write a mapping with apiVersion, kind and metadata.name")
     if str(document.get("kind")).endswith("List") and "items" in document:
-        items = document["items"] or []
-        if not isinstance(items, list):
-            raise ManifestError(f"{where}: items must be a list of objects")
-        # In a typed list, as the API returns it, only the list has a kind.
-        kind = document["kind"].removesuffix("List")
-        implied = {"apiVersion": document.get("apiVersion"), "kind": kind} if kind else {}
-        items = [{**implied, **item} if isinstance(item, dict) and "kind" not in item else item for item in items]
+        items = _items(where, document)
         return [body for number, item in enumerate(items, 1) for body in _objects(f"{where}, item {number}", item)]
+    return [_object(where, document)]
+
+
+def _items(where: str, document: Raw) -> list[Any]:
+    """Return the items of a list, with the API version and kind that it implies."""
+    items = document["items"] or []
+    if not isinstance(items, list):
+        raise ManifestError(f"{where}: items must be a list of objects")
+    # In a typed list, as the API returns it, only the list has a kind.
+    kind = document["kind"].removesuffix("List")
+    implied = {"apiVersion": document.get("apiVersion"), "kind": kind} if kind else {}
+    return [{**implied, **item} if isinstance(item, dict) and "kind" not in item else item for item in items]
+
+
+def _object(where: str, document: Raw) -> Raw:
+    """Check one object, and return it without the metadata of an export."""
     meta = document["metadata"] if isinstance(document.get("metadata"), dict) else {}
     fields = {"apiVersion": document.get("apiVersion"), "kind": document.get("kind"), "metadata.name": meta.get("name")}
     for field, value in {**fields, "metadata.namespace": meta.get("namespace")}.items():
@@ -114,7 +124,7 @@ def _objects(where: str, document: Any) -> list[Raw]:
     if len(json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode(errors="replace")) > limits.OBJECT_BYTES:
         limit = f"{limits.OBJECT_BYTES / limits.MIB:g} MiB"
         raise ManifestError(f"{where} is larger than the limit of {limit} for one object; split it into several")
-    return [body]
+    return body
 
 
 def _rank(body: Raw) -> int:

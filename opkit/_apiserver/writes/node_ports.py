@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 import zlib
-from collections.abc import Container
+from collections.abc import Container, Iterable
 
 from opkit._apiserver import errors
 from opkit._apiserver.kinds.kind import Kind
@@ -23,11 +23,24 @@ def allocate(kind: Kind, body: Raw, old: Raw | None, taken: Container[int], dry_
     """Add the missing node ports to a defaulted Service in place, and check its new ones. Other kinds are ignored."""
     if kind.key != SERVICES or body["spec"]["type"] not in ("NodePort", "LoadBalancer"):
         return
-    spec, before = body["spec"], (old or {}).get("spec", {})
+    spec = body["spec"]
+    before = (old or {}).get("spec", {})
     allocation = _Allocation(body, taken, dry_run)
+    _allocate_ports(kind, body, old, allocation)
+    needs_health_check = spec["type"] == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
+    if needs_health_check and not before.get("healthCheckNodePort"):
+        if not (number := spec.get("healthCheckNodePort")):
+            spec["healthCheckNodePort"] = allocation.take_any("health", "a HealthCheck NodePort 0")
+        elif problem := allocation.take(number):
+            raise errors.internal(f"failed to allocate requested HealthCheck NodePort {number}: {problem}")
+
+
+def _allocate_ports(kind: Kind, body: Raw, old: Raw | None, allocation: _Allocation) -> None:
+    """Give each of a Service's ports its node port."""
+    spec = body["spec"]
     ports = spec.get("ports", ())
     is_automatic = spec["type"] == "NodePort" or spec["allocateLoadBalancerNodePorts"]
-    own = {port.get("nodePort") for port in before.get("ports") or ()}
+    own = _node_ports_of(old)
     # In a new Service, only the protocols of one port share a node port.
     shared: dict[int, int] = {}
     for index, port in enumerate(ports):
@@ -35,8 +48,7 @@ def allocate(kind: Kind, body: Raw, old: Raw | None, taken: Container[int], dry_
         if not number and not is_automatic:
             continue
         if not number and old is None:
-            requested = (other["nodePort"] for other in ports if other["port"] == port["port"] and "nodePort" in other)
-            number = shared.get(port["port"]) or next(requested, None)
+            number = shared.get(port["port"]) or _requested_for(port["port"], ports)
         if not number:
             number = allocation.take_any(f"{port['port']} {port['protocol']}", "a nodePort")
         elif number not in own and number != shared.get(port["port"]) and (problem := allocation.take(number)):
@@ -47,12 +59,15 @@ def allocate(kind: Kind, body: Raw, old: Raw | None, taken: Container[int], dry_
             shared.setdefault(port["port"], number)
         else:
             own.add(number)
-    needs_health_check = spec["type"] == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
-    if needs_health_check and not before.get("healthCheckNodePort"):
-        if not (number := spec.get("healthCheckNodePort")):
-            spec["healthCheckNodePort"] = allocation.take_any("health", "a HealthCheck NodePort 0")
-        elif problem := allocation.take(number):
-            raise errors.internal(f"failed to allocate requested HealthCheck NodePort {number}: {problem}")
+
+
+def _node_ports_of(service: Raw | None) -> set[int | None]:
+    return {port.get("nodePort") for port in (service or {}).get("spec", {}).get("ports") or ()}
+
+
+def _requested_for(number: int, ports: Iterable[Raw]) -> int | None:
+    """Return the first node port that is requested for this port number, with any protocol."""
+    return next((port["nodePort"] for port in ports if port["port"] == number and "nodePort" in port), None)
 
 
 class _Allocation:

@@ -90,8 +90,7 @@ class Attempts:
         changes_pods = len(trial.templates) > templates
         is_declined = self.is_declined(variant, new)
         is_applied = not (is_declined or edited.has_failed or edited.turned_false(new.result))
-        # Renaming a list item, or naming another Secret, asks for a new object.
-        renames = variant.counted_errors == ALL_ERRORS and all(isinstance(key, str) for key in variant.path)
+        renames = _counts_renames(variant)
         problems = list(replaced(first, edited, self.reference.state, counts_renames=renames))
         if error := (not new.result.error and edited.error) or (not is_declined and edited.missing):
             problems.append(error)
@@ -102,19 +101,22 @@ class Attempts:
         if not (undone := trial.edit(handle, variant.manifest, self.example)):
             return
         # An operator may refuse to take back an edit, such as an upgrade, but only if it has applied it.
-        is_refused = is_applied and not undone.error and bool(undone.refusal or undone.turned_false(first))
+        is_refused = is_applied and _refuses(undone, first)
         problems = list(replaced(edited, undone, new.result.state, counts_renames=renames)) if is_applied else []
         if not is_refused:
-            stuck = [Problem("edit", f"the object keeps {text}", text) for text in undone.turned_false(first)]
-            problems += self._recovery("edit", first, undone, edited) or stuck
+            problems += self._recovery("edit", first, undone, edited) or _stuck(undone, first)
         yield from (_finding(variant, "after the edit is undone", problem) for problem in problems)
 
         if is_applied and changes_pods and not is_refused and not problems:
-            failing = trial.edit(handle, self.example, variant.manifest, has_failing_pods=True)
-            if failing and (restored := trial.edit(handle, variant.manifest, self.example)):
-                problems = [failing.error] if failing.error else self._recovery("rollback", undone, restored, failing)
-                step = "after undoing an edit whose Pods never become ready"
-                yield from (Finding(problem, str(variant), step) for problem in problems)
+            yield from self._rollback(trial, handle, undone, variant)
+
+    def _rollback(self, trial: Trial, handle: Handle, before: Result, variant: Variant) -> Iterator[Finding]:
+        """Edit the example into a variant whose Pods never become ready, and undo that."""
+        failing = trial.edit(handle, self.example, variant.manifest, has_failing_pods=True)
+        if failing and (restored := trial.edit(handle, variant.manifest, self.example)):
+            problems = [failing.error] if failing.error else self._recovery("rollback", before, restored, failing)
+            step = "after undoing an edit whose Pods never become ready"
+            yield from (Finding(problem, str(variant), step) for problem in problems)
 
     def is_declined(self, variant: Variant, new: Creation) -> bool:
         """Return whether a new object with a variant's spec fails, is refused, or stops all work, as `paused` does."""
@@ -168,6 +170,21 @@ def _deletion(trial: Trial, handle: Handle, before: Result) -> list[Problem]:
     text = f"after {DELETION_TIMEOUT:g} s, the object still has the finalizers {finalizers}"
     reason = error.text if error else deleted.refusal
     return [Problem("deletion", f"{reason}; {text}" if reason else text, error and error.cause)]
+
+
+def _counts_renames(variant: Variant) -> bool:
+    """Return whether a renamed child is a finding. Renaming a list item, or naming another Secret, asks for that."""
+    return variant.counted_errors == ALL_ERRORS and all(isinstance(key, str) for key in variant.path)
+
+
+def _refuses(undone: Result, first: Result) -> bool:
+    """Return whether the operator declines to take back an edit, without crashing."""
+    return not undone.error and bool(undone.refusal or undone.turned_false(first))
+
+
+def _stuck(undone: Result, first: Result) -> list[Problem]:
+    """Return the conditions that stay false after an edit is undone."""
+    return [Problem("edit", f"the object keeps {text}", text) for text in undone.turned_false(first)]
 
 
 def _finding(variant: Variant, step: str, problem: Problem) -> Finding:

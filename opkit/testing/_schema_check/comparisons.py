@@ -43,11 +43,12 @@ def stale(wanted: Result, found: Result, previous: Result, random_values: Random
 
 
 def replaced(before: Result, after: Result, other_run: State, *, counts_renames: bool) -> Iterator[Problem]:
-    """
-    Yield the volumes and passwords that an edit has replaced.
+    """Yield the volumes and passwords that an edit has replaced. `other_run` had the same spec as `before`."""
+    yield from _replaced_volumes(before, after, counts_renames=counts_renames)
+    yield from _replaced_passwords(before, after, other_run, counts_renames=counts_renames)
 
-    A password is a word in a Secret that `other_run`, a run with the same spec as `before`, lacks.
-    """
+
+def _replaced_volumes(before: Result, after: Result, *, counts_renames: bool) -> Iterator[Problem]:
     added_volumes = sorted(after.volumes.keys() - before.volumes.keys())
     unmounted = _mounted(before.state) - _mounted(after.state)
     for key, uid in before.volumes.items():
@@ -56,6 +57,9 @@ def replaced(before: Result, after: Result, other_run: State, *, counts_renames:
         elif counts_renames and added_volumes and (key not in after.volumes or key.name in unmounted):
             yield Problem("replaced", f"{key} is replaced by the empty {added_volumes[0]}", key.kind)
 
+
+def _replaced_passwords(before: Result, after: Result, other_run: State, *, counts_renames: bool) -> Iterator[Problem]:
+    """Yield the passwords that have a new value. A password is a word in a Secret that `other_run` lacks."""
     old, new, other = map(_secret_words, (before.state, after.state, other_run))
     old_words, new_words, fixed_words = (set[str]().union(*words.values()) for words in (old, new, other))
     generated = {entry: words - fixed_words for entry, words in old.items() if words - fixed_words}

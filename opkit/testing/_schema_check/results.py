@@ -7,7 +7,7 @@ import dataclasses
 import json
 import re
 import traceback
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from opkit._core.reconcile.report import Call
@@ -64,19 +64,33 @@ def judge(calls: Sequence[Call], logged: Sequence[BaseException]) -> tuple[Probl
     functions that have no calls of their own, such as filters and kopf's subhandlers.
     """
     ended = [call for call in calls if call.outcome in ("success", "failure", "throttled")]
+    raised = [call.error for call in ended if call.error is not None and not _is_refused(call)]
     last = {(call.controller, call.handler, call.uid): call for call in ended}.values()
-    refused = [call for call in last if call.result is not None and not call.result.ok]
-    refusals = [call.result.message for call in refused if call.result is not None]
-    lasting = [call.error for call in last if call.error is not None and call not in refused]
-    raised = [call.error for call in ended if call.error is not None and (call.result is None or call.result.ok)]
+    lasting = list(_parts([call.error for call in last if call.error is not None and not _is_refused(call)]))
+    bugs = map(problem_of, _bugs(raised, lasting, logged))
+    missing = (problem_of(error) for error in lasting if _status(error) == 404)
+    return next(bugs, None), _first_refusal(last, lasting), next(missing, None)
 
-    refusals += [describe(error) for error in _parts(lasting) if _is_refusal(error)]
+
+def _is_refused(call: Call) -> bool:
+    """Return whether the handler returned `opkit.failure(...)`."""
+    return call.result is not None and not call.result.ok
+
+
+def _first_refusal(last: Iterable[Call], lasting: Sequence[BaseException]) -> str:
+    refusals = [call.result.message for call in last if call.result is not None and not call.result.ok]
+    refusals += [describe(error) for error in lasting if _is_refusal(error)]
+    return next(iter(refusals), "")
+
+
+def _bugs(
+    raised: Sequence[BaseException], lasting: Sequence[BaseException], logged: Sequence[BaseException]
+) -> list[BaseException]:
+    """Return the crashes, and then the rejected requests."""
     crashes = [error for error in _parts([*raised, *logged]) if not _is_refusal(error) and not _status(error)]
-    rejections = [error for error in _parts(lasting) if _status(error) not in (0, 404)]
+    rejections = [error for error in lasting if _status(error) not in (0, 404)]
     rejections += [error for error in _parts(logged) if _status(error) in (400, 422)]
-    missing = [error for error in _parts(lasting) if _status(error) == 404]
-    bugs = map(problem_of, [*crashes, *rejections])
-    return next(bugs, None), next(iter(refusals), ""), next(map(problem_of, missing), None)
+    return crashes + rejections
 
 
 def problem_of(error: BaseException) -> Problem:

@@ -123,9 +123,14 @@ def without_repeats(
             matched.append(group[number])
         elif sum(call.step >= model.step for call in group) >= len({uid for uid, _ in model.runs} or {None}):
             matched.append(group[-1])  # the run without faults has more repeats than the attempt
-    # A fault changes the order of objects and handlers. The order in which one handler begins its calls is its own.
-    firsts = [found.index(group[0]) for identity in dict.fromkeys(identities) if (group := partners[identity])]
-    if firsts != sorted(firsts) and len({run for model in wanted for run in model.runs}) == 1:
+    if _is_reordered(found, wanted, [partners[identity] for identity in dict.fromkeys(identities)]):
         matched.sort(key=found.index)
     known = {call.identity(usual) for call in earlier}
     return matched, [group[0] for identity, group in groups.items() if identity not in known]
+
+
+def _is_reordered(found: Sequence[FakeCall], wanted: Sequence[FakeCall], groups: Sequence[list[FakeCall]]) -> bool:
+    """Return whether one handler has begun its calls in another order. `groups` has the repeats of each wanted call."""
+    # A fault may change the order of objects and handlers, but not the order within one handler.
+    firsts = [found.index(group[0]) for group in groups if group]
+    return firsts != sorted(firsts) and len({run for model in wanted for run in model.runs}) == 1

@@ -72,6 +72,14 @@ class Result:
     warnings: dict[str, str] = dataclasses.field(default_factory=dict)
     """The things that may hide a bug, by the reason."""
 
+    def add(self, outcome: Finding | str | None) -> None:
+        """Record an attempt's finding, or the reason why it can't be judged."""
+        if isinstance(outcome, str):
+            self.skipped[outcome] += 1
+        elif outcome is not None:
+            is_known = any(finding.cause == outcome.cause for finding in self.findings)
+            self.findings.append(dataclasses.replace(outcome, details="") if is_known else outcome)
+
 
 class Search:
     """Search for the faults with which one test fails."""
@@ -91,21 +99,38 @@ class Search:
         """Try up to `limit` faults, or only the one with this name if it still exists. Raises `NotSearched`."""
         if not limit and only is None:
             raise NotSearched("its marker has limit=0")
+        faults = self._choose(self._all_faults(), limit, only)
+        self._learn_expectations()
+        self._try_faults(faults)
+        return self._result
+
+    def _all_faults(self) -> list[tuple[int, Fault]]:
+        """Return the possible faults, each with the number of its injector. Raises `NotSearched`."""
         recordings = self.first_run.recordings
-        if obstacle := next((one.obstacle for one in recordings if one.obstacle), ""):
+        if obstacle := next((recording.obstacle for recording in recordings if recording.obstacle), ""):
             raise NotSearched(obstacle)
-        faults = [(number, fault) for number, one in enumerate(recordings) for fault in faults_of(one)]
+        faults = [(number, fault) for number, recording in enumerate(recordings) for fault in faults_of(recording)]
         if not faults:
             raise NotSearched("it does not run an operator")
-        if named := [one for one in faults if name_of(*one) == only]:
-            faults, limit = named, 1
-        result = self._result
-        if only is not None and not named:
-            result.warnings["searched in full, because the attempt to replay does not exist"] = ""
+        return faults
+
+    def _choose(self, faults: list[tuple[int, Fault]], limit: int, only: str | None) -> list[tuple[int, Fault]]:
+        """Return the faults to try, and warn if they are not the expected ones."""
+        warnings = self._result.warnings
+        if named := [(number, fault) for number, fault in faults if name_of(number, fault) == only]:
+            faults = named
+            limit = 1
+        elif only is not None:
+            warnings["searched in full, because the attempt to replay does not exist"] = ""
         if len(faults) > limit:
             left_out = f"the limit left out {len(faults) - limit} of {len(faults)} attempts"
-            result.warnings["searched in part"] = f"{left_out}; use opkit_faults(limit={len(faults)})"
-        self._expectations = [Expectations(one) for one in recordings]
+            warnings["searched in part"] = f"{left_out}; use opkit_faults(limit={len(faults)})"
+        return faults[:limit]
+
+    def _learn_expectations(self) -> None:
+        """Run the test without faults, to learn which states and values a correct operator can show."""
+        recordings = self.first_run.recordings
+        self._expectations = [Expectations(recording) for recording in recordings]
         for number, recording in enumerate(recordings):
             for position, step in recording.steps():
                 self._look_ahead(number, position, step)
@@ -113,31 +138,34 @@ class Search:
         with contextlib.suppress(NotSearched):
             self._repeat_without_faults(_DELAY)
         self._repeat_without_faults()
+
+    def _try_faults(self, faults: list[tuple[int, Fault]]) -> None:
+        result = self._result
         is_clean = True
-        for number, fault in faults[:limit]:
+        for number, fault in faults:
             outcome = self._attempt(number, fault)
             result.attempts += 1
             try:
-                if isinstance(outcome, Finding) and self._is_new(outcome):
-                    outcome = self._attempt(number, fault, repeats_finding=True)
-                    if isinstance(outcome, Finding):
-                        self._confirmed.add(tuple(outcome.problems))
+                outcome = self._confirm(outcome, number, fault)
             except NotSearched:
                 # What the fault has leaked, as into a module-scoped fake, makes all later runs fail.
                 if is_clean and isinstance(outcome, Finding):
                     result.findings.append(outcome)
                 if not result.findings:
                     raise
-                result.skipped["a failed attempt has left state behind"] += len(faults[result.attempts : limit])
-                result.attempts = len(faults[:limit])
-                break
+                result.skipped["a failed attempt has left state behind"] += len(faults) - result.attempts
+                result.attempts = len(faults)
+                return
             is_clean = outcome is None
-            if isinstance(outcome, str):
-                result.skipped[outcome] += 1
-            elif outcome is not None:
-                is_known = any(finding.cause == outcome.cause for finding in result.findings)
-                result.findings.append(dataclasses.replace(outcome, details="") if is_known else outcome)
-        return result
+            result.add(outcome)
+
+    def _confirm(self, outcome: Finding | str | None, number: int, fault: Fault) -> Finding | str | None:
+        """Repeat an attempt that has found a new problem, and return the final outcome. Raises `NotSearched`."""
+        if isinstance(outcome, Finding) and self._is_new(outcome):
+            outcome = self._attempt(number, fault, repeats_finding=True)
+            if isinstance(outcome, Finding):
+                self._confirmed.add(tuple(outcome.problems))
+        return outcome
 
     def _new_run(
         self, number: int | None, kind: Callable[..., TracedInjector], view: View, salt: int = 0, delay: float = 0
