@@ -70,6 +70,7 @@ nav:
       - docs/tutorial.md
       - docs/concepts.md
       - docs/guarantees.md
+      - docs/index.md
   - Guides:
       - docs/guides/handlers.md
       - docs/guides/children.md
@@ -110,9 +111,11 @@ nav:
       - docs/reference/settings.md
       - CLI: docs/reference/cli.md
       - Metrics: docs/reference/metrics.md
+      - docs/reference/object-metadata.md
       - Details:
           - docs/reference/handlers.md
           - docs/reference/children.md
+          - docs/reference/external-services.md
           - docs/reference/models.md
           - docs/reference/testing.md
           - docs/reference/simulated-server.md
@@ -136,6 +139,7 @@ nav:
       - With pykube: samples/with_pykube/README.md
   - Project:
       - CHANGELOG.md
+      - docs/upgrading.md
       - docs/versioning.md
       - docs/performance.md
       - benchmarks/README.md
