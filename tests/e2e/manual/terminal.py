@@ -36,6 +36,7 @@ class Terminal:
             "PYTHONUNBUFFERED": "1",
             "PYTHONDONTWRITEBYTECODE": "1",  # a file can be replaced within a second
             "COLUMNS": "80",
+            "PYTEST_ADDOPTS": "-p no:asyncio",  # only opkit's own tests need that plugin, which prints a warning
         }
 
     def run(self, command, expected):

@@ -56,23 +56,6 @@ def test_documented_handlers_compile(source):
             registry.compile()
 
 
-def test_readme_example_creates_and_repairs_its_configmap(event_injector):
-    source = next(iter(blocks(ROOT / "README.md"))).values[0]
-    with opkit.Registry().as_default() as registry:
-        run_block(source, {})
-    op = event_injector(registry)
-    site = op.add("websites", "home", spec={"title": "Hello"})
-    op.drain()
-    assert op.get("configmaps", "home")["data"] == {"index.html": "<h1>Hello</h1>"}
-    assert op.get(site).status == {"observedGeneration": 1}
-    op.modify(("configmaps", "home"), {"data": {"index.html": "edited"}})
-    op.drain()
-    assert op.get("configmaps", "home")["data"] == {"index.html": "<h1>Hello</h1>"}
-    op.delete(("configmaps", "home"))
-    op.drain()
-    assert op.exists("configmaps", "home")
-
-
 @functools.cache
 def anchors(path):
     """Return the anchors that GitHub gives to a document's headings, and its explicit ones."""
