@@ -17,10 +17,12 @@ RELEASES = Path(__file__).with_name("releases")
 ENVIRONMENT = {key: value for key, value in os.environ.items() if not key.startswith(("OPKIT_", "KUBE"))}
 
 # The files of formats that are newer than a release.
-SINCE_0_2 = {"ownership.json", "external.json", "protected.json", "generated"}
+SINCE_0_3 = {"retained.json"}
+SINCE_0_2 = {"ownership.json", "external.json", "protected.json", "generated", *SINCE_0_3}
 NOT_RECORDED = {
     "a443451": {"synced.json", "selected.json", "cleanups.json", "certificates.json", *SINCE_0_2},
     "6bd3dff6": SINCE_0_2,
+    "34f949f7": SINCE_0_3,
 }
 
 
