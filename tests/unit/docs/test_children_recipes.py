@@ -81,17 +81,17 @@ def test_a_password_outlives_its_owner_and_is_not_replaced(recipe):
     password = op.get("secrets", "web-password")["data"]
     op.add(claim_of({"spec": {}}))
     op.delete(("webapps", "web"))
-    web = op.add("webapps", "web", spec={})
+    op.add("webapps", "web", spec={})
     op.settle()
     assert op.get("secrets", "web-password")["data"] == password
     op.delete(("secrets", "web-password"))
     op.advance(60)
     assert not op.exists("secrets", "web-password")
-    assert "restore the Secret" in op.get(web).status["conditions"][0]["message"]
+    assert "restore the Secret" in str(op.calls()[-1].error)
 
 
 def test_a_changed_configuration_changes_the_pod_template(recipe):
-    op = recipe("config-checksum", manifest("v1", "ConfigMap", data={"color": "red"}), configMapName="web")
+    op = recipe("example.com/checksum", manifest("v1", "ConfigMap", data={"color": "red"}), configMapName="web")
     before = template(op)
     op.modify(("configmaps", "web"), {"data": {"color": "blue"}})
     op.settle()
@@ -105,7 +105,7 @@ def test_a_volume_only_grows(recipe):
     op.modify(("webapps", "web"), {"spec": {"storage": "2Gi"}})
     op.settle()
     assert op.get(CLAIM).spec["resources"]["requests"]["storage"] == "10Gi"
-    assert "can't shrink" in op.get("webapps", "web").status["conditions"][0]["message"]
+    assert "can't shrink" in str(op.calls()[-1].error)
 
 
 def test_an_upgrade_needs_a_successful_migration(recipe):
