@@ -1,4 +1,4 @@
-"""Run the handlers at the top of the guide to external services."""
+"""Run the handlers for several accounts from the reference on external services."""
 
 import re
 
@@ -8,7 +8,8 @@ import opkit
 from tests.support import ROOT
 from tests.unit.runtime.handlers.test_external import Service
 
-SOURCE = re.search(r"```python\n(.*?)```", (ROOT / "docs/guides/external-services.md").read_text(), re.DOTALL)[1]
+PAGE = (ROOT / "docs/reference/external-services.md").read_text()
+SOURCE = re.search(r"## Several accounts\n.*?```python\n(.*?)```", PAGE, re.DOTALL)[1]
 
 
 class Account(Service):
@@ -27,7 +28,7 @@ def test_a_changed_provider_neither_leaks_a_bucket_nor_deletes_another(event_inj
     for name in accounts:
         op.add("secrets", name)
         op.add("providerconfigs", name, spec={"credentials": {"namespace": "default", "name": name}})
-    bucket = op.add("buckets", "photos", spec={"provider": "first", "copyTo": []})
+    bucket = op.add("buckets", "photos", spec={"provider": "first"})
     op.drain()
     op.modify(bucket, {"spec": {"provider": "second"}})
     op.delete(("providerconfigs", "first"))
