@@ -10,6 +10,7 @@ import tempfile
 import time
 from pathlib import Path
 
+from opkit.testing._ports import free_port
 from tests.support.transcripts import matches
 
 KEEPS_RUNNING = re.compile(r"(\w+=\S+ )*(opkit (dev|apiserver|run)|kopf run)\b(?!.*--until-idle)")
@@ -74,7 +75,9 @@ class Terminal:
         if is_operator and self.operator:
             _stop(self.operator)
         log = self.stack.enter_context(tempfile.NamedTemporaryFile("w"))  # noqa: SIM115 (the stack closes it)
-        process = self._open(command, log)
+        # Tests run in parallel, and would compete for the usual port of the web UI.
+        address = f"OPKIT_RUN_UI=127.0.0.1:{free_port()} " if command.startswith("opkit dev") else ""
+        process = self._open(address + command, log)
         if is_operator:
             self.operator = process
         return Path(log.name)
