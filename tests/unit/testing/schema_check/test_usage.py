@@ -11,7 +11,6 @@ import yaml
 from pydantic import BaseModel, Field
 
 import opkit
-from tests.support import ROOT
 
 from .operators import FLAG, SHOPS, TEXT, choice, config_map, crd, fields, number, service, shop, start
 
@@ -33,7 +32,7 @@ def report_of(op, example=EXAMPLE, **options):
     return str(error.value)
 
 
-def test_the_guide_shows_a_real_report(event_injector):
+def test_the_report_names_the_variant_the_line_and_the_fix(event_injector):
     async def reconcile(name, spec, cluster):
         await cluster.sync([service(name), opkit.create_only(config_map(name, theme=spec["theme"]))])
 
@@ -42,7 +41,22 @@ def test_the_guide_shows_a_real_report(event_injector):
         start(event_injector, schema, reconcile, name={"type": "string", "maxLength": 63}), shop(theme="dark")
     )
     line = reconcile.__code__.co_firstlineno + 1
-    assert report.replace(f"test_usage.py:{line}", "handlers.py:8") in (ROOT / "docs/guides/testing.md").read_text()
+    assert report.splitlines() == [
+        "check_schema found 2 problems in 3 variants of Shop first.",
+        "",
+        "1. A request is rejected [rejected]",
+        '   With metadata.name = "first.v2", on creation: Invalid: 422 Invalid: Service "first.v2" is invalid: '
+        f'metadata.name: Invalid value: "first.v2": must not contain dots (test_usage.py:{line})',
+        "   Fix the handler, or in the schema, give metadata.name `pattern: ^[^.]+$`, or give its class "
+        '`@opkit.schema.metadata_name(pattern="^[^.]+$")`',
+        "",
+        "2. An edit has the wrong result [edit]",
+        '   With spec.theme = "light", after an edit: unlike with a new object, ConfigMap first: '
+        "data.theme is 'dark' instead of 'light'",
+        "   Fix the handler, or in the schema, make spec.theme immutable with the rule `self == oldSelf`",
+        "",
+        "If this is intended, pass the field in ignore=[...], or the name in brackets in allow=[...].",
+    ]
 
 
 def test_one_cause_is_reported_once_and_always_alike(event_injector):
