@@ -117,6 +117,7 @@ def _settings() -> Iterator[str]:
         for name, field in group.fields.items():
             # A computed default is described in the docstring.
             has_value = field.default is not dataclasses.MISSING
+            yield f'<a id="{group.path}.{name}"></a>'
             yield f"{'#' * (group.name.count('.') + 2)} {group.name}.{name}"
             yield f"```py\n{declaration(members[name].node, has_value=has_value)}\n```"
             yield members[name].docstring
