@@ -17,14 +17,15 @@ Patch = Callable[[str, ModuleType], None]
 def patching_modules(names: Collection[str], patch: Patch) -> Iterator[None]:
     """Call `patch` for each of these modules that is loaded, or is imported during the block. Nothing is undone."""
     finder = _Finder(names, patch)
-    sys.meta_path.insert(0, finder)
+    finders = sys.meta_path  # the block may end at interpreter shutdown, when that attribute is None
+    finders.insert(0, finder)
     try:
         for name in names:
             if isinstance(module := sys.modules.get(name), ModuleType):  # a test may have put a mock there
                 patch(name, module)
         yield
     finally:
-        sys.meta_path.remove(finder)
+        finders.remove(finder)
 
 
 class _Finder:

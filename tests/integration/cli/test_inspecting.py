@@ -150,3 +150,8 @@ def test_rbac_check_needs_no_other_credentials_than_its_own(opkit):
         code = "import kubernetes\nprint('noise')\nkubernetes.config.load_incluster_config()"
         result = opkit(code, "rbac-check", "--kubeconfig", cluster.kubeconfig)
     assert (result.returncode, result.stdout) == (0, ""), result.stderr
+
+
+def test_check_exits_without_an_error_message(opkit):
+    done = opkit("", "check")
+    assert (done.returncode, done.stderr) == (0, "")
