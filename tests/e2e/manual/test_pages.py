@@ -14,6 +14,7 @@ from .terminal import KEEPS_RUNNING, Terminal
 PAGES = [page for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))] if "```console" in page.read_text()]
 
 
+@pytest.mark.usefixtures("kube_assets")
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_commands_print_what_the_page_shows(page, tmp_path):
     if not shutil.which("kubectl"):
