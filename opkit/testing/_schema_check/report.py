@@ -51,7 +51,7 @@ def format_report(subject: str, tried: int, findings: Sequence[Finding], remarks
     parts = [f"check_schema found {count} in {scope}."]
     parts += ["\n   ".join(_lines(f"{number}.", group)) for number, group in enumerate(problems, 1)]
     if problems and tried:
-        parts.append("If this is intended, pass the field in ignore=[...], or the name in brackets in allow=[...].")
+        parts.append("If this is intended, add the field to ignore=[...], or the bracketed word to allow=[...].")
     if notes:
         parts.append("These notes concern values that users are unlikely to set, and do not fail the check:")
         parts += ["\n   ".join(_lines("Note:", group)) for group in notes]

@@ -9,8 +9,8 @@ RESOURCE = "shops.v1.example.com"
 
 @opkit.startup()
 def configure(settings: opkit.Settings) -> None:
-    # Tells this operator's children from those of other operators. Keep it once
-    # the operator is installed.
+    # Marks the children that this operator creates. Don't change it after you
+    # have deployed the operator.
     settings.name = "<operator name>"
 
 

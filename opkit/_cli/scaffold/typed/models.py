@@ -20,7 +20,7 @@ class ShopStatus(BaseModel):
 
 
 @opkit.resource("shops.v1.example.com")
-# Children reuse the name: a StatefulSet allows 52 characters, a Service no dots.
+# Children get this name, so it must be valid for them: short, and without dots.
 @opkit.schema.metadata_name(max_length=52, pattern="^[a-z][-a-z0-9]*$")
 class Shop(opkit.Object):
     spec: ShopSpec

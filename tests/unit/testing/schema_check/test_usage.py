@@ -55,7 +55,7 @@ def test_the_report_names_the_variant_the_line_and_the_fix(event_injector):
         "data.theme is 'dark' instead of 'light'",
         "   Fix the handler, or in the schema, make spec.theme immutable with the rule `self == oldSelf`",
         "",
-        "If this is intended, pass the field in ignore=[...], or the name in brackets in allow=[...].",
+        "If this is intended, add the field to ignore=[...], or the bracketed word to allow=[...].",
     ]
 
 

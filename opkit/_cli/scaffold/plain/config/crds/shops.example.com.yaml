@@ -23,7 +23,7 @@ spec:
             metadata:
               type: object
               properties:
-                # Children reuse it: a StatefulSet allows 52 characters, a Service no dots.
+                # Children get this name, so it must be short, and without dots.
                 name:
                   type: string
                   maxLength: 52
