@@ -1,0 +1,58 @@
+# Made by opkit generate: change the handlers or its options, and run it again.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: shopoperators.example.com
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+spec:
+  group: example.com
+  names:
+    kind: ShopOperator
+    listKind: ShopOperatorList
+    plural: shopoperators
+    singular: shopoperator
+  scope: Namespaced
+  versions:
+  - name: v1
+    schema:
+      openAPIV3Schema:
+        properties:
+          apiVersion:
+            type: string
+          kind:
+            type: string
+          metadata:
+            properties:
+              name:
+                maxLength: 52
+                pattern: ^[a-z][-a-z0-9]*$
+                type: string
+            type: object
+          spec:
+            description: The desired state of the ShopOperator.
+            properties:
+              image:
+                default: registry.k8s.io/pause:3.10
+                minLength: 1
+                type: string
+              replicas:
+                default: 1
+                format: int64
+                maximum: 100
+                minimum: 0
+                type: integer
+            type: object
+          status:
+            description: The observed state of the ShopOperator.
+            properties:
+              replicas:
+                format: int64
+                type: integer
+            type: object
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
