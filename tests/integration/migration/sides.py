@@ -8,14 +8,13 @@ resulting objects and external effects.
 import asyncio
 import contextlib
 import functools
-import gc
 import re
 import threading
 import time
-import warnings
 
 import kopf
 import kubernetes
+from kopf._cogs.structs.credentials import Vault
 
 import opkit
 from opkit._apiserver.storage.watchers import Selection
@@ -136,21 +135,20 @@ def run_kopf(source, side):
     stop = threading.Event()
     options = {"registry": registry, "namespaces": [side.namespace], "standalone": True, "stop_flag": stop}
 
-    def run():
+    async def run():
+        vault = Vault()
         try:
-            kopf.run(**options)
+            await kopf.operator(vault=vault, **options)
         except TimeoutError:
             # At shutdown, kopf raises any task's exception, even the timeout of a daemon's `stopped.wait(60)`.
             if not stop.is_set():
                 raise
+        finally:
+            # kopf closes its HTTP session before its last tasks end. A request of a timer then opens another one.
+            await vault.close()
 
-    try:
-        with _thread(run, stop.set):
-            yield
-    finally:
-        # kopf leaks connections if it is stopped during discovery. Collect them so that no later test fails.
-        with warnings.catch_warnings(action="ignore", category=ResourceWarning):
-            gc.collect()
+    with _thread(lambda: asyncio.run(run()), stop.set):
+        yield
 
 
 @contextlib.contextmanager
