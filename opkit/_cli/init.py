@@ -51,7 +51,9 @@ def init(name: Path, group: str, kind: str | None, plain: bool, opkit_source: Op
         (name / path).write_text(text, encoding="utf-8")
     # A URL is in pyproject.toml, where `generate` finds it.
     wheel = [] if opkit.file is None else ["--opkit-source", str(opkit.file)]
+    # click keeps a command's first help option, and this call bypasses the group that adds `-h`.
+    help_names = click.get_current_context().help_option_names
     # Suppress the "wrote ..." lines, since every file is new.
     with contextlib.chdir(name), contextlib.redirect_stdout(None), contextlib.redirect_stderr(None):
-        generate.main(["--out", "config", *wheel], standalone_mode=False)
+        generate.main(["--out", "config", *wheel], standalone_mode=False, help_option_names=help_names)
     click.echo(_NEXT.format(folder=shlex.quote(str(name))), nl=False)

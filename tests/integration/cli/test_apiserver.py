@@ -12,9 +12,13 @@ from click.testing import CliRunner
 from opkit._cli import main
 from tests.support.client import Api
 
-apiserver = main.get_command(None, "apiserver")
 RUN = "from opkit._cli import main; main.get_command(None, 'apiserver')()"
 CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: first}\ndata: {a: b}\n"
+
+
+def apiserver(*arguments):
+    # Without the group, click would keep a help option that lacks `-h` for all later tests.
+    return CliRunner().invoke(main, ["apiserver", *arguments])
 
 
 @pytest.fixture
@@ -79,20 +83,20 @@ def test_kubeconfig_is_private_and_points_to_the_server(start, tmp_path):
 def test_invalid_file_is_reported_in_one_line(tmp_path, name, text, option):
     path = tmp_path / name
     path.write_text(text)
-    result = CliRunner().invoke(apiserver, [option, str(path)])
+    result = apiserver(option, str(path))
     assert result.exit_code == 1 and name in result.output
     assert len(result.output.strip().splitlines()) == 1
 
 
 def test_invalid_options_exit_with_status_2():
     for args in (["--port", "99999"], ["--apply", "/does/not/exist"]):
-        assert CliRunner().invoke(apiserver, args).exit_code == 2
+        assert apiserver(*args).exit_code == 2
 
 
 def test_a_state_file_serves_one_process_at_a_time(start, tmp_path):
     """The second process is rejected, and the lock ends with the first, even if that is killed."""
     first = start("--data", tmp_path / "state")
-    result = CliRunner().invoke(apiserver, ["--data", str(tmp_path / "state")])
+    result = apiserver("--data", str(tmp_path / "state"))
     assert result.exit_code == 1 and "is in use by another process" in result.output
     first.kill()
     first.wait()
@@ -108,7 +112,7 @@ def test_a_state_file_serves_one_process_at_a_time(start, tmp_path):
 def test_a_users_kubeconfig_is_kept(tmp_path, option, name):
     (tmp_path / "config").write_text(content := "users: [{name: me, user: {token: mine}}]")
     (tmp_path / "link").symlink_to("config")
-    result = CliRunner().invoke(apiserver, [option, str(tmp_path / name)])
+    result = apiserver(option, str(tmp_path / name))
     assert result.exit_code == 1 and "pass a new file" in result.output
     assert (tmp_path / name).read_text() == content
 
@@ -124,10 +128,10 @@ def test_a_link_to_the_state_file_is_kept(start, tmp_path):
     (tmp_path / "link").symlink_to("state")
     start("--data", tmp_path / "link")
     assert (tmp_path / "link").is_symlink() and "opkit-state" in (tmp_path / "state").read_text()
-    assert "in use by another process" in CliRunner().invoke(apiserver, ["--data", str(tmp_path / "state")]).output
+    assert "in use by another process" in apiserver("--data", str(tmp_path / "state")).output
 
 
 def test_a_users_file_with_the_name_of_the_lock_is_kept(tmp_path):
     (tmp_path / ".state.lock").write_text("mine")
-    assert "is not opkit's lock file" in CliRunner().invoke(apiserver, ["--data", str(tmp_path / "state")]).output
+    assert "is not opkit's lock file" in apiserver("--data", str(tmp_path / "state")).output
     assert (tmp_path / ".state.lock").read_text() == "mine"

@@ -149,3 +149,9 @@ def test_an_installed_opkit_needs_only_itself_to_pack_the_wheel(tmp_path):
     with zipfile.ZipFile(tmp_path / "shop/_vendor" / wheel.name) as new, zipfile.ZipFile(io.BytesIO(expected)) as old:
         assert set(new.namelist()) == {*old.namelist(), "opkit/marker.txt"}
         assert all(new.read(name) == old.read(name) for name in old.namelist() if not name.endswith("/RECORD"))
+
+
+def test_generate_keeps_its_short_help_option_after_init_in_the_same_process(tmp_path):
+    program = "from opkit._cli import main; main(['init', 'shop'], standalone_mode=False); main(['generate', '-h'])"
+    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, timeout=120)
+    assert "-h, --help" in done.stdout, done.stderr

@@ -10,7 +10,6 @@ from kopf._core.intents import callbacks
 
 import opkit
 from opkit._cli import main
-from opkit._cli.run import run
 from opkit._registry.declarations.arguments import ARGUMENTS
 from tests.integration.migration.test_examples import DOCUMENT
 
@@ -64,6 +63,6 @@ def test_every_kopf_run_option_is_documented_and_recognized():
     ],
 )
 def test_unsupported_kopf_options_suggest_a_replacement(arguments, expected_text):
-    result = click.testing.CliRunner().invoke(run, arguments)
+    result = click.testing.CliRunner().invoke(main, ["run", *arguments])
     assert result.exit_code == 2
     assert expected_text in result.stderr
