@@ -22,6 +22,8 @@ from tests.unit.runtime.invariants.world import Pod, World
 
 OPTIONAL_PARTS = ["ownerReferences", "managedFields", "status"]
 REQUESTS = [*["write child"] * 4, "get child", "delete child", "write owner", "get owner", "write anchor"]
+STATUS_RETRY_SECONDS = 60
+"""How long an owner that was restored without its status can take to see that status (rule 24.9)."""
 
 
 def exported(body, parts):
@@ -73,6 +75,7 @@ class RestoreScenario:
         self.objects = world.oracle.objects
         self.pick = world.random.choice
         self.revision = 0
+        self.has_late_status = False
 
     def play(self):
         others = [
@@ -212,6 +215,7 @@ class RestoreScenario:
         self.maybe(self.drop_child, 0.2)
         if "status" not in parts:  # the administrator does what the error says
             self.patch(OWNER, {"status": {"bucket": bucket}}, "restore", "status")
+            self.has_late_status = True
 
     def delete_owner(self):
         self.maybe(self.world.stop_operator)
@@ -249,6 +253,9 @@ class RestoreScenario:
         self.maybe(self.disturb)
         self.world.advance(self.pick([0.3, 10]))
         self.world.pause_collector(False)
+        if self.has_late_status:
+            self.has_late_status = False
+            self.world.advance(STATUS_RETRY_SECONDS)  # a change of the status triggers no run
         self.world.advance(60)
         self.oracle.check_settled()
 
