@@ -28,7 +28,8 @@ def monitoring(installation: Installation) -> Iterator[Raw]:
     """Yield the Service, the ServiceMonitor and the PrometheusRule."""
     metadata = installation.metadata(installation.namespace)
     service = {**metadata, "name": installation.metrics_service}
-    port = {"name": "metrics", "port": METRICS_PORT, "targetPort": "metrics"}
+    # On Kubernetes 1.20, server-side apply needs the protocol.
+    port = {"name": "metrics", "port": METRICS_PORT, "protocol": "TCP", "targetPort": "metrics"}
     spec = {"selector": installation.selector, "ports": [port]}
     yield {"apiVersion": "v1", "kind": "Service", "metadata": service, "spec": spec}
     yield {

@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+from opkit.testing._crds import permissive_crd
 from tests.e2e import requirements
 from tests.support.client import unique
 
@@ -74,6 +75,18 @@ def test_a_lease_that_the_operator_has_created_is_left_to_it(release):
     for mode in ("sharded", "single"):
         release.upgrade(leaderElection={"mode": mode})
         assert release.get("lease", NAME) == before
+
+
+@pytest.mark.full
+@pytest.mark.smoke
+def test_monitoring_can_be_enabled(release):
+    for kind in ("ServiceMonitor", "PrometheusRule"):
+        crd = permissive_crd(f"{kind.lower()}s", kind, "monitoring.coreos.com")
+        release.kubectl("apply", "-f", "-", body=crd)
+        release.kubectl("wait", "--for=condition=Established", "-f", "-", body=crd)
+    release.upgrade(monitoring={"enabled": True})
+    ports = [port["name"] for service in release.get("services")["items"] for port in service["spec"]["ports"]]
+    assert sorted(ports) == ["metrics", "webhook"]
 
 
 @pytest.mark.kube_version(">=1.27")

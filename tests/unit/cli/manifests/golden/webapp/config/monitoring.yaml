@@ -13,6 +13,7 @@ spec:
   ports:
   - name: metrics
     port: 8080
+    protocol: TCP
     targetPort: metrics
 ---
 apiVersion: monitoring.coreos.com/v1
