@@ -18,6 +18,12 @@ def objects(request, api, planets):
     }[request.param]
 
 
+def skip_namespaces_on_old_servers(objects):
+    """Skip a test if the server takes the name in a Namespace's URL for the namespace of the request."""
+    if objects.kind == "Namespace" and objects.api.minor < 24:
+        pytest.skip("before 1.24, the server rejects an update of a Namespace that names another namespace")
+
+
 @pytest.mark.parametrize("place", ["default", "missing", "Not a name"])
 def test_create_drops_the_namespace(objects, place):
     name = unique("scoped")
@@ -26,6 +32,7 @@ def test_create_drops_the_namespace(objects, place):
 
 
 def test_update_drops_the_namespace(api, objects):
+    skip_namespaces_on_old_servers(objects)
     body = objects.create(name := unique("scoped"))
     body["metadata"] |= {"namespace": "default", "annotations": {"a": "b"}}
     meta = api.request("PUT", objects.at(name), body).ok(200)["metadata"]
@@ -41,18 +48,21 @@ def test_update_drops_the_namespace(api, objects):
     ids=["merge", "json"],
 )
 def test_a_patch_of_the_namespace_changes_nothing(api, objects, type, patch):
+    skip_namespaces_on_old_servers(objects)
     before = objects.create(name := unique("scoped"))
     assert api.request("PATCH", objects.at(name), patch, type=type).ok(200) == before
 
 
 def test_a_status_update_drops_the_namespace(api):
     namespaces = Collection(api, "namespaces", "Namespace", None, group="")
+    skip_namespaces_on_old_servers(namespaces)
     body = namespaces.create(name := unique("scoped"))
     body["metadata"]["namespace"] = "default"
     assert "namespace" not in api.request("PUT", namespaces.at(name, "status"), body).ok(200)["metadata"]
 
 
 def test_apply_drops_the_namespace(api, objects):
+    skip_namespaces_on_old_servers(objects)
     name = unique("scoped")
     for status, value in ((201, "b"), (200, "c")):
         body = objects.body(name, metadata={"namespace": "default", "annotations": {"a": value}})
