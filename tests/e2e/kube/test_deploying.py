@@ -10,12 +10,13 @@ import threading
 from pathlib import Path
 
 import pytest
+from packaging.specifiers import SpecifierSet
 
-from tests.e2e.requirements import helm
+from tests.e2e.requirements import helm, kube_version
 from tests.support import ROOT
 from tests.support.client import Api
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.smoke]
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/webapp-operator-system/deployments"
 
@@ -82,10 +83,13 @@ def test_deployment_guide_runs_from_top_to_bottom(own_server, environment, tmp_p
     """Each command is echoed before it runs, so the last one in the output is the one that failed."""
     shutil.copytree(ROOT / "samples", tmp_path / "clone/samples", ignore=shutil.ignore_patterns("__pycache__"))
     blocks = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/operations" / guide).read_text(), re.DOTALL | re.MULTILINE)
+    script = "".join(blocks)
+    if guide == "deploying.md" and kube_version() in SpecifierSet("<1.25"):  # as its text says
+        script = script.replace("kubectl apply", "kubectl apply --validate=false", 1)
     api = Api(own_server.url, own_server.token, own_server.certificate)
     with Controllers(api):
         done = subprocess.run(
-            ["bash", "-euxo", "pipefail", "-c", "".join(blocks)],
+            ["bash", "-euxo", "pipefail", "-c", script],
             cwd=tmp_path / "clone",
             env=environment,
             capture_output=True,

@@ -65,6 +65,8 @@ def test_a_release_from_install_to_uninstall(site, api, port, tmp_path, program,
     generate("helm", project, "--out", chart)
     helm("lint", "--strict", chart)
     helm("install", "blue", chart, "--create-namespace", *values)
+    if watched == NAMESPACE and requirements.kube_version() == "1.20":  # as the Helm guide says
+        site.kubectl("label", "namespace", NAMESPACE, f"kubernetes.io/metadata.name={NAMESPACE}")
     add_endpoint(api, NAMESPACE, f"{NAME}-{NAMESPACE}-webhook")
     with operator():
         eventually(lambda: api.post(OLD, memcached("v1alpha1", "pages", size=3)).status == 201, 60)
