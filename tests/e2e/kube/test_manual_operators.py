@@ -1,14 +1,17 @@
-"""Run the operators that the manual shows with the embedded server on a real one, as a reader later does."""
+"""Take the examples of the guides and the samples to a real server, which is stricter than the embedded one."""
 
+import re
 import subprocess
 import sys
 
 import pytest
+from packaging.specifiers import SpecifierSet
 
+from tests.e2e.requirements import kube_version
 from tests.support import ROOT
 from tests.support.transcripts import File, steps
 
-from .installation import Site
+from .installation import SAMPLES, Site
 
 pytestmark = [pytest.mark.full, pytest.mark.smoke]
 
@@ -42,3 +45,22 @@ def test_the_operator_of_a_page_reconciles_its_example(own_server, tmp_path, mon
     site.kubectl("apply", "-f", manifest)
     summary = opkit("run", handlers, "--kubeconfig", own_server.kubeconfig, "--until-idle", "--timeout=30")
     assert " success" in summary
+
+
+@pytest.mark.parametrize(
+    "sample",
+    [
+        *("configmap_mirror", "from_kopf", "minimal", "webapp", "with_kubernetes_client", "with_pykube"),
+        *(pytest.param(sample, marks=pytest.mark.kube_version(">=1.25")) for sample in ("buckets", "database")),
+    ],
+)
+def test_a_new_cluster_accepts_the_manifests_in_the_order_of_the_readme(own_server, monkeypatch, sample):
+    monkeypatch.chdir(ROOT)
+    site = Site(own_server)
+    commands = re.findall(r"^kubectl (apply -f samples/.*)", (SAMPLES / sample / "README.md").read_text(), re.MULTILINE)
+    assert commands
+    if sample == "webapp" and kube_version() in SpecifierSet("<1.25"):  # as its text says
+        commands[0] += " --validate=false"
+    for command in commands:
+        if "customresourcedefinition" in site.kubectl(*command.split()):
+            site.kubectl("wait", "--for=condition=Established", "crd", "--all")
