@@ -50,6 +50,7 @@ from opkit._registry.decorators import (
     secondary,
     shutdown,
     startup,
+    use_defaults,
 )
 from opkit._registry.plan.plan import Plan
 from opkit._registry.registry import Registry
@@ -193,6 +194,7 @@ __all__ = [
     "shutdown",
     "startup",
     "success",
+    "use_defaults",
     "validate",
     "watch",
 ]

@@ -20,7 +20,7 @@ from opkit._client.auth.logins import login
 from opkit._client.auth.proxies import ignored_proxy_hint
 from opkit._client.decoding import decode
 from opkit._client.permissions import with_rbac_hint
-from opkit._client.timeouts import CONNECT_TIMEOUT, REQUEST_TIMEOUT, RESPONSE_TIMEOUT
+from opkit._client.timeouts import Timeouts
 from opkit._client.transport.fence import Fence, is_write
 from opkit._client.transport.http import Response
 from opkit._client.transport.kopf_logins import call_login_handlers
@@ -75,8 +75,7 @@ class Connection:
         fence: Fence | None = None,
     ) -> None:
         networking = getattr(settings, "networking", None)
-        self._total: float | None = REQUEST_TIMEOUT if networking is None else networking.request_timeout
-        connect: float | None = None if networking is None else networking.connect_timeout
+        self._timeouts = Timeouts.of(settings)
         self._on_attempt = on_attempt
         self._loop = asyncio.get_running_loop()
         self._trust_env = networking is not None and networking.trust_env
@@ -91,7 +90,7 @@ class Connection:
         self._cache: CredentialCache[Infos] = CredentialCache(self._login.read, first_pause=_LOGIN_PAUSE)
         self._logging_in = asyncio.Lock()
         self._used: Infos = ()
-        self._sessions = HttpSessions(fence, connect=CONNECT_TIMEOUT if connect is None else connect)
+        self._sessions = HttpSessions(fence, connect=self._timeouts.connect)
         self._retries = retries
         self._is_closed = False
         self.warnings = ServerWarnings()
@@ -205,7 +204,7 @@ class Connection:
         body = None if payload is None else serialize(payload)
         headers = _headers(None if body is None else media_type, accept, user_agent)
         if total is None:
-            total, read_timeout = self._default_timeouts(read_timeout, is_list=is_list)
+            total, read_timeout = self._timeouts.total_and_read(read_timeout, is_list=is_list)
         pauses = iter(self._retries if backoffs is None else backoffs)
         logins = 0
         unconfirmed: ApiError | None = None
@@ -235,14 +234,6 @@ class Connection:
             if logins:
                 self._cache.mark_accepted(used)
             return response
-
-    def _default_timeouts(self, read_timeout: float | None, *, is_list: bool) -> tuple[float | None, float | None]:
-        """Return the total and the read timeout of a request that has no total timeout of its own."""
-        if self._total != REQUEST_TIMEOUT:
-            return self._total, read_timeout
-        if is_list:
-            return self._total, read_timeout or RESPONSE_TIMEOUT
-        return RESPONSE_TIMEOUT, read_timeout
 
     def _on_failure(self, error: ApiError, path: str) -> None:
         """Do nothing. Subclasses override this hook, which is called when a request fails and will not be retried."""

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from opkit._core.api.body import Body
 from opkit._core.api.watch import Watch
+from opkit._core.config.defaults import starting_with
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._crd.objects import Object, ResourceClass, bind_resource
@@ -24,6 +25,7 @@ from opkit._registry.declarations.declarations import (
     ActivityDeclaration,
     ClassDeclaration,
     Declaration,
+    DefaultsDeclaration,
     DeleteDeclaration,
     FilterDeclaration,
     FinalizerDeclaration,
@@ -160,7 +162,8 @@ def reconcile(
     - `on_delete`: a filter for deletions, `(body)` or `(body, final_state_unknown)`.
     - `generic`: a filter for events of any kind, `(body)`.
     - `when`: a condition on the object, checked before every reconcile regardless of its trigger. While it is false,
-      only finalizers are called; a change that makes it true triggers a reconcile.
+      only finalizers are called; a change that makes it true triggers a reconcile. With the "0.4" defaults, an
+      exception fails the reconcile without calling the handler.
     - `default_filters`: `False` disables the default filters, so that only your own filters apply to updates.
     - `strategy`: which updates the default filters accept.
     - `owns`: secondary resources with owner references to this one. Their events reconcile the owner. Each is a
@@ -435,6 +438,26 @@ def rbac(
     options = {"resource": resource, "verbs": verbs, "group": group, "names": names, "namespace": namespace}
     registry_of(registry).add(PermissionDeclaration(function=None, place=SourceLocation.of_caller(), options=options))
     return lambda function: function
+
+
+def use_defaults(version: str, registry: Registry | None = None) -> None:
+    """
+    Select the defaults of an opkit version, which are safer than those of a program that declares none.
+
+    Call this at module level. It applies to all handlers of the registry, including those above it, but not to hosted
+    kopf handlers. Explicit settings and arguments still win. `opkit check` lists the defaults in effect.
+
+    - `version`: `"0.4"`.
+    - `registry`: the registry to use.
+
+    ```python
+    opkit.use_defaults("0.4")
+    ```
+    """
+    if (in_effect := starting_with.get()) is not None and in_effect.version != version:
+        raise RuntimeError("opkit.use_defaults() comes too late in a startup handler; call it at module level")
+    place = SourceLocation.of_caller()
+    registry_of(registry).add(DefaultsDeclaration(function=None, place=place, options={"version": version}))
 
 
 def event_filter(kind: FilterKind) -> Callable[..., Callable[[F], F]]:

@@ -87,6 +87,7 @@ class Connections:
             yield self._given.cluster
             return
         from opkit._client.injected.clients import close_clients, make_client
+        from opkit._client.injected.timeouts import add_timeouts
 
         fence = leader_state.check if leader_state.is_elected else None
         async with self._opened(settings, on_attempt=self._counters.requests.count, fence=fence) as cluster:
@@ -98,6 +99,8 @@ class Connections:
                     library: make_client(library, live, fence, self._on_write, cluster.warnings)
                     for library in libraries
                 }
+                for library, client in self._clients.items():
+                    add_timeouts(library, client, self._plan.defaults, settings)
             if self._internals.kopf is not None:
                 from opkit._client.injected.defaults import configure_defaults
 

@@ -8,21 +8,18 @@ which exits the process. It uses real time, so only the command line starts it.
 from __future__ import annotations
 
 import asyncio
-import linecache
 import logging
 import os
 import sys
-import sysconfig
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from pathlib import Path
 from types import FrameType, TracebackType
 from typing import Any
 
 from opkit._core.reconcile.report import object_reference
-from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.run import Run
+from opkit._runtime.handlers.stacks import call_in, describe_frame, is_user_code
 
 logger = logging.getLogger("opkit.watchdog")
 
@@ -31,10 +28,6 @@ LIMIT = 1.0
 
 # Seconds between checks. A block is detected at most this long after the limit.
 _PAUSE = 0.25
-
-_OURS = os.path.join(Path(__file__).parents[1], "")
-_PATHS = sysconfig.get_paths()
-_LIBRARIES = tuple(os.path.join(_PATHS[name], "") for name in ("stdlib", "purelib", "platlib"))
 
 # The files in which an idle loop waits: a selector for asyncio, and the runner or the loop itself for uvloop.
 _LOOP = (os.path.join("asyncio", "runners.py"), os.path.join("asyncio", "base_events.py"))
@@ -110,7 +103,7 @@ class Watchdog:
         if not frames:
             return _SOMETHING
         what, _ = _named(frames)
-        return f"{what}, at {_place(next((frame for frame in frames if _is_user_code(frame)), frames[0]))}"
+        return f"{what}, at {describe_frame(next((frame for frame in frames if is_user_code(frame)), frames[0]))}"
 
     def _report(self) -> None:
         frames = self._frames()
@@ -121,7 +114,7 @@ class Watchdog:
         extra: dict[str, Any] = {}
         if run is not None:
             extra = {"k8s_ref": object_reference(run.raw), "controller": run.controller}
-        user_frame = next((frame for frame in frames if _is_user_code(frame)), None)
+        user_frame = next((frame for frame in frames if is_user_code(frame)), None)
         # Imports can take this long on a slow machine, which the user can't fix.
         level = logging.DEBUG if user_frame is None and what == _SOMETHING else logging.WARNING
         logger.log(
@@ -130,7 +123,7 @@ class Watchdog:
             "await, or make it a synchronous function (`def`), which runs in a thread.",
             self._limit,
             what,
-            _place(user_frame or frames[0]),
+            describe_frame(user_frame or frames[0]),
             extra=extra,
         )
 
@@ -147,33 +140,8 @@ def _frames_in_loop(innermost: FrameType | None) -> Iterator[FrameType]:
 
 def _named(frames: Sequence[FrameType]) -> tuple[str, Run | None]:
     """Return a display name for the handler call in these stack frames, and its `Run` if it has one."""
-    handler, run = _running(frames)
+    handler, run = call_in(frames)
     what = handler.name if handler is not None else _SOMETHING
     if run is not None:
         what = f"{what} on {f'{run.namespace}/' if run.namespace else ''}{run.name}"
     return what, run
-
-
-def _running(frames: Sequence[FrameType]) -> tuple[Handler | None, Run | None]:
-    """Find the handler and its call (`Run`) in a stack. Only opkit's own frames are inspected, never the user's."""
-    handler: Handler | None = None
-    for frame in frames:
-        if not frame.f_code.co_filename.startswith(_OURS):
-            continue
-        values = list(frame.f_locals.values())
-        handler = handler or next((value for value in values if isinstance(value, Handler)), None)
-        run = next((value for value in values if isinstance(value, Run)), None)
-        if run is not None:
-            return handler, run
-    return handler, None
-
-
-def _is_user_code(frame: FrameType) -> bool:
-    return not frame.f_code.co_filename.startswith((_OURS, *_LIBRARIES, "<"))
-
-
-def _place(frame: FrameType) -> str:
-    # A frame has no line number at some instructions, such as a function's entry.
-    file, line = frame.f_code.co_filename, frame.f_lineno or frame.f_code.co_firstlineno
-    source = linecache.getline(file, line).strip()
-    return f"{file}:{line} in {frame.f_code.co_name}" + (f", `{source}`" if source else "")

@@ -38,6 +38,9 @@ _AFTER_A_BUG = 30.0
 # Seconds for cancelled reconciles to end. One that swallows its cancellation must not block the exit.
 _CANCEL_TIMEOUT = 3.0
 
+LONG_RUN = 300.0
+"""The seconds after which a run is reported, because it probably hangs."""
+
 _DELAYED = frozenset({Trigger.RETRY, Trigger.REQUEUE})
 
 
@@ -93,6 +96,7 @@ class Coordinator:
         requeue_delay: float = 5.0,
         leader_state: LeaderState | None = None,
         on_bug: Callable[[BaseException], None] = lambda error: None,
+        on_long_run: Callable[[str, asyncio.Task[None]], None] | None = None,
     ) -> None:
         self._clock = clock
         self._limit = limit
@@ -100,6 +104,10 @@ class Coordinator:
         self._requeue_delay = requeue_delay
         self._leader_state = leader_state or LeaderState()
         self._on_bug = on_bug
+        self._on_long_run = on_long_run
+        self._long_runs: set[str] = set()
+        self._long_run_timer: asyncio.TimerHandle | None = None
+        """The timer for the oldest run that is not in `_long_runs`. One for each run would slow all of them down."""
         self._loop = asyncio.get_running_loop()
         # A run often wakes the coordinator, and the next runs must not inherit its span or its log fields.
         self._context = contextvars.copy_context()
@@ -254,6 +262,19 @@ class Coordinator:
         self._running[request.key] = (controller_queue, task, request)
         if len(self._running) > self._most_running:
             self._most_running = len(self._running)
+        if self._long_run_timer is None and self._on_long_run is not None:
+            self._long_run_timer = self._clock.call_at(now + LONG_RUN, self._report_long_runs)
+
+    def _report_long_runs(self) -> None:
+        assert self._on_long_run is not None
+        self._long_run_timer = None
+        for key, (_, task, request) in self._running.items():  # in the order of their start
+            if (due := request.started + LONG_RUN) > self._clock.now():
+                self._long_run_timer = self._clock.call_at(due, self._report_long_runs)
+                return
+            if key not in self._long_runs:
+                self._long_runs.add(key)
+                self._on_long_run(key, task)
 
     async def _run(self, controller_queue: ControllerQueue, request: Request) -> None:
         again: Request | None = request
@@ -296,6 +317,7 @@ class Coordinator:
         del self._running[key]
         self._share.note_end(key)
         self._cancelled.discard(key)
+        self._long_runs.discard(key)
         # Requeue before releasing the lock, so that the object never appears idle in between.
         if again is not None and self._leader_state.is_open:
             if again.triggers == RESYNC_ONLY:  # the common case, which is not counted
@@ -404,8 +426,9 @@ class Coordinator:
         self._stopped = True
         for controller_queue in self._queues:
             controller_queue.queue.close()
-        if self._timer is not None:
-            self._timer.cancel()
+        for timer in (self._timer, self._long_run_timer):
+            if timer is not None:
+                timer.cancel()
 
     async def drain(self, grace: float) -> list[tuple[str, str]]:
         """

@@ -87,6 +87,12 @@ def is_rejection(status: int) -> bool:
     return 300 <= status < 500
 
 
+def is_connection(path: str) -> bool:
+    """Return whether a URL path leads to a container or a Service, as for `exec` and `proxy`."""
+    found = _PATH.search(path)
+    return found is not None and found["subresource"] in _CONNECTIONS
+
+
 def parse_write(
     server: str, method: str, url: str, body: Any, query: Iterable[tuple[str, Any]] = ()
 ) -> ClientWrite | None:

@@ -278,6 +278,13 @@ def _parse_enum(name: str, value: str, kind: type[enum.Enum]) -> enum.Enum:
 _LONGEST_SHOWN = 300
 
 
+class _Unset(str):
+    """Mark a default value, to distinguish it from the same value in an assignment or an argument."""
+
+
+_TIMEOUT_UNSET: Any = _Unset("unset")
+
+
 @dataclasses.dataclass(eq=False, repr=False)
 class ReconcileSettings(Group):
     """
@@ -297,11 +304,28 @@ class ReconcileSettings(Group):
     Seconds (+-10 %) after its last reconcile until an unchanged object is reconciled again; `None` disables resync.
     """
 
-    timeout: float | None = None
-    """The time limit for one reconcile, in seconds; `None` means no limit."""
+    timeout: float | None = _TIMEOUT_UNSET
+    """The time limit for one reconcile, in seconds; `None` means no limit. With the "0.4" defaults, it is 600."""
 
     skip_no_op_applies: bool = True
     """Skip an apply of a child in `owns=` if the cached child shows that it would change nothing."""
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        super().__setattr__(name, None if value is _TIMEOUT_UNSET else value)
+        if name == "timeout":
+            self.__dict__["_is_timeout_set"] = value is not _TIMEOUT_UNSET
+
+    @property
+    def _has_default_timeout(self) -> bool:
+        return not self.__dict__["_is_timeout_set"]
+
+    def _set_default_timeout(self, seconds: float | None) -> None:
+        """Set the timeout, unless the program has set one or `None`."""
+        if self._has_default_timeout:
+            self.__dict__["timeout"] = seconds
+
+
+ReconcileSettings.timeout = None  # only the constructor needs the marker
 
 
 @dataclasses.dataclass(eq=False, repr=False)
@@ -363,10 +387,6 @@ class ParallelSettings(Group):
 
     threads: int | None = None
     """The number of threads for the synchronous handlers of each resource; `None` means as many as `limit`."""
-
-
-class _Unset(str):
-    """Mark a default value, to distinguish it from the same value in an assignment or an argument."""
 
 
 _ON_LEAVE_UNSET: Any = _Unset(OnLeave.DETACH)

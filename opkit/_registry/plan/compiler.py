@@ -23,6 +23,7 @@ from opkit._registry.declarations.declarations import (
     ClassDeclaration,
     ConvertDeclaration,
     Declaration,
+    DefaultsDeclaration,
     DeleteDeclaration,
     FilterDeclaration,
     FinalizerDeclaration,
@@ -40,6 +41,7 @@ from opkit._registry.plan import options, resources
 from opkit._registry.plan.chains import with_chains
 from opkit._registry.plan.conversions import compile_conversions, missing_conversions
 from opkit._registry.plan.crds import compile_definitions, declared_classes, named_classes
+from opkit._registry.plan.defaults import compile_defaults
 from opkit._registry.plan.functions import compile_handler
 from opkit._registry.plan.group import ResourceGroup
 from opkit._registry.plan.parts import (
@@ -195,6 +197,7 @@ _APART = (
     ReconcileDeclaration,
     ActivityDeclaration,
     ClassDeclaration,
+    DefaultsDeclaration,
     PermissionDeclaration,
     KopfDeclaration,
     AdmissionDeclaration,
@@ -287,6 +290,7 @@ class _Compiler:
             webhooks=self._webhooks(definitions.bodies),
             conversions=conversions,
             names_kubernetes_models=any(map(is_typed_model, named)),
+            defaults=compile_defaults(self._declarations, self.problems),
         )
 
     def _resources(self, indirect: Sequence[tuple[ReferenceDeclaration, ResourceSelector]]) -> list[ResourcePlan]:

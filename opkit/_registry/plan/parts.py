@@ -12,6 +12,7 @@ from opkit._core.api.children import ANCHOR_LABEL
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
+from opkit._core.config.defaults import UNDECLARED, Defaults
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, ClassDeclaration, FromSettings, KopfDeclaration
@@ -360,6 +361,7 @@ class Parts:
     """The declarations of the typed classes."""
     names_kubernetes_models: bool = False
     """Whether a decorator names a resource with a model of the `kubernetes` client."""
+    defaults: Defaults = UNDECLARED
 
     @property
     def has_webhooks(self) -> bool:

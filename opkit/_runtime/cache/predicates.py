@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
+from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._registry.plan.parts import Filters, Finalizer
 from opkit._registry.predicates.defaults import advances_deletion, default_filter
@@ -39,6 +40,8 @@ class PredicateResult:
 
     accepted: bool
     by: str
+    error: BaseException | None = None
+    """The exception of a `when=` condition, if it fails the reconcile."""
 
 
 _ACCEPTED = PredicateResult(True, "")
@@ -67,17 +70,22 @@ class FilterEvaluator:
         now: Callable[[], float],
         errors: collections.Counter[str] | None = None,
         when: Filter | None = None,
+        defaults: DefaultsInEffect | None = None,
     ) -> None:
         """Create the evaluator. `errors` counts the exceptions by filter name."""
         self.controller = controller
         self.when = when
+        self._defaults = defaults or DefaultsInEffect()
         self._now = now
         self._errors = errors if errors is not None else collections.Counter()
         self._logged: dict[str, float] = {}
 
     def ends_pause(self, new: Raw, old: Raw) -> bool:
-        """Return whether the controller's `when=` condition was false for the old body and is true for the new one."""
-        return self.when is not None and not self.admits(old).accepted and self.admits(new).accepted
+        """Return whether the controller's `when=` condition has become true, or was false and now raises."""
+        if self.when is None or (before := self.admits(old)).accepted:
+            return False
+        after = self.admits(new)
+        return after.accepted or (before.error is None and after.error is not None)
 
     def wants(self, finalizer: Finalizer, raw: Raw) -> bool:
         """Return whether an object meets a finalizer's `when=` condition. A condition that raises counts as met."""
@@ -85,7 +93,23 @@ class FilterEvaluator:
 
     def admits(self, raw: Raw) -> PredicateResult:
         """Evaluate the controller's `when=` condition, which an object must meet to be reconciled."""
-        return self.run((self.when, (raw,)))
+        if self.when is None:
+            return _ACCEPTED
+        runs_anyway = self._defaults.values.runs_if_when_raises
+        try:
+            decision = self.when.decide(Body.of(raw))
+        except RecursionError as error:  # too deep to copy
+            return _ACCEPTED if runs_anyway else PredicateResult(False, str(self.when), error)
+        if decision.error is None:
+            return _ACCEPTED if decision.accepted else PredicateResult(False, str(decision.by))
+        name = str(decision.by)
+        if not runs_anyway:
+            self._errors[name] += 1  # the failed reconcile logs it
+            return PredicateResult(False, name, decision.error)
+        goal = "keep the handler from running for such an object"
+        advice = self._defaults.advise_once("runs_if_when_raises", goal=goal, option="make when= return False for it")
+        self._report(name, decision.error, raw, advice)
+        return _ACCEPTED
 
     def run(
         self, *checks: tuple[Filter | None, tuple[Raw, ...]], final_state_unknown: bool | None = None
@@ -107,17 +131,18 @@ class FilterEvaluator:
                 return PredicateResult(False, str(decision.by))
         return _ACCEPTED
 
-    def _report(self, name: str, error: BaseException, raw: Raw) -> None:
+    def _report(self, name: str, error: BaseException, raw: Raw, advice: str = "") -> None:
         self._errors[name] += 1
         now = self._now()
-        if now - self._logged.get(name, -_ERROR_LOG_INTERVAL) < _ERROR_LOG_INTERVAL:
+        if not advice and now - self._logged.get(name, -_ERROR_LOG_INTERVAL) < _ERROR_LOG_INTERVAL:
             return
         self._logged[name] = now
         logger.error(
-            "Filter %s of %s raised an exception for %s, so the event is accepted. Filters must handle missing fields.",
+            "Filter %s of %s raised an exception for %s, so the event is accepted. %s",
             name,
             self.controller,
             reference(raw),
+            f"Filters must handle missing fields. {advice}".rstrip(),
             exc_info=error,
         )
 

@@ -13,7 +13,7 @@ from opkit._core.api.children import (
     OWNER_LABEL,
     PROVENANCE_ANNOTATION,
 )
-from opkit._runtime.children.decisions import Intent, PruneAction, WriteAction, decide_write
+from opkit._runtime.children.decisions import Intent, PruneAction, WriteAction, decide_write, needs_origin
 from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Provenance, Relation, owner_name, read_marks
 from opkit._runtime.children.owner_references import controller_of, has_same_name, references_of
 
@@ -47,6 +47,32 @@ class Claim:
     """The owner reference, which a retained or cross-namespace child does not get."""
     intent: Intent
     author: Author
+    manager: str
+
+    @property
+    def may_record_origin(self) -> bool:
+        """Return whether this is a `cluster.apply` whose child needs `opkit/origin` to be adopted after a restore."""
+        return self.intent.group is None and self.intent.controls and not self.intent.defaults.adopts_existing
+
+    def marks_of(self, child: Raw, operator: str) -> Marks:
+        """Read the marks of a stored child."""
+        return read_marks(child, operator, self.owner, self.intent.defaults, self.manager)
+
+    def with_origin(self, manifest: Raw, action: WriteAction = WriteAction.OWN, stored: Marks | None = None) -> Raw:
+        """Return the manifest of a `cluster.apply` with `opkit/origin` if the child needs it, and otherwise without."""
+        if not self.may_record_origin or not isinstance(given := manifest["metadata"].get("annotations") or {}, dict):
+            return manifest
+        annotations = {key: value for key, value in given.items() if key != PROVENANCE_ANNOTATION}
+        if stored is None or needs_origin(stored, action):
+            uid = "" if action is WriteAction.RELEASE else self.reference["uid"]
+            annotations[PROVENANCE_ANNOTATION] = self._origin(manifest, uid)
+        if annotations == given:
+            return manifest
+        meta = {key: value for key, value in manifest["metadata"].items() if key != "annotations"}
+        return {**manifest, "metadata": {**meta, "annotations": annotations} if annotations else meta}
+
+    def _origin(self, child: Raw, uid: str) -> str:
+        return str(Provenance(self.author.operator, reference(child), owner_name(self.owner, child), uid))
 
     def marked(self, manifest: Raw, action: WriteAction, keep: str | None = None) -> Raw:
         """Return a manifest with the marks for an action. `keep` is the stored value of `opkit/keep`."""
@@ -92,7 +118,7 @@ class Claim:
         """Return whether a marked manifest leaves the ownership of a child as it is, and so needs no read."""
         if self.intent.group is not None and has_same_marks(manifest, child):
             return True  # the marks record an earlier decision with the same result
-        marks = read_marks(child, operator, self.owner)
+        marks = self.marks_of(child, operator)
         if self.intent.is_retained:
             return marks.keep == RETAINED and marks.controller is marks.synced_for is Relation.OWNER
         return decide_write(marks, self.intent) is WriteAction.OWN and marks.synced_for is not Relation.PREDECESSOR
@@ -117,13 +143,15 @@ class Claim:
             return {"labels": labels, "annotations": {PROVENANCE_ANNOTATION: None, KEEP_ANNOTATION: keep}}
         has_owner_label = intent.is_retained or (intent.is_cross_namespace and action in _OWNING)
         uid = self.reference["uid"] if has_owner_label or action is not WriteAction.RELEASE else ""
-        provenance = Provenance(self.author.operator, reference(child), owner_name(self.owner, child), uid)
         labels = {
             GROUP_LABEL: intent.group,
             INSTALLATION_LABEL: self.author.installation,
             OWNER_LABEL: uid if has_owner_label else None,
         }
-        return {"labels": labels, "annotations": {PROVENANCE_ANNOTATION: str(provenance), KEEP_ANNOTATION: keep}}
+        return {
+            "labels": labels,
+            "annotations": {PROVENANCE_ANNOTATION: self._origin(child, uid), KEEP_ANNOTATION: keep},
+        }
 
 
 def has_same_marks(manifest: Raw, cached: Raw) -> bool:

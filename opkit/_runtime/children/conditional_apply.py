@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from opkit._client.transport.retries import is_unparsable, is_version_on_create, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.children import KEEP_ANNOTATION, OWNER_LABEL
+from opkit._core.api.children import KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION, annotation_of
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import Resource
 from opkit._kubemodel.field_sets import FieldPath, path_of
@@ -25,7 +25,8 @@ from opkit._runtime.children.field_record import with_record
 from opkit._runtime.children.manager_migration import Applier
 from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.owner_references import has_same_name, reference_to, references_of
-from opkit._runtime.children.state import ChildrenState, remember
+from opkit._runtime.children.restorers import PROVENANCE_PATH
+from opkit._runtime.children.state import ChildrenState, Uncached, remember
 from opkit._runtime.writer.field_managers import applied_by, owner_path
 from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import ApiError, Conflict, Forbidden, NotFound
@@ -85,7 +86,7 @@ class ConditionalApply:
                 continue
             self._has_adopted = self._has_adopted or attempt.action is WriteAction.ADOPT
             if not await self._migrate(attempt.body, response):
-                self._remember(path, response)
+                self._remember(path, attempt.body, response)
                 return response
             attempt = await self._plan_for(response)  # the next apply removes the dropped fields
         raise self._keeps_changing()
@@ -121,19 +122,20 @@ class ConditionalApply:
         if "resourceVersion" in body["metadata"]:
             return None  # it would replace our precondition
         if path not in self.state.uncached:
-            return Attempt(body, _IF_ABSENT)
-        precondition, owner = self.state.uncached[path]
-        is_same = owner == self.claim.reference["uid"] and not self.claim.intent.is_retained
-        return Attempt(body, precondition) if is_same else None
+            return Attempt(self.claim.with_origin(body), _IF_ABSENT)
+        known = self.state.uncached[path]
+        if known.owner_uid != self.claim.reference["uid"] or self.claim.intent.is_retained:
+            return None
+        return Attempt(self.claim.with_origin(body) if known.has_origin else body, known.precondition)
 
     async def _plan_for(self, live: Raw | None) -> Attempt:
         body = self.applier.body
         if self.claim is None:
             return Attempt(body, {}, live=live)
         if live is None:
-            return Attempt(body, _IF_ABSENT)
+            return Attempt(self.claim.with_origin(body), _IF_ABSENT)
         action, marks = await self.decide(live, self.claim)
-        body = self.claim.marked(body, action, marks.keep)
+        body = self.claim.with_origin(self.claim.marked(body, action, marks.keep), action, marks)
         if action is WriteAction.USE and self.applier.is_complete:
             body = with_record(body, self.applier.manager, is_wanted=False)
         return Attempt(body, _pinned(live), action, live)
@@ -211,12 +213,14 @@ class ConditionalApply:
     def _read(self) -> Awaitable[Raw | None]:
         return read_stored(self.server, self.applier.resource, self.applier.body, self.applier.fence)
 
-    def _remember(self, path: str, child: Raw) -> None:
+    def _remember(self, path: str, sent: Raw, child: Raw) -> None:
         self.state.uncached.pop(path, None)
         if self.claim is not None and not self.cached and metadata(child).get("uid"):
             # Without an owner, the next apply begins with a read.
             is_owned = not self.claim.intent.is_retained and self.is_settled(child)
-            remember(self.state.uncached, path, (_pinned(child), self.claim.reference["uid"] if is_owned else ""))
+            owner_uid = self.claim.reference["uid"] if is_owned else ""
+            has_origin = annotation_of(sent, PROVENANCE_ANNOTATION) is not None
+            remember(self.state.uncached, path, Uncached(_pinned(child), owner_uid, has_origin))
         if self.force and self.applier.handled is not None:
             remember(self.state.forced, hash((path, self.applier.manager)), hash(identity(child)))
 
@@ -258,6 +262,9 @@ def _obsolete_marks(live: Raw, body: Raw, claim: Claim) -> list[FieldPath]:
     for part, key in (("labels", OWNER_LABEL), ("annotations", KEEP_ANNOTATION)) if claim.intent.group else ():
         if key in (metadata(live).get(part) or ()) and key not in metadata(body)[part]:
             paths.append(path_of("metadata", part, key))
+    if claim.may_record_origin and (origin := annotation_of(body, PROVENANCE_ANNOTATION)):
+        is_outdated = annotation_of(live, PROVENANCE_ANNOTATION) not in (None, origin)
+        paths += [PROVENANCE_PATH] if is_outdated else []  # an apply without force would conflict on it
     return paths
 
 

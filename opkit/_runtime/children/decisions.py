@@ -7,6 +7,7 @@ import enum
 from collections.abc import Collection
 
 from opkit._core.api.children import obsolete_label_value
+from opkit._core.config.defaults import UNDECLARED, Defaults
 from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation
 
 DATA_KINDS = frozenset(
@@ -53,11 +54,14 @@ class Intent:
     is_cross_namespace: bool = False
     controls: bool = True
     """Whether the owner is to be the controlling one."""
+    defaults: Defaults = UNDECLARED
 
     @property
     def is_guarded(self) -> bool:
         """Return whether an existing object needs the marks in order to be adopted."""
-        return (self.holds_data or self.is_create_only) if self.adopt is None else not self.adopt
+        if self.adopt is not None:
+            return not self.adopt
+        return self.holds_data or self.is_create_only or (self.controls and not self.defaults.adopts_existing)
 
     @property
     def usual_action(self) -> WriteAction:
@@ -87,6 +91,8 @@ def decide_write(marks: Marks, intent: Intent, is_terminating: bool | None = Non
 def _decide_foreign(marks: Marks, intent: Intent, is_terminating: bool | None) -> WriteAction:
     if intent.is_cross_namespace or intent.adopt is False:
         return WriteAction.REJECT
+    if not (intent.adopt or intent.defaults.adopts_existing or marks.is_applied_without_marks):
+        return WriteAction.REJECT
     if marks.is_from_other_namespace and intent.controls and not intent.adopt:
         return WriteAction.REJECT
     if intent.is_guarded or _stays_kept(marks, intent):
@@ -112,7 +118,7 @@ def _stays_kept(marks: Marks, intent: Intent) -> bool:
 def _decide_detached(marks: Marks, intent: Intent, is_terminating: bool | None) -> WriteAction:
     """Decide on one of our children that would not be deleted with the owner."""
     is_unowned = marks.controller is Relation.NONE and marks.keep is None
-    was_released = intent.is_guarded and is_unowned and marks.synced_for is Relation.OWNER and not marks.is_restored
+    was_released = intent.is_guarded and is_unowned and _has_lost_reference(marks, intent)
     if intent.is_retained and (is_terminating or not was_released):
         return WriteAction.RETAIN
     if is_terminating is None:
@@ -125,6 +131,20 @@ def _decide_detached(marks: Marks, intent: Intent, is_terminating: bool | None) 
         return WriteAction.REJECT
     # Once the garbage collector has orphaned a child, nothing in the owner shows which deletion the user chose.
     return WriteAction.ORPHAN if is_unowned else WriteAction.ADOPT
+
+
+def _has_lost_reference(marks: Marks, intent: Intent) -> bool:
+    """Return whether an unowned child may have been released, as opposed to restored or orphaned."""
+    if marks.synced_for is Relation.OWNER:
+        return marks.is_origin_reverted or not marks.is_restored
+    return marks.is_origin_reverted and not intent.defaults.adopts_existing
+
+
+def needs_origin(marks: Marks, action: WriteAction) -> bool:
+    """Return whether `cluster.apply` writes `opkit/origin` to an existing child. None is rewritten only to add it."""
+    if action is WriteAction.USE or marks.group is not None:
+        return False
+    return action is not WriteAction.OWN or marks.synced_for is not Relation.NONE
 
 
 class PruneAction(enum.Enum):

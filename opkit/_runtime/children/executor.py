@@ -19,10 +19,10 @@ from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_w
 from opkit._runtime.children.field_record import with_record
 from opkit._runtime.children.manager_migration import Applier
 from opkit._runtime.children.manifests import encode_string_data
-from opkit._runtime.children.marks import Marks, Relation, read_marks
+from opkit._runtime.children.marks import Marks, Relation
 from opkit._runtime.children.owner_changes import has_changed
 from opkit._runtime.children.owner_references import AlreadyTaken, already_owned, controller_of, has_same_name
-from opkit._runtime.children.reports import describe, rejection
+from opkit._runtime.children.reports import advise, describe, rejection
 from opkit._runtime.children.restorers import PROVENANCE_PATH
 from opkit._runtime.children.state import ChildrenState, remember
 from opkit._runtime.children.targets import HandledObject, Targets, selector_of_kind, unmask_own_conflict
@@ -165,6 +165,9 @@ class Executor:
             meta.setdefault("uid", handled.uid)
         if resource.kind_key == ("", "secrets"):
             encode_string_data(manifest)
+        if claim is not None and claim.may_record_origin:
+            for cached in self.writer.cached(resource, meta["name"], meta.get("namespace")):
+                manifest = claim.with_origin(manifest, stored=claim.marks_of(cached, self.state.author.operator))
         applier = Applier(
             resource,
             manifest,
@@ -250,17 +253,22 @@ class Executor:
 
     async def _decide(self, live: Raw, claim: Claim) -> tuple[WriteAction, Marks]:
         """Decide on an object that was just read, and report the result. Raises `AlreadyOwned` or `ApiError`."""
-        marks = read_marks(live, self.state.author.operator, claim.owner)
+        marks = claim.marks_of(live, self.state.author.operator)
         action = decide_write(marks, claim.intent)
         if action is WriteAction.READ_OWNER:
             owner = await self._read_owner(claim.owner)
             action = decide_write(marks, claim.intent, is_deleting(owner))
             if action is WriteAction.ADOPT and marks.keep is not None:
                 self._check_owner_unchanged(claim.owner, owner, live)
+        self.report(action, live, marks, claim)
+        return action, marks
+
+    def report(self, action: WriteAction, live: Raw, marks: Marks, claim: Claim) -> None:
+        """Tell the user about the decision on an existing object. Raises `AlreadyOwned` if it is rejected."""
+        advice = advise(self.state.defaults, action, live, claim, self.state.author.operator)
+        self.state.reports.listed(action, live, marks, claim, advice)
         if action is WriteAction.REJECT:
             raise rejection(live, marks, claim)
-        self.state.reports.listed(action, live, marks, claim)
-        return action, marks
 
     def _check_owner_unchanged(self, received: Raw, live: Raw, child: Raw) -> None:
         """Raise `Conflict` unless the handler saw the current owner. A newer one may still keep the child."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import re
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata, reference
@@ -22,8 +23,10 @@ from opkit._core.api.children import (
     installation_of,
     labeled_owner_of,
 )
+from opkit._core.config.defaults import UNDECLARED, Defaults
 from opkit._runtime.children.owner_references import controller_of, has_same_name, reference_to, references_of
 from opkit._runtime.writer.field_managers import (
+    applied_by,
     managers_of,
     managers_of_annotation,
     managers_of_label,
@@ -41,7 +44,7 @@ class Relation(enum.Enum):
     NONE = enum.auto()
     OWNER = enum.auto()
     PREDECESSOR = enum.auto()
-    """An object with the owner's kind, namespace and name, but not its UID, as after a restore."""
+    """An object with the owner's kind, namespace and name, but not its UID, or the original of a cloned owner."""
     OTHER = enum.auto()
 
 
@@ -86,11 +89,22 @@ class Marks:
     """The field managers that have set its owner."""
     has_second_owner: bool = False
     """Whether another client has given it another owner."""
+    is_origin_reverted: bool = False
+    """Whether another client has changed `opkit/origin` since the operator's write, as `kubectl rollout undo` does."""
+    is_applied_without_marks: bool = False
+    """Whether the operator has applied it before, without recording an owner."""
 
 
-def read_marks(live: Raw, operator: str, owner: Raw) -> Marks:
-    """Read an object's marks. Those of a cached body, which lacks `managedFields`, never justify a deletion."""
+def read_marks(live: Raw, operator: str, owner: Raw, defaults: Defaults = UNDECLARED, manager: str = "") -> Marks:
+    """
+    Read an object's marks. Those of a cached body, which lacks `managedFields`, never justify a deletion.
+
+    `defaults` and the field manager matter only for a write. Pruning relies on nothing that they add.
+    """
     provenance = _provenance_of(live)
+    is_copy = provenance is None and annotation_of(live, PROVENANCE_ANNOTATION) is not None
+    if is_copy and defaults.recognizes_clones:
+        provenance = _provenance_of_clone(live, operator, owner)
     marks = Marks(
         controller=_relation_of_reference(controller_of(live), owner),
         has_reference=reference_to(live, identity(owner)) is not None,
@@ -102,9 +116,12 @@ def read_marks(live: Raw, operator: str, owner: Raw) -> Marks:
     if marks.keep == RETAINED and marks.has_reference:
         marks.keep = RELEASED  # `sync` never writes both, so a user wants to keep the child
     if "managedFields" in live["metadata"]:
-        _add_managed_fields(marks, live, operator, identity(owner))
+        _add_managed_fields(marks, live, operator, manager, identity(owner))
+        if not is_copy:
+            _add_own_applies(marks, live, operator, manager)
     if provenance is None:
-        marks.synced_for = _synced_by_earlier_release(marks, live, owner)
+        if not (is_copy and defaults.recognizes_clones and marks.controller is Relation.NONE):
+            marks.synced_for = _synced_by_earlier_release(marks, live, owner)
         return marks
     recorded = _relation(provenance.owner == owner_name(owner, live), provenance.uid, owner)
     marks.is_from_other_namespace = provenance.owner.count("/") > 1
@@ -113,9 +130,8 @@ def read_marks(live: Raw, operator: str, owner: Raw) -> Marks:
             marks.controller = recorded
         if not marks.is_from_other_namespace and marks.keep is None:
             marks.keep = RETAINED  # nothing else has the label where a reference is possible
-    if provenance.operator == operator and (
-        marks.group or marks.keep is not None or marks.is_from_other_namespace or marks.has_reference
-    ):
+    has_second_mark = marks.group or marks.keep is not None or marks.is_from_other_namespace or marks.has_reference
+    if provenance.operator == operator and (has_second_mark or not defaults.adopts_existing):
         marks.synced_for = recorded
     return marks
 
@@ -138,6 +154,20 @@ def _provenance_of(live: Raw) -> Provenance | None:
     return Provenance(operator, child, owner, uid) if found else None
 
 
+def _provenance_of_clone(live: Raw, operator: str, owner: Raw) -> Provenance | None:
+    """Return a child's provenance in terms of an owner, if both were restored from other namespaces."""
+    meta = metadata(owner)
+    child_pattern = rf"{re.escape(operator)}:[^:/]+/{re.escape(metadata(live)['name'])}"
+    owner_pattern = rf"{re.escape(str(owner.get('kind')))}/(?:(?P<namespace>[^:/]+)/)?{re.escape(meta['name'])}"
+    origin = annotation_of(live, PROVENANCE_ANNOTATION) or ""
+    found = re.fullmatch(rf"{child_pattern}:{owner_pattern}:(?P<uid>[^:]*)", origin)
+    if found is None or found["uid"] == identity(owner) or meta.get("namespace") in (None, found["namespace"]):
+        return None  # at most the child was copied
+    if is_cross_namespace(owner, live) != (found["namespace"] is not None):
+        return None
+    return Provenance(operator, reference(live), owner_name(owner, live), found["uid"])
+
+
 def _relation_of_reference(found: Raw | None, owner: Raw) -> Relation:
     if found is None:
         return Relation.NONE
@@ -152,9 +182,9 @@ def _relation(has_name: bool, uid: str, owner: Raw) -> Relation:
     return Relation.OWNER if uid == identity(owner) else Relation.PREDECESSOR
 
 
-def _add_managed_fields(marks: Marks, live: Raw, operator: str, uid: str) -> None:
+def _add_managed_fields(marks: Marks, live: Raw, operator: str, manager: str, uid: str) -> None:
     def ours(managers: set[str]) -> frozenset[str]:
-        return frozenset(name for name in managers if name.startswith(f"{operator}/"))
+        return _ours(managers, operator, manager)
 
     labelers = managers_of_label(live, GROUP_LABEL)
     authors = managers_of_annotation(live, PROVENANCE_ANNOTATION) if marks.provenance else labelers
@@ -167,6 +197,20 @@ def _add_managed_fields(marks: Marks, live: Raw, operator: str, uid: str) -> Non
     marks.attached_by = frozenset(managers_of_owner(live, uid))
     setters = [managers_of(live, owner_path(other["uid"])) for other in references_of(live) if other["uid"] != uid]
     marks.has_second_owner = any(names and names.isdisjoint(marks.synced_by | ours(authors)) for names in setters)
+
+
+def _add_own_applies(marks: Marks, live: Raw, operator: str, manager: str) -> None:
+    """Add what follows if the operator has written this very object, and not only the one in a backup."""
+    has_applied = applied_by(live, manager) is not None
+    if marks.provenance is None:
+        marks.is_applied_without_marks = has_applied
+    elif marks.synced_by or (has_applied and marks.group is None):
+        authors = managers_of_annotation(live, PROVENANCE_ANNOTATION)
+        marks.is_origin_reverted = bool(authors) and not _ours(authors, operator, manager)
+
+
+def _ours(managers: set[str], operator: str, manager: str) -> frozenset[str]:
+    return frozenset(name for name in managers if name.startswith(f"{operator}/") or (manager and name == manager))
 
 
 def _synced_by_earlier_release(marks: Marks, live: Raw, owner: Raw) -> Relation:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import logging
 from collections.abc import Callable, Iterator
 
 from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.children import INSTALLATION_LABEL, KEEP_ANNOTATION, OWNER_LABEL
+from opkit._core.config.defaults import NEWEST, DefaultsInEffect
 from opkit._core.safe_text import escape_line
 from opkit._runtime.children.claims import Claim
-from opkit._runtime.children.decisions import PruneAction, WriteAction
+from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_write
 from opkit._runtime.children.marks import RELEASED, Marks, Relation
 from opkit._runtime.children.owner_references import AlreadyTaken, already_owned, controller_of
 from opkit.errors import AlreadyOwned, ApiError
@@ -37,7 +39,7 @@ def rejection(live: Raw, marks: Marks, claim: Claim) -> AlreadyOwned:
         elif marks.synced_for is Relation.OTHER and recorded:
             detail = f"opkit did not create it for {owner}, but for {recorded}; give the child another name"
     elif marks.controller is not Relation.OTHER:
-        remedy = "give the child another name, or allow its adoption in cluster.sync(adopt=...)"
+        remedy = f"give the child another name, or allow its adoption in {_method(claim)}(adopt=True)"
         detail = f"is not on record as a child of {owner}; {remedy}"
     elif (controller := controller_of(live)) is not None:
         return already_owned(live, controller)
@@ -45,6 +47,44 @@ def rejection(live: Raw, marks: Marks, claim: Claim) -> AlreadyOwned:
         remedy = f"give the child another name or, if that owner is gone, remove the label {OWNER_LABEL}"
         detail = f"belongs to {recorded}; {remedy}"
     return AlreadyTaken(f"{describe(live)} already exists, and {detail}", details={"name": metadata(live).get("name")})
+
+
+def advise(defaults: DefaultsInEffect, action: WriteAction, live: Raw, claim: Claim, operator: str) -> str:
+    """Return how to get the result of the newest defaults, the first time that it differs from an action."""
+    if action is WriteAction.OWN:
+        return ""
+    newer = dataclasses.replace(claim, intent=dataclasses.replace(claim.intent, defaults=NEWEST))
+    marks = newer.marks_of(live, operator)
+    newer_action = decide_write(marks, newer.intent, is_deleting(claim.owner))
+    if newer_action is action:
+        return ""
+    if marks.provenance != claim.marks_of(live, operator).provenance:
+        goal = "let an owner keep the children that were restored with it into another namespace"
+        option = "delete the restored child" if claim.intent.is_cross_namespace else "pass adopt=True"
+        return defaults.advise_once("recognizes_clones", goal=goal, option=option)
+    goal = "get AlreadyOwned for such an object" if newer_action is WriteAction.REJECT else "leave such a child unowned"
+    option = f"pass adopt=False to {_method(claim)}(); adopt=True allows adoptions"
+    return defaults.advise_once("adopts_existing", goal=goal, option=option) if claim.intent.adopt is None else ""
+
+
+def _method(claim: Claim) -> str:
+    return "cluster.apply" if claim.intent.group is None else "cluster.sync"
+
+
+def _why_unowned(action: WriteAction, marks: Marks, claim: Claim) -> str | None:
+    """Return why a listed object gets no owner and how to change that, unless someone has asked for it."""
+    remedy = f"use {_method(claim)}(..., adopt=True)"
+    if action is WriteAction.USE and not claim.intent.is_create_only:
+        problem = "already exists, and is not on record as a child"
+        if marks.keep is not None:
+            remedy = f"remove its annotation {KEEP_ANNOTATION}, and {remedy}"
+    elif action is WriteAction.RELEASE and marks.keep in (None, RELEASED):
+        problem = "has lost its owner reference" if marks.keep is None else "was released"
+        remedy = f"remove its annotation {KEEP_ANNOTATION}, which takes effect in the owner's next run"
+    else:
+        return None
+    effect = f"It is not adopted, so it is never pruned, or deleted with {describe(claim.owner)}"
+    return f"{problem}. {effect}. To adopt it, {remedy}."
 
 
 class Reports:
@@ -71,21 +111,13 @@ class Reports:
                 logger.info("%s", message)
                 self.post_event(claim.owner, message)
 
-    def listed(self, action: WriteAction, live: Raw, marks: Marks, claim: Claim) -> None:
-        """Warn about a listed object that gets no owner, unless someone has asked for that."""
-        remedy = "use cluster.sync(..., adopt=True)"
-        if action is WriteAction.USE and not claim.intent.is_create_only:
-            problem = "already exists, and is not on record as a child"
-            if marks.keep is not None:
-                remedy = f"remove its annotation {KEEP_ANNOTATION}, and {remedy}"
-        elif action is WriteAction.RELEASE and marks.keep in (None, RELEASED):
-            problem = "has lost its owner reference" if marks.keep is None else "was released"
-            remedy = f"remove its annotation {KEEP_ANNOTATION}, which takes effect in the owner's next run"
-        else:
-            return
-        if not is_deleting(claim.owner):
-            effect = f"It is not adopted, so it is never pruned, or deleted with {describe(claim.owner)}"
-            self._warn(live, f"{problem}. {effect}. To adopt it, {remedy}.")
+    def listed(self, action: WriteAction, live: Raw, marks: Marks, claim: Claim, advice: str) -> None:
+        """Warn about a listed object that gets no owner, or about which there is advice."""
+        if not is_deleting(claim.owner) and (text := _why_unowned(action, marks, claim)):
+            self._warn(live, text, advice)
+        elif advice:
+            result = "is adopted" if action in (WriteAction.ADOPT, WriteAction.RETAIN) else "is not adopted"
+            self._warn(live, f"already exists, and {result} by {describe(claim.owner)}.", advice)
 
     def unlisted(self, action: PruneAction, live: Raw, marks: Marks, owner: Raw, installation: str | None) -> None:
         """Warn about an unlisted child that is kept because it may be someone else's."""
@@ -114,10 +146,10 @@ class Reports:
         keep = f"To keep it, even beyond its owner, annotate it with {KEEP_ANNOTATION}=true"
         self._warn(live, f"is no longer listed, but is not pruned, because {reason}. {remedy}. {keep}.")
 
-    def _warn(self, live: Raw, text: str) -> None:
+    def _warn(self, live: Raw, text: str, advice: str = "") -> None:
         if (key := hash((identity(live), text))) in self._warned:
             return
         if len(self._warned) >= _MAX_WARNED:
             self._warned.clear()
         self._warned.add(key)
-        logger.warning("%s %s", describe(live), text)
+        logger.warning("%s %s", describe(live), f"{text} {advice}".rstrip())

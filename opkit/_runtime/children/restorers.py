@@ -18,6 +18,9 @@ from opkit._runtime.writer.field_managers import entries_of, managers_of_annotat
 # It stays the restorer's until the child has its owner again. Otherwise, a kill in between would look like a release.
 PROVENANCE_PATH = field_sets.path_of("metadata", "annotations", PROVENANCE_ANNOTATION)
 
+# It becomes the operator's only with that apply, for the same reason.
+_GROUP_PATH = field_sets.path_of("metadata", "labels", GROUP_LABEL)
+
 
 def restorers_of(live: Raw, manifest: Raw, manager: str, operator: str) -> set[str]:
     """Return the other clients that own marks which only this manager's `sync` writes."""
@@ -53,7 +56,8 @@ def without_restorers(
                 dependent = field_sets.with_leaves_of_items(_set_by_any(completed, fields), fields)
                 entry = field_sets.with_tree(entry, field_sets.difference(fields, dependent))
         entries.append(entry)
-    return with_applied(entries, manager, manifest["apiVersion"], taken) if taken else None
+    granted = field_sets.difference(taken, field_sets.only({}, [_GROUP_PATH]))
+    return with_applied(entries, manager, manifest["apiVersion"], granted) if taken else None
 
 
 def _set_by_any(bodies: list[Raw], fields: Raw) -> Raw:

@@ -10,6 +10,7 @@ from typing import NamedTuple, TypeVar
 
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.resource import Resource
+from opkit._core.config.defaults import DefaultsInEffect
 from opkit._runtime.children.claims import Author
 from opkit._runtime.children.manager_migration import ManagerMigration
 from opkit._runtime.children.marks import Marks
@@ -31,12 +32,21 @@ class Relabeled(NamedTuple):
     owner_generation: int | None
 
 
+class Uncached(NamedTuple):
+    """Describe a child that no watch covers, as its last apply has returned it."""
+
+    precondition: Raw
+    owner_uid: str
+    has_origin: bool
+
+
 @dataclasses.dataclass(eq=False, slots=True)
 class ChildrenState:
     """Store the operator's identity, and what all of its handler calls share."""
 
     migration: ManagerMigration
     author: Author = dataclasses.field(default_factory=Author)
+    defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
     now: Callable[[], float] = time.monotonic
     has_default_name: bool = False
     """Whether another operator may have the same name and field managers."""
@@ -54,8 +64,8 @@ class ChildrenState:
     """By the UIDs of owner and child: the children that are deleted unless another operator claims them."""
     postponed: dict[tuple[str, str], int] = dataclasses.field(default_factory=dict)
     """By owner UID, and group or child UID: the number of consecutive runs during which the owner has changed."""
-    uncached: dict[str, tuple[Raw, str]] = dataclasses.field(default_factory=dict)
-    """By URL path: the precondition for each applied child that is not cached, and its owner's UID."""
+    uncached: dict[str, Uncached] = dataclasses.field(default_factory=dict)
+    """By URL path: each applied child that is not cached."""
     forced: dict[int, int] = dataclasses.field(default_factory=dict)
     """By the hash of URL path and field manager: the hashed UID of the child for which a forced apply has succeeded."""
 

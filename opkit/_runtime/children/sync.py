@@ -29,10 +29,9 @@ from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.field_record import record_key
 from opkit._runtime.children.manifests import add_owner, list_of, manifest_of, owner_reference
-from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace, read_marks
+from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.pruning import Pruner
-from opkit._runtime.children.reports import rejection
 from opkit.errors import AlreadyExists, ApiError
 
 _Key = tuple[tuple[str, str], str | None, str]
@@ -171,10 +170,11 @@ class ChildSync:
             is_create_only=listed.is_create_only,
             is_retained=listed.is_retained or KEEP_ANNOTATION in (meta.get("annotations") or ()),
             is_cross_namespace=parent.crosses_namespaces and is_cross_namespace(parent.raw, manifest),
+            defaults=self._state.defaults.values,
         )
         if not intent.is_cross_namespace:
             add_owner(manifest, parent.raw, self._reference)
-        claim = Claim(parent.raw, self._reference, intent, self._state.author)
+        claim = Claim(parent.raw, self._reference, intent, self._state.author, parent.manager)
         key = (resource.kind_key, namespace, meta["name"])
         child = _Child(resource, claim.marked(manifest, intent.usual_action), key, claim)
         if key == self._parent_key:
@@ -191,7 +191,7 @@ class ChildSync:
 
     def _follow_marks(self, child: _Child, stored: Raw) -> None:
         """Note the marks of a stored child, and name another author in its manifest if that one must stay."""
-        child.known_marks = read_marks(stored, self._state.author.operator, self._parent.raw)
+        child.known_marks = child.claim.marks_of(stored, self._state.author.operator)
         child.claim.author = self._state.author_for(stored, child.known_marks)
         child.manifest = child.claim.marked(child.manifest, child.claim.intent.usual_action)
 
@@ -254,9 +254,9 @@ class ChildSync:
             self._follow_marks(child, live)
 
     def _check_not_taken(self, child: _Child, live: Raw) -> None:
-        marks = read_marks(live, self._state.author.operator, self._parent.raw)
+        marks = child.claim.marks_of(live, self._state.author.operator)
         if decide_write(marks, child.claim.intent) is WriteAction.REJECT:
-            raise rejection(live, marks, child.claim)
+            self._executor.report(WriteAction.REJECT, live, marks, child.claim)
         # Each controller would overwrite the label, and so trigger the other, forever.
         if marks.group not in (None, child.claim.intent.group) and (rivals := self._parent.rivals(marks)):
             raise ValueError(

@@ -72,6 +72,7 @@ class HandlerCalls:
         self._clock = clock
         self._status_warnings = StatusWarnings()
         self._timeout = settings.reconcile.timeout if isinstance(plan.timeout, FromSettings) else plan.timeout
+        self._has_default_timeout = isinstance(plan.timeout, FromSettings) and settings.reconcile._has_default_timeout
         self._on_call = observer.on_call if observer.wants("on_call") else None
 
     async def reconcile(self, raw: Raw, request: Request) -> Report:
@@ -91,6 +92,13 @@ class HandlerCalls:
             return await call(handler, self._make_run(raw, request), request.key)
         finally:
             self._secondaries.release(raw, handler)
+
+    def failed_condition(self, raw: Raw, request: Request, name: str, error: BaseException) -> Report:
+        """Return the report of a reconcile whose `when=` condition has raised an exception."""
+        report = _failed(error, f"when={name} raised {describe_failure(error)}; the handler was not called")
+        report.handler = self._plan.reconcile.name
+        report.subject = _subject(self._make_run(raw, request))
+        return report
 
     async def finalize(self, handler: Handler, raw: Raw, request: Request) -> Report:
         """Call the handler of a finalizer. If it calls `requeue()`, the report asks for another call."""
@@ -136,6 +144,7 @@ class HandlerCalls:
             trigger=request.triggers,
             tools=self._tools,
             reason=reason,
+            has_default_timeout=self._has_default_timeout,
         )
 
     async def _call_typed(self, handler: Handler, run: Run, uid: str) -> Report:

@@ -123,7 +123,7 @@ class ErrorEdit:
             others = {
                 tracker.name: text
                 for tracker, text in errors.items()
-                if tracker is not self._tracker and tracker.selector.reconciles(self.subject.body)
+                if tracker is not self._tracker and tracker.selector.may_reconcile(self.subject.body)
             }
             if type_ == self._tracker.type:
                 after = self._with_own(after, type_, held, others, is_claimed=bool(errors))

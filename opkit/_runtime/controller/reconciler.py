@@ -65,6 +65,8 @@ class Reconciler:
         if raw["metadata"].get("deletionTimestamp"):
             return await self._finalizer_calls.finalize_if_ours(raw, request)
         if filters.when is not None and not (result := filters.admits(raw)).accepted:
+            if result.error is not None:
+                return self._calls.failed_condition(raw, request, result.by, result.error)
             return Report(Outcome.SKIPPED, why=f"filtered out by {result.by}", filtered_by=result.by)
         if self._attaches:
             attached = await self._attach(raw)

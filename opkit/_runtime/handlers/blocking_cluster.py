@@ -224,8 +224,10 @@ class BlockingCluster:
         owner: AnyBody | None = None,
         force: bool = False,
         manager: str | None = None,
+        *,
+        adopt: bool | None = None,
     ) -> Body:
-        return self._wait(self._access.apply(body, owner, force, manager))
+        return self._wait(self._access.apply(body, owner, force, manager, adopt=adopt))
 
     def patch(
         self,

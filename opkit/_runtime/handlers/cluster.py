@@ -8,7 +8,9 @@ through the `Writer`.
 from __future__ import annotations
 
 import builtins
+import dataclasses
 import functools
+import logging
 import re
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Literal, TypeVar, get_args, overload
@@ -19,6 +21,7 @@ from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.protocol import LogOptions, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
 from opkit._core.api.watch import Watch, WatchOptions, name_parts
+from opkit._core.config.defaults import DefaultsInEffect
 from opkit._crd.library_objects import KubernetesModel, LibraryObject
 from opkit._crd.objects import Object, ResourceClass, as_json, body_of, read_object, selector_of
 from opkit._runtime.cache.progress import version_number
@@ -31,11 +34,11 @@ from opkit._runtime.children.manager_migration import ManagerMigration
 from opkit._runtime.children.manifests import add_owner, is_eviction, manifest_of, owner_reference
 from opkit._runtime.children.owner_references import reference_to
 from opkit._runtime.children.parent import Parent
+from opkit._runtime.children.reports import describe
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.children.sync import ChildSync, Synced, as_list
 from opkit._runtime.children.targets import HandledObject, Targets, unmask_own_conflict
 from opkit._runtime.handlers import subresources
-from opkit._runtime.handlers.list_scope import warn_of_all_namespaces
 from opkit._runtime.handlers.run import Calls
 from opkit._runtime.handlers.secondaries import Query, Secondaries
 from opkit._runtime.writer import finalizer_list
@@ -43,6 +46,8 @@ from opkit._runtime.writer.delivery import Delivery
 from opkit._runtime.writer.no_op_applies import OwnedCache
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import Conflict, NotFound
+
+logger = logging.getLogger("opkit.objects")
 
 T = TypeVar("T")
 
@@ -70,9 +75,8 @@ class Cluster:
 
     Reads go directly to the API server. Results are dicts, except that `get` and `list` return instances of a class
     that names the resource, such as `V1Secret`. What you send may also be, or contain, models of the `kubernetes`
-    client and pykube objects. The namespace defaults to that of the handled object, except that `list` covers all
-    namespaces by default. If the handled object was deleted and recreated with the same name, writes to that name fail.
-    API failures raise `opkit.ApiError` or a subclass.
+    client and pykube objects. The namespace defaults to that of the handled object. If the handled object was deleted
+    and recreated with the same name, writes to that name fail. API failures raise `opkit.ApiError` or a subclass.
 
     ```python
     @opkit.reconcile("widgets.v1.example.com", owns=["configmaps"])
@@ -97,6 +101,8 @@ class Cluster:
         secondaries: Secondaries | None = None,
         may_skip: bool = False,
         children: ChildrenState | None = None,
+        defaults: DefaultsInEffect | None = None,
+        subject: Raw | None = None,
     ) -> None:
         self._server = server
         self._writer = writer
@@ -107,6 +113,8 @@ class Cluster:
         self._calls = calls if calls is not None else Calls()  # an empty `Calls` is falsy
         self._parent = parent
         self._secondaries = secondaries
+        self._defaults = defaults or DefaultsInEffect()
+        self._subject = subject  # polls and webhooks have one too, unlike `handled`
         self._synced = Synced()
         self._targets = Targets(server, writer, namespace, functools.partial(_note_missing, secondaries, handled))
         children = children or ChildrenState(ManagerMigration(server))
@@ -296,9 +304,10 @@ class Cluster:
         """
         List the objects that match the selectors, in `namespace` or, with `all_namespaces=True`, in all namespaces.
 
-        With neither, it also lists **all namespaces**, and logs a warning once if both the handled object and
-        `resource` are namespaced. With both, it raises `ValueError`. `all_namespaces=False` makes `namespace` default
-        to that of the handled object.
+        With neither, it lists the handled object's namespace, or all namespaces if there is none. With both, it raises
+        `ValueError`.
+
+        Without `opkit.use_defaults("0.4")`, the default is **all namespaces**, unless you pass `all_namespaces=False`.
         """
         if all_namespaces and namespace is not None:
             raise ValueError(f"cluster.list() got both namespace={namespace!r} and all_namespaces=True; remove one")
@@ -315,13 +324,27 @@ class Cluster:
         async def read(target: Resource) -> Sequence[Raw]:
             where = self._targets.within(target, namespace) if all_namespaces is False else namespace
             if where is None and not all_namespaces and target.namespaced and self._namespace:
-                warn_of_all_namespaces(self._server, self._manager, target, self._namespace)
+                if self._defaults.values.lists_all_namespaces:
+                    self._warn_of_all_namespaces(target)
+                else:
+                    where = self._namespace
             listed = await self._targets.read(target, lambda: self._server.list(target, where, labels, fields))
             self._note_read(target, Query(where, selectors=WatchOptions(labels or None, fields or None)), listed)
             return listed
 
         found = await self._request(resource, read)
         return [_wrap_response(resource, raw) for raw in found]
+
+    def _warn_of_all_namespaces(self, resource: Resource) -> None:
+        option = "pass namespace=namespace, or all_namespaces=True if you mean all"
+        if advice := self._defaults.advise_once("lists_all_namespaces", goal="list only those", option=option):
+            logger.warning(
+                "cluster.list() without a namespace returns the %s of all namespaces, not only those in %s%s. %s",
+                resource.kind_name,
+                self._namespace,
+                f", the namespace of {describe(self._subject)}" if self._subject is not None else "",
+                advice,
+            )
 
     def _note_read(self, resource: Resource, query: Query, found: Sequence[Raw]) -> None:
         if self._secondaries is not None and self._handled is not None:
@@ -440,10 +463,9 @@ class Cluster:
         A `List`, or a typed list such as a `ConfigMapList`, stands for its items, and gives a list of the same kind. A
         CRD may be followed by objects of its kind. Another manager's field is removed if it makes a body invalid.
 
-        An existing object without a controller is adopted, and so deleted like any child. The exceptions are a
-        create-only child, Namespace, PersistentVolumeClaim, PersistentVolume or CRD that this operator did not create
-        for this object, or whose owner reference a user has removed. `adopt=True` adopts those too, and
-        `adopt=False` raises `AlreadyOwned` for any object that it did not create.
+        An existing object that was never this owner's child raises `AlreadyOwned`. With `adopt=True`, one without a
+        controller is adopted, and so deleted like any child. Without `opkit.use_defaults("0.4")`, most such objects are
+        adopted unless you pass `adopt=False`.
 
         With `cross_namespace=True` in `@opkit.reconcile`, a child may be in another namespace or cluster-scoped. An
         existing object there is never adopted, and an error in one namespace is raised after the others are written.
@@ -466,6 +488,8 @@ class Cluster:
         owner: AnyBody | None = None,
         force: bool = False,
         manager: str | None = None,
+        *,
+        adopt: bool | None = None,
     ) -> Coroutine[Any, Any, Body]:
         """
         Create or update an object with server-side apply, changing only the fields in `body`.
@@ -473,23 +497,37 @@ class Cluster:
         `manager` is the field manager, by default `<operator>/<controller>`. Fields that the same manager applied
         earlier and that are missing now are removed. Raises `Conflict` if another manager owns a field that this would
         change; `force` takes over its ownership. With `owner`, raises `AlreadyOwned` if another object controls it,
-        even with `force`; an existing Namespace, PersistentVolumeClaim, PersistentVolume or CRD is not adopted. A
-        Secret's `stringData` is sent as `data`, so that dropped keys are removed.
+        even with `force`. `adopt` decides on any other existing object, as in `sync`. A Secret's `stringData` is sent
+        as `data`, so that dropped keys are removed.
 
         If the cached child of an `owns=` kind shows that nothing would change, no request is sent and that child is
         returned.
         """
-        return self._calls.note("apply", self._apply(body, owner, force, manager))
+        if not isinstance(adopt, bool | None):
+            raise TypeError(f"cluster.apply(): adopt must be True, False or None, not {adopt!r}")
+        return self._calls.note("apply", self._apply(body, owner, force, manager, adopt))
 
-    async def _apply(self, body: Manifest, owner: AnyBody | None, force: bool, manager: str | None) -> Body:
+    async def _apply(
+        self, body: Manifest, owner: AnyBody | None, force: bool, manager: str | None, adopt: bool | None
+    ) -> Body:
         prepared = manifest_of(body, "apply")
         target = await self._complete(prepared, owner)
         # A manifest may also name the handled object in an owner reference of its own.
         named = dict(body_of(owner)) if owner is not None else self._handled.raw if self._handled is not None else None
         claim = None
         if named is not None and (found := reference_to(prepared, identity(named))) is not None:
-            intent = Intent(holds_data=target.kind_key in DATA_KINDS, controls=bool(found.get("controller")))
-            claim = Claim(named, found, intent, self._executor.state.author)
+            defaults = self._defaults.values
+            if adopt is False:  # the operator's own children then need the record that these defaults write
+                defaults = dataclasses.replace(defaults, adopts_existing=False)
+            intent = Intent(
+                adopt=adopt or None,
+                holds_data=target.kind_key in DATA_KINDS,
+                controls=bool(found.get("controller")),
+                defaults=defaults,
+            )
+            claim = Claim(named, found, intent, self._executor.state.author, manager or self._manager)
+        elif adopt is not None:
+            raise ValueError("cluster.apply(): adopt= has no effect without an owner; add owner=, or remove adopt=")
         return await self._executor.apply(target, prepared, claim, force=force, manager=manager)
 
     def patch(

@@ -17,6 +17,7 @@ import logging
 import os
 import re
 import sys
+import threading
 import traceback
 import types
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable
@@ -281,8 +282,12 @@ class Invoker:
         is_abandoned = False
 
         def call() -> Any:
-            # A webhook request may time out while it waits for a thread.
-            return None if is_abandoned else call_in_thread(function, arguments)
+            source.thread = threading.get_ident()
+            try:
+                # A webhook request may time out while it waits for a thread.
+                return None if is_abandoned else call_in_thread(function, arguments)
+            finally:
+                source.thread = None
 
         # After a cancellation the thread keeps running, and stays listed under its name.
         threads, key = self._threads_of(handler, source)

@@ -89,6 +89,9 @@ class Source:
     is_webhook: ClassVar[bool] = False
     """Whether a synchronous handler runs in a thread pool of its own."""
 
+    thread: int | None = None
+    """The ID of the thread in which a synchronous handler is running."""
+
     calls: Calls
     """
     The record of the handler's `cluster` calls, to detect a forgotten `await`. Set only if the handler takes `cluster`.
@@ -287,6 +290,7 @@ class Run(ObjectSource):
         trigger: frozenset[Trigger],
         tools: Tools,
         reason: DeleteReason | None = None,
+        has_default_timeout: bool = False,
     ) -> None:
         self.raw = raw
         self.resource = resource
@@ -297,6 +301,7 @@ class Run(ObjectSource):
         self.trigger = trigger
         self.reason = reason
         self.tools = tools
+        self.has_default_timeout = has_default_timeout
         self.own_writes: list[OwnWrite] = []
         """The handler's writes to this object through `cluster` and injected clients."""
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
+from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
 from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
@@ -62,6 +63,7 @@ class Runtime:
     """The client of the shared queue, if one is configured."""
     kopf: KopfHost | None = None
     """The host of the operator's kopf handlers, if it has any."""
+    defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
     attempts: Attempts = dataclasses.field(default_factory=Attempts)
     peers: dict[Resource, Peers] = dataclasses.field(default_factory=dict)
     _client_writes: collections.deque[tuple[ClientWrite, WrittenBy | None]] = dataclasses.field(

@@ -111,6 +111,8 @@ class HandlerTools:
             # A finalizer or a delete handler may be the last run, so no later event could correct a stale cache.
             may_skip=run.handler is self._plan.reconcile and Trigger.RESYNC not in run.trigger,
             children=self._runtime.children,
+            defaults=self._runtime.defaults,
+            subject=run.raw,
         )
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
@@ -164,7 +166,7 @@ class HandlerTools:
     def _other_managers(self, raw: Raw) -> list[str]:
         """Return the field managers of the kind's other controllers that reconcile an object."""
         others = (selector for selector in self._kind.selectors() if selector is not self._selector)
-        return [selector.field_manager for selector in others if selector.reconciles(raw)]
+        return [selector.field_manager for selector in others if selector.may_reconcile(raw)]
 
     def secondary(self, run: Run) -> Secondary:
         """Return a handler's `secondary` argument: a function that reads the handled object's secondary objects."""

@@ -26,6 +26,7 @@ from opkit._client.transport.kopf_settings import ignored_settings
 from opkit._core.api.children import group_label_value
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
+from opkit._core.config.defaults import DefaultsInEffect, starting_with
 from opkit._core.config.settings import LeaderElectionMode, Role, Settings
 from opkit._core.counters import Counters
 from opkit._core.reconcile.results import seconds
@@ -303,6 +304,7 @@ class Manager:
         """
         self.plan = plan
         self.settings = settings
+        settings.reconcile._set_default_timeout(plan.defaults.handler_timeout)
         self.clock = clock
         self._connect = connect
         self._namespaces = namespaces
@@ -389,6 +391,7 @@ class Manager:
                 await asyncio.gather(writes, self._shut_down(writes))
 
     async def _start_up(self) -> None:
+        starting_with.set(self.plan.defaults)  # only in the task that calls the startup handlers
         await start_up(self.plan.startup, self._arguments, self._invoker, self._stop)
 
     async def _start_up_with_kopf(self) -> None:
@@ -543,7 +546,7 @@ class Manager:
         leader_state = LeaderState(self.clock.now, Counters(()).lease)
         writer = Writer(cluster, Observer(), leader_state, self._counters.writes)
         numbers, kopf = self.runtime.run_numbers, self.runtime.kopf_state()
-        host.start(Components(self.settings, cluster, writer, self._invoker, numbers, kopf))
+        host.start(Components(self.settings, cluster, writer, self._invoker, numbers, kopf, self.runtime.defaults))
         tasks = [asyncio.create_task(prepare(), name="start of webhooks"), asyncio.create_task(self._stop.wait())]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -561,9 +564,11 @@ class Manager:
         names += [poll.handler.name for plan in self.plan.resources for poll in plan.polls]
         has_default_name = settings.name == Settings.name
         installation = group_label_value(self._installation) if self._installation and has_default_name else None
+        defaults = DefaultsInEffect(self.plan.defaults)
         children = ChildrenState(
             ManagerMigration(cluster, settings.name, names),
             Author(settings.name, installation),
+            defaults=defaults,
             now=self.clock.now,
             has_default_name=has_default_name,
             is_only_operator=self._is_only_operator,
@@ -589,6 +594,7 @@ class Manager:
             run_numbers=itertools.count(_first_number(self._random)),
             queue_client=self._make_queue_client() if settings.queue.is_shared else None,
             kopf=self.kopf,
+            defaults=defaults,
         )
         self.watches = watches = Watches(
             self.plan,

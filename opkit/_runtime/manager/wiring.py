@@ -8,6 +8,7 @@ Only this module knows all of them, and it has no part in a reconcile.
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import logging
 from collections.abc import Sequence
@@ -23,6 +24,7 @@ from opkit._registry.plan.external_fields import UNKNOWN_FIELD, known_fields, un
 from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
+from opkit._runtime.cache.store import first_body
 from opkit._runtime.cache.view import View
 from opkit._runtime.children import cross_namespace
 from opkit._runtime.controller.calls import HandlerCalls
@@ -31,6 +33,7 @@ from opkit._runtime.controller.error_tracker import ErrorTracker, ErrorTrackers
 from opkit._runtime.controller.event_handler import EventHandler
 from opkit._runtime.controller.failure_events import FailureEvents
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
+from opkit._runtime.controller.long_runs import warn_of_long_run
 from opkit._runtime.controller.reconciler import Reconciler
 from opkit._runtime.controller.reporter import Reporter
 from opkit._runtime.controller.results import Results
@@ -166,6 +169,11 @@ class Wiring:
         runtime, parallel, kopf = self._runtime, self._runtime.settings.parallel, self._runtime.kopf
         decision_log, kopf_finalizer = DecisionLog(runtime.clock.now), kopf_finalizer_of(runtime.settings)
         undeclared = UndeclaredFinalizers(kopf_finalizer, own=cross_namespace.finalizer_name(runtime.settings.name))
+
+        def on_long_run(uid: str, task: asyncio.Task[None]) -> None:
+            cached = first_body(kind.primary_stores, uid)
+            warn_of_long_run(task, cached, kind.coordinator.statistics(), runtime.defaults)
+
         kind = self._kinds[resource.kind_key] = KindState(
             key=resource.kind_key,
             coordinator=Coordinator(
@@ -175,6 +183,7 @@ class Wiring:
                 requeue_delay=parallel.requeue_delay,
                 leader_state=runtime.leader_state,
                 on_bug=runtime.observer.on_bug,
+                on_long_run=on_long_run,
             ),
             decision_log=decision_log,
             observer=Observers(decision_log, runtime.observer),
@@ -213,7 +222,9 @@ class Wiring:
                 needs_finalizing=kept.needs_finalizing,
             ),
             fields=fields if watches_fields else None,
-            filters=FilterEvaluator(full_name, self._runtime.clock.now, self._stats(plan).filter_errors, plan.when),
+            filters=FilterEvaluator(
+                full_name, self._runtime.clock.now, self._stats(plan).filter_errors, plan.when, self._runtime.defaults
+            ),
             field_manager=field_manager(operator, plan.name),
             finalizer_manager=finalizer_manager(operator, plan.name, plan.label_selector, plan.field_selector),
         )

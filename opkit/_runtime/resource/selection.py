@@ -81,9 +81,17 @@ class ControllerSelector:
         """Return whether an object matches the selectors and the `when=` condition."""
         return self.selects(raw) and self.filters.admits(raw).accepted
 
+    def may_reconcile(self, raw: Raw) -> bool:
+        """Return whether an object matches the selectors, and the `when=` condition is true or raises."""
+        return self.selects(raw) and self._false_condition(raw) is None
+
+    def _false_condition(self, raw: Raw) -> str | None:
+        result = self.filters.admits(raw)
+        return None if result.accepted or result.error is not None else result.by
+
     def paused_by(self, raw: Raw) -> str | None:
         """Return the name of the `when=` condition that pauses an object, if any. A deletion can't be paused."""
-        return None if self.filters.when is None or is_deleting(raw) else self.filters.admits(raw).by or None
+        return None if self.filters.when is None or is_deleting(raw) else self._false_condition(raw)
 
 
 class Selection:

@@ -22,7 +22,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from opkit import _tracing
-from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.triggers import Trigger
@@ -358,11 +358,18 @@ class Poller:
             value = await self._call(raw)
         self._take(uid, value, begun)
 
+    def _timeout_for_all(self) -> float | None:
+        """Return the timeout of a poll for all objects. A short one that is meant for one reconcile does not apply."""
+        default = self._runtime.defaults.values.handler_timeout
+        configured = self._runtime.settings.reconcile.timeout
+        return None if default is None or configured is None else max(default, configured, self._poll.interval)
+
     async def _fetch_all(self, schedule: _Schedule) -> None:
         # Let a burst of reconciles finish, such as at startup, so that one poll covers them all.
         await self._coordinator.wait_idle(_CALM)
         begun, schedule.is_repeat_requested = self._moment(), False
-        result = await self._call(None)
+        async with asyncio.timeout(self._timeout_for_all()):
+            result = await self._call(None)
         if not isinstance(result, Mapping):
             raise TypeError(f"a poll must return a mapping of primary objects to values, not {type(result).__name__}")
         values = dict(self._named(result))
@@ -398,8 +405,9 @@ class Poller:
                     self._polled[uid].note_queued()
 
     def _is_paused(self, raw: Raw) -> bool:
-        """Return whether every controller that selects an object has paused it."""
-        return all(one.paused_by(raw) for one in self._selection.selectors if one.wants(raw))
+        """Return whether an object meets the `when=` condition of no controller that selects it."""
+        selectors = (selector for selector in self._selection.selectors if selector.wants(raw))
+        return not any(is_deleting(raw) or selector.filters.admits(raw).accepted for selector in selectors)
 
     def _body(self, uid: str) -> Raw | None:
         """
@@ -420,6 +428,8 @@ class Poller:
             namespace=metadata(raw).get("namespace") if raw is not None else None,
             calls=calls,
             children=runtime.children,
+            defaults=runtime.defaults,
+            subject=raw,
         )
         arguments: dict[str, Any] = {
             "settings": runtime.settings,
@@ -433,7 +443,7 @@ class Poller:
             source = Source(self.name, **arguments)
         else:
             source = ObjectSource(raw, self._resource.current, f"{self.name} on {reference(raw)}", **arguments)
-        is_retry = raw is not None and self._schedules[identity(raw)].failures > 0
+        is_retry = self._schedules[_ALL if raw is None else identity(raw)].failures > 0
         if is_retry and source.what in runtime.invoker.pool.activities.working():
             raise TimeoutError("its previous call is still running in a thread; give blocking calls a timeout")
         source.calls = calls

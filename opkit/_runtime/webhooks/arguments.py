@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 from opkit._core.api.body import Body, Raw, clone, metadata
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
+from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.report import object_reference
 from opkit._crd.objects import as_json
@@ -65,7 +66,13 @@ class AdmissionSource(WebhookSource):
     patch: Patch
 
     def __init__(
-        self, webhook: AdmissionWebhook, request: Raw, settings: Settings, api: ClusterApi, writer: Writer
+        self,
+        webhook: AdmissionWebhook,
+        request: Raw,
+        settings: Settings,
+        api: ClusterApi,
+        writer: Writer,
+        defaults: DefaultsInEffect,
     ) -> None:
         self.operation: str = request["operation"].lower()
         raw = request["oldObject" if self.operation == "delete" else "object"]
@@ -80,6 +87,7 @@ class AdmissionSource(WebhookSource):
         self.request = request
         self.api = api
         self.writer = writer
+        self.defaults = defaults
         self.warnings: list[str] = []
         self.declared: Raw = {}
         """The result of `typed_json` before a mutating handler is called."""
@@ -119,7 +127,15 @@ def _logger(source: WebhookSource) -> logging.LoggerAdapter[logging.Logger]:
 
 
 def _cluster(source: AdmissionSource) -> Cluster | BlockingCluster:
-    cluster = Cluster(source.api, source.writer, manager="", namespace=source.namespace, calls=source.calls)
+    cluster = Cluster(
+        source.api,
+        source.writer,
+        manager="",
+        namespace=source.namespace,
+        calls=source.calls,
+        defaults=source.defaults,
+        subject=source.raw,
+    )
     return cluster if source.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
 

@@ -85,6 +85,8 @@ class _SharedSession:
 
 async def _send(destination: Destination, method: str, url: str, options: Mapping[str, Any]) -> _Response:
     timeout = getattr(options.get("timeout"), "total", options.get("timeout")) or None
+    if timeout is not None and (read_timeout := getattr(options["timeout"], "sock_read", None)):
+        timeout = min(timeout, read_timeout)
     with _as_aiohttp_error(aiohttp.ClientConnectionError):
         response = await destination.send(method, url, options.get("headers") or {}, options.get("data"), timeout)
     return _Response(method, response)

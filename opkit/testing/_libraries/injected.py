@@ -6,6 +6,7 @@ from typing import Any
 
 from opkit._client.auth.connection_info import ConnectionInfo
 from opkit._client.injected.clients import make_client
+from opkit._client.injected.timeouts import add_timeouts
 from opkit._runtime.operator import Operator
 from opkit.testing._libraries.destination import SERVER
 
@@ -35,5 +36,8 @@ def simulated_client(library: str, operator: Operator) -> Any:
     if library == "kubernetes_asyncio":  # in production, it has a transport of its own
         from opkit.testing._libraries.asynchronous import injected_client
 
-        return injected_client(manager._leader_state.check, operator._on_client_write)
-    return make_client(library, _Credentials(), manager._leader_state.check, operator._on_client_write)
+        client = injected_client(manager._leader_state.check, operator._on_client_write)
+    else:
+        client = make_client(library, _Credentials(), manager._leader_state.check, operator._on_client_write)
+    add_timeouts(library, client, operator.plan.defaults, operator.settings)
+    return client

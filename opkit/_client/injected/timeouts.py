@@ -1,0 +1,41 @@
+"""Give the requests of an injected client the timeouts of `cluster`, unless the handler has passed its own."""
+
+from __future__ import annotations
+
+import urllib.parse
+from typing import Any
+
+import aiohttp
+
+from opkit._client.injected.writes import is_connection
+from opkit._client.timeouts import Timeouts
+from opkit._core.config.defaults import Defaults
+from opkit._core.config.settings import Settings
+
+
+def add_timeouts(library: str, api: Any, defaults: Defaults, settings: Settings) -> None:
+    """Add timeouts to a library's client, if the defaults ask for them. pykube has a shorter one of its own."""
+    if not defaults.limits_client_requests or library == "pykube":
+        return
+    timeouts = Timeouts.of(settings.touched_kopf)
+    plain = api.rest_client.request
+
+    def request(method: str, url: str, *arguments: Any, **options: Any) -> Any:
+        if options.get("_request_timeout") is None:
+            is_endless = _is_stream(url, options.get("query_params") or ())
+            total, read = (None, None) if is_endless else timeouts.total_and_read(is_list=method == "GET")
+            if library == "kubernetes":
+                options["_request_timeout"] = (timeouts.connect or None, read or total or None)
+            else:
+                options["_request_timeout"] = aiohttp.ClientTimeout(total, timeouts.connect, read)
+        return plain(method, url, *arguments, **options)
+
+    api.rest_client.request = request
+
+
+def _is_stream(url: str, separate_query: Any) -> bool:
+    """Return whether a response may be silent for any time, as a watch or a followed log may."""
+    parts = urllib.parse.urlsplit(url)
+    query = dict(urllib.parse.parse_qsl(parts.query)) | dict(separate_query)
+    is_followed = any(str(query.get(name)).lower() in ("true", "1") for name in ("watch", "follow"))
+    return is_followed or is_connection(parts.path)

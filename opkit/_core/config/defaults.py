@@ -1,0 +1,69 @@
+"""
+Define the defaults that `opkit.use_defaults` selects.
+
+A released set never changes. Other modules read its fields, and never compare versions.
+"""
+
+from __future__ import annotations
+
+import contextvars
+import dataclasses
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
+class Defaults:
+    """Describe what opkit does where a program has given no setting or argument."""
+
+    version: str | None
+    runs_if_when_raises: bool
+    """Whether a reconcile handler is called although its `when=` has raised an exception."""
+    adopts_existing: bool
+    """Whether an object can become a child without a record that it was one."""
+    recognizes_clones: bool
+    """Whether an owner that is restored into another namespace owns the children that were restored with it."""
+    handler_timeout: float | None
+    limits_client_requests: bool
+    """Whether the requests of injected clients have the timeouts of `cluster`."""
+    lists_all_namespaces: bool
+    """Whether `cluster.list` covers all namespaces in the handler of a namespaced object."""
+
+
+UNDECLARED = Defaults(
+    version=None,
+    runs_if_when_raises=True,
+    adopts_existing=True,
+    recognizes_clones=False,
+    handler_timeout=None,
+    limits_client_requests=False,
+    lists_all_namespaces=True,
+)
+NEWEST = Defaults(
+    version="0.4",
+    runs_if_when_raises=False,
+    adopts_existing=False,
+    recognizes_clones=True,
+    handler_timeout=600.0,
+    limits_client_requests=True,
+    lists_all_namespaces=False,
+)
+DECLARABLE = (NEWEST,)
+
+DECLARATION = f'opkit.use_defaults("{NEWEST.version}")'
+
+starting_with: contextvars.ContextVar[Defaults | None] = contextvars.ContextVar("opkit_defaults", default=None)
+"""The defaults of the operator whose startup handler is running, which can no longer change."""
+
+
+class DefaultsInEffect:
+    """Hold a running operator's defaults, and remember those that it has warned about."""
+
+    def __init__(self, values: Defaults = UNDECLARED) -> None:
+        self.values = values
+        self._advised: set[str] = set()
+
+    def advise_once(self, field: str, *, goal: str, option: str) -> str:
+        """Return a sentence with both ways to reach a goal, unless a field has its newest value or has had one."""
+        if field in self._advised or getattr(self.values, field) == getattr(NEWEST, field):
+            return ""
+        self._advised.add(field)
+        return f"To {goal}, declare {DECLARATION}, or {option}."
