@@ -305,7 +305,10 @@ class ReconcileSettings(Group):
     """
 
     timeout: float | None = _TIMEOUT_UNSET
-    """The time limit for one reconcile, in seconds; `None` means no limit. With the "0.4" defaults, it is 600."""
+    """
+    The time limit for one reconcile, in seconds; `None` means no limit. Unless you set it, it is 600 with the "0.4"
+    defaults, and otherwise `None`.
+    """
 
     skip_no_op_applies: bool = True
     """Skip an apply of a child in `owns=` if the cached child shows that it would change nothing."""
@@ -412,7 +415,7 @@ class FinalizerSettings(Group):
     on_leave: OnLeave = _ON_LEAVE_UNSET
     """
     What happens to this operator's finalizers when an object stops matching all selectors. Accepts a string. Unless
-    you set it, resources whose handlers use `external` or `cross_namespace=True` behave as with `"keep"`.
+    you set it, it is `"detach"`, or `"keep"` for resources whose handlers use `external` or `cross_namespace=True`.
     """
 
     def __setattr__(self, name: str, value: Any) -> None:

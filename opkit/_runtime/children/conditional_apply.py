@@ -20,7 +20,7 @@ from opkit._kubemodel.field_sets import FieldPath, path_of
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.children.claims import Claim
 from opkit._runtime.children.collisions import is_validation_error
-from opkit._runtime.children.decisions import WriteAction
+from opkit._runtime.children.decisions import WriteAction, is_origin_evidence
 from opkit._runtime.children.field_record import with_record
 from opkit._runtime.children.manager_migration import Applier
 from opkit._runtime.children.marks import Marks
@@ -49,6 +49,8 @@ class Attempt:
     action: WriteAction = WriteAction.OWN
     live: Raw | None = None
     """The stored child, if it was read."""
+    defers_origin: bool = False
+    """Whether a second apply must write `opkit/origin`."""
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -85,7 +87,7 @@ class ConditionalApply:
                 attempt = await self._plan_after(error, attempt, is_last=not tries_left)
                 continue
             self._has_adopted = self._has_adopted or attempt.action is WriteAction.ADOPT
-            if not await self._migrate(attempt.body, response):
+            if not await self._migrate(attempt.body, response) and not attempt.defers_origin:
                 self._remember(path, attempt.body, response)
                 return response
             attempt = await self._plan_for(response)  # the next apply removes the dropped fields
@@ -138,7 +140,8 @@ class ConditionalApply:
         body = self.claim.with_origin(self.claim.marked(body, action, marks.keep), action, marks)
         if action is WriteAction.USE and self.applier.is_complete:
             body = with_record(body, self.applier.manager, is_wanted=False)
-        return Attempt(body, _pinned(live), action, live)
+        defers_origin = self.claim.may_record_origin and is_origin_evidence(marks, action)
+        return Attempt(body, _pinned(live), action, live, defers_origin)
 
     async def _plan_after(self, error: ApiError, failed: Attempt, *, is_last: bool) -> Attempt:
         """Return the attempt that follows a rejected one, or raise its error if that would be rejected too."""

@@ -140,9 +140,14 @@ def _has_lost_reference(marks: Marks, intent: Intent) -> bool:
     return marks.is_origin_reverted and not intent.defaults.adopts_existing
 
 
+def is_origin_evidence(marks: Marks, action: WriteAction) -> bool:
+    """Return whether only the field manager of `opkit/origin` shows a release, until `opkit/keep` is stored."""
+    return action is WriteAction.RELEASE and marks.keep is None and marks.is_origin_reverted
+
+
 def needs_origin(marks: Marks, action: WriteAction) -> bool:
     """Return whether `cluster.apply` writes `opkit/origin` to an existing child. None is rewritten only to add it."""
-    if action is WriteAction.USE or marks.group is not None:
+    if action is WriteAction.USE or marks.group is not None or is_origin_evidence(marks, action):
         return False
     return action is not WriteAction.OWN or marks.synced_for is not Relation.NONE
 

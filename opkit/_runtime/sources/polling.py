@@ -38,7 +38,7 @@ from opkit._runtime.resource.selection import Selection
 from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.sources.secondary import named
 from opkit._runtime.writer.field_managers import field_manager
-from opkit._workqueue.coordinator import Coordinator
+from opkit._workqueue.coordinator import LONG_RUN, Coordinator
 from opkit.errors import describe
 
 # A poll that starts within this many seconds after a reconcile is assumed to show the state that the reconcile left.
@@ -364,12 +364,21 @@ class Poller:
         configured = self._runtime.settings.reconcile.timeout
         return None if default is None or configured is None else max(default, configured, self._poll.interval)
 
+    def _warn_of_long_poll(self) -> None:
+        option = "give its calls a timeout"
+        advice = self._runtime.defaults.advise_once("handler_timeout", goal="end a poll that hangs", option=option)
+        logger.warning("%s", f"The poll {self.name} has been running for {LONG_RUN / 60:g} minutes. {advice}".rstrip())
+
     async def _fetch_all(self, schedule: _Schedule) -> None:
         # Let a burst of reconciles finish, such as at startup, so that one poll covers them all.
         await self._coordinator.wait_idle(_CALM)
         begun, schedule.is_repeat_requested = self._moment(), False
-        async with asyncio.timeout(self._timeout_for_all()):
-            result = await self._call(None)
+        warning = self._runtime.clock.call_at(self._runtime.clock.now() + LONG_RUN, self._warn_of_long_poll)
+        try:
+            async with asyncio.timeout(self._timeout_for_all()):
+                result = await self._call(None)
+        finally:
+            warning.cancel()
         if not isinstance(result, Mapping):
             raise TypeError(f"a poll must return a mapping of primary objects to values, not {type(result).__name__}")
         values = dict(self._named(result))

@@ -63,9 +63,11 @@ class Scenario:
             api.post("/api/v1/namespaces", {"metadata": {"name": namespace}}).ok(201)
 
     @contextlib.contextmanager
-    def operator(self, installation):
+    def operator(self, installation, defaults=None):
         """Run the operator from its first successful reconcile, and check that no run fails."""
         registry = opkit.Registry()
+        if defaults:
+            opkit.use_defaults(defaults, registry)
 
         @opkit.reconcile(GROUP, "v1", "things", owns=OWNS, cross_namespace=True, registry=registry)
         async def reconcile(spec, cluster):
@@ -237,3 +239,30 @@ def test_a_retention_ends_only_if_the_owners_policy_is_current(site, monkeypatch
     else:
         scenario.things.delete("shop")
         eventually(lambda: not scenario.stored(), 60)
+
+
+@pytest.mark.rule("25.3", "25.4")
+@pytest.mark.parametrize("export_options", [[], ["--show-managed-fields"]], ids=["plain", "with managedFields"])
+def test_a_clone_in_other_namespaces_owns_only_its_own_children(scenario, site, monkeypatch, export_options):
+    originals = scenario.stored()
+    with scenario.operator("old", "0.4"):
+        assert scenario.stored() == originals
+    clone = Scenario(*site, monkeypatch)
+    backup = scenario.export(*export_options)
+    for body in backup:
+        body["metadata"]["namespace"] = clone.namespaces[scenario.namespaces.index(body["metadata"]["namespace"])]
+        if body["kind"] == "Service":
+            body["spec"] = {key: value for key, value in body["spec"].items() if not key.startswith("clusterIP")}
+    clone.restore(backup[::-1], "create")
+    uid = clone.things.patch("shop", {"spec": {"extras": [], "mirrorNamespace": clone.namespaces[1]}})["metadata"][
+        "uid"
+    ]
+
+    with clone.operator("old", "0.4"):
+        children = clone.stored()
+        check_fields(children, [])
+        assert {name for name, body in children.items() if owners_of(body) == [uid]} == set(OWNED)
+        clone.things.delete("shop")
+        eventually(lambda: set(clone.stored([*OWNS, ANCHORS])) == {"password", "released"}, 60)
+    assert clone.stored()["password"]["data"] == originals["password"]["data"]
+    assert scenario.stored() == originals

@@ -50,7 +50,7 @@ def test_opkit_run_reads_the_documented_variables(monkeypatch):
 
 
 def test_declared_handler_arguments_match_those_a_run_provides():
-    given = set(inspect.signature(Run).parameters) - {"raw", "controller", "tools", "number"}
+    given = set(inspect.signature(Run).parameters) - {"raw", "controller", "tools", "number", "has_default_timeout"}
     given |= {"errors"} & set(Run.__annotations__)  # set only if there are errors
     given |= {*Run.makers, *HANDLER_ARGUMENTS} - {"calls", "used_external_fields"}
     assert given == HandlerRole.DELETE.known | HandlerRole.INVALID.known

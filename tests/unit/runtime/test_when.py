@@ -346,3 +346,85 @@ def test_an_object_is_not_polled_while_all_its_controllers_pause_it(event_inject
     outside["size"] = 2
     op.advance(60)
     assert [call.trigger for call in op.calls("reconcile")] == [{"MODIFIED"}, {"POLL"}]
+
+
+def has_opted_in(body):
+    return body.labels["opt-in"] == "true"
+
+
+@pytest.fixture
+def opt_in(event_injector, registry):
+    """Return an operator with the "0.4" defaults, whose condition raises for an object without the label."""
+    opkit.use_defaults("0.4", registry)
+
+    @opkit.reconcile(*PRIMARY, when=has_opted_in, registry=registry)
+    async def reconcile(patch):
+        patch.status["seen"] = True
+
+    @opkit.finalizer(*PRIMARY, name="example.com/clean-up", registry=registry)
+    async def clean_up():
+        pass
+
+    @opkit.poll(of=PRIMARY, interval=10, each=True, registry=registry)
+    async def poll(name, cluster):
+        await cluster.patch_status(PRIMARY, name, None, {"polled": True})
+
+    return event_injector(registry)
+
+
+@pytest.mark.rule("25.2")
+def test_a_raising_condition_fails_the_run_until_it_is_true(opt_in, caplog):
+    web = opt_in.add("webs", "a")
+    before = opt_in.get(web)
+    opt_in.advance(100)
+    assert opt_in.get(web) == before
+    assert not opt_in.calls()
+    assert "failed (attempt 3): when=has_opted_in raised KeyError: 'opt-in'" in caplog.text
+    assert "the event is accepted" not in caplog.text
+    assert [event["reason"] for event in opt_in.list("events")] == ["ReconcileFailed"]
+    opt_in.modify(web, {"metadata": {"labels": {"opt-in": "true"}}})
+    opt_in.drain()
+    assert opt_in.get(web).status["seen"]
+
+
+@pytest.mark.rule("25.2")
+def test_an_object_fails_only_while_its_condition_raises(opt_in):
+    web = opt_in.add("webs", "a")
+    for value in (None, "false", None, "false"):
+        opt_in.modify(web, {"metadata": {"labels": {"opt-in": value}}})
+        opt_in.advance(100)
+        assert opt_in.metric("opkit_objects_failing") == (value is None)
+
+
+@pytest.mark.rule("25.2")
+def test_a_raising_condition_blocks_no_deletion(opt_in):
+    web = opt_in.add("webs", "a", labels={"opt-in": "true"})
+    opt_in.drain()
+    opt_in.modify(web, {"metadata": {"labels": None}, "spec": {"n": 1}})
+    opt_in.advance(100)
+    opt_in.delete(web)
+    opt_in.drain()
+    assert opt_in.calls("clean_up")
+    assert not opt_in.exists(web)
+
+
+@pytest.mark.rule("25.2")
+def test_a_raising_event_filter_still_accepts_the_event(event_injector, registry):
+    opkit.use_defaults("0.4", registry)
+    opkit.reconcile(*PRIMARY, generic=has_opted_in, registry=registry)(lambda: None)
+    op = event_injector(registry)
+    op.add("webs", "a")
+    op.settle()
+    assert len(op.calls()) == 1
+
+
+@pytest.mark.rule("25.1")
+def test_a_raising_condition_names_the_declaration_once(event_injector, registry, caplog):
+    opkit.reconcile(*PRIMARY, when=has_opted_in, registry=registry)(lambda: None)
+    op = event_injector(registry)
+    for name in "ab":
+        op.add("webs", name)
+        op.advance(100)
+    (message,) = [message for message in caplog.messages if "use_defaults" in message]
+    assert "default/a" in message
+    assert "make when= return False" in message

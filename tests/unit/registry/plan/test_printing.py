@@ -88,6 +88,14 @@ def test_plan_prints_as_text(plan):
         startup: start (handlers.py:30)
         probe alive: alive (handlers.py:33)
 
+        defaults not declared; opkit.use_defaults("0.4") is safer
+          when= raises: the handler runs
+          someone else's object: usually adopted
+          a clone's children: not recognized
+          handler timeout: none
+          injected client timeout: the library's own
+          cluster.list: all namespaces
+
         1 resource, 2 controllers, 1 finalizer, 4 watches (cluster-wide or in each namespace); 3 if watches are shared
     """
     assert str(plan) == textwrap.dedent(expected).strip()

@@ -1,0 +1,72 @@
+"""Test where `opkit.use_defaults` can be declared, and its errors."""
+
+import json
+
+import pytest
+from click.testing import CliRunner
+
+import opkit
+from opkit._cli import main
+
+pytestmark = pytest.mark.rule("25.1")
+
+LINE = 'opkit.use_defaults("0.4")\n'
+HANDLER = """
+@opkit.reconcile("apps.v1.example.com")
+async def reconcile(settings, patch):
+    patch.status["timeout"] = settings.reconcile.timeout
+"""
+
+
+@pytest.fixture
+def registry():
+    registry = opkit.Registry()
+    opkit.reconcile("apps.v1.example.com", registry=registry)(lambda: None)
+    return registry
+
+
+@pytest.mark.parametrize("source", [LINE + HANDLER, HANDLER + LINE, LINE + HANDLER + LINE, HANDLER + "import common"])
+def test_the_declaration_applies_wherever_it_stands(event_injector, tmp_path, source):
+    (tmp_path / "common.py").write_text(f"import opkit\n{LINE}")
+    (tmp_path / "handlers.py").write_text(f"import opkit\n{source}")
+    op = event_injector(tmp_path / "handlers.py")
+    for name in ("before", "after"):
+        app = op.add("apps", name)
+        op.settle()
+        assert op.get(app).status == {"timeout": 600}
+        op.restart()
+
+
+def test_another_registry_is_unaffected(registry):
+    opkit.use_defaults("0.4", opkit.Registry())
+    assert registry.compile().as_dict()["defaults"]["version"] is None
+
+
+@pytest.mark.parametrize("version", ["0.3", "0.4.0", "", 0.4, None, ["0.4"]])
+def test_an_unknown_version_is_reported_with_the_valid_ones(registry, version):
+    opkit.use_defaults(version, registry=registry)
+    with pytest.raises(opkit.RegistrationError, match=r'test_use_defaults.py:\d+.* has no version .*valid.*"0.4"'):
+        registry.compile()
+
+
+def test_two_versions_are_reported_with_both_places(registry):
+    opkit.use_defaults("0.5", registry=registry)
+    opkit.use_defaults("0.4", registry=registry)
+    with pytest.raises(opkit.RegistrationError, match=r"contradicts '0.5' at .*test_use_defaults.py:\d+"):
+        registry.compile()
+
+
+def test_a_declaration_in_a_startup_handler_is_not_ignored(event_injector, registry):
+    opkit.startup(registry=registry)(lambda: opkit.use_defaults("0.4", registry))
+    with pytest.raises(opkit.StartupError, match="call it at module level"):
+        event_injector(registry).drain()
+
+
+def test_check_lists_the_defaults(tmp_path):
+    path = tmp_path / "handlers.py"
+    path.write_text(f"import opkit\n{HANDLER}{LINE}")
+    text = CliRunner().invoke(main, ["check", str(path)]).stdout
+    assert "defaults 0.4\n" in text
+    assert "handler timeout: 600 s" in text
+    data = json.loads(CliRunner().invoke(main, ["check", str(path), "--output=json"]).stdout)
+    assert data["plan"]["defaults"]["version"] == "0.4"

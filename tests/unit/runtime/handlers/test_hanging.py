@@ -1,0 +1,163 @@
+"""Test the default timeouts of handlers and injected clients, and the warning about a long run."""
+
+import asyncio
+
+import kubernetes
+import kubernetes_asyncio
+import pytest
+
+import opkit
+
+APPS = "apps.v1.example.com"
+
+
+async def hang(name):
+    if name.startswith("stuck"):
+        await asyncio.sleep(1e6)
+
+
+def hang_in_thread(cluster):
+    for _ in range(10):
+        cluster.list("nodes")
+
+
+def long_runs(caplog):
+    return [message for message in caplog.messages if "has been running for 5 minutes" in message]
+
+
+@pytest.mark.rule("25.5")
+@pytest.mark.parametrize(
+    ("where", "timeout", "durations"),
+    [
+        ("nowhere", None, [600]),
+        *((where, None, []) for where in ("decorator", "constructor", "startup")),
+        *((where, 900, [900]) for where in ("decorator", "constructor", "startup")),
+    ],
+)
+def test_a_handler_times_out_unless_the_program_says_otherwise(event_injector, registry, where, timeout, durations):
+    opkit.use_defaults("0.4", registry)
+    opkit.reconcile(APPS, registry=registry, **({"timeout": timeout} if where == "decorator" else {}))(hang)
+    settings = opkit.Settings()
+    if where == "constructor":
+        settings.reconcile = opkit.settings.ReconcileSettings(timeout=timeout)
+    if where == "startup":
+        opkit.startup(registry=registry)(lambda settings: setattr(settings.reconcile, "timeout", timeout))
+    op = event_injector(registry, settings=settings)
+    op.add("apps", "stuck")
+    op.advance(1000)
+    assert [call.duration for call in op.calls() if call.outcome == "failure"] == durations
+
+
+@pytest.mark.rule("25.5", "25.7")
+@pytest.mark.parametrize("decorator", [opkit.finalizer, opkit.delete])
+def test_a_cleanup_is_reported_and_times_out(event_injector, registry, caplog, decorator):
+    opkit.use_defaults("0.4", registry)
+    opkit.reconcile(APPS, registry=registry)(lambda: None)
+    decorator(APPS, registry=registry)(hang)
+    op = event_injector(registry)
+    app = op.add("apps", "stuck")
+    op.drain()
+    op.delete(app)
+    op.advance(700)
+    assert [call.outcome for call in op.calls("hang")] == ["failure", None]
+    (message,) = long_runs(caplog)
+    assert "App default/stuck" in message
+    assert "use_defaults" not in message
+
+
+@pytest.mark.rule("25.5")
+@pytest.mark.parametrize(("is_declared", "count"), [(False, 1), (True, 2)])
+def test_a_poll_for_all_objects_times_out(event_injector, registry, caplog, is_declared, count):
+    polls = []
+    if is_declared:
+        opkit.use_defaults("0.4", registry)
+    opkit.reconcile(APPS, registry=registry)(lambda: None)
+
+    @opkit.poll(of=APPS, interval=10, registry=registry)
+    async def poll():
+        polls.append(None)
+        await hang("stuck")
+
+    op = event_injector(registry)
+    op.add("apps", "a")
+    op.advance(700)
+    assert len(polls) == count
+    assert ["use_defaults" in message for message in long_runs(caplog)] == [not is_declared]
+
+
+@pytest.mark.rule("25.1", "25.7")
+@pytest.mark.parametrize(("handler", "line"), [(hang, "await asyncio.sleep(1e6)"), (hang_in_thread, "cluster.list(")])
+def test_each_long_run_says_where_it_waits(event_injector, registry, caplog, handler, line):
+    opkit.reconcile(APPS, registry=registry)(handler)
+    settings = opkit.Settings()
+    settings.parallel.limit = 2
+    op = event_injector(registry, settings=settings)
+    op.fail("list", "nodes").delay(65, 20)
+    op.add("apps", "stuck-1")
+    op.advance(299)
+    assert not long_runs(caplog)
+    op.advance(2)
+    op.add("apps", "stuck-2")
+    op.advance(310)
+    first, second = long_runs(caplog)
+    assert all(text in first for text in ("default/stuck-1", line, "1 of 2 workers", "use_defaults", "timeout="))
+    assert all(text in second for text in ("default/stuck-2", line, "All workers of this kind are busy"))
+    assert second.startswith(handler.__name__)
+    assert "use_defaults" not in second
+    assert [call.outcome for call in op.calls()] == [None, None]
+    op.advance(3600)
+    assert len(long_runs(caplog)) == 2
+
+
+@pytest.mark.rule("25.7")
+def test_a_run_is_timed_from_its_own_start(event_injector, registry, caplog):
+    opkit.reconcile(APPS, timeout=None, registry=registry)(hang)
+    op = event_injector(registry)
+    op.add("apps", "quick")
+    op.advance(200)
+    op.add("apps", "stuck")
+    op.advance(299)
+    assert not long_runs(caplog)
+    op.advance(2)
+    (message,) = long_runs(caplog)
+    assert "use_defaults" not in message
+
+
+def list_secrets(spec, api: kubernetes.client.ApiClient):
+    kubernetes.client.CoreV1Api(api).list_namespaced_secret("default", **spec)
+
+
+async def list_secrets_async(spec, api: kubernetes_asyncio.client.ApiClient):
+    await kubernetes_asyncio.client.CoreV1Api(api).list_namespaced_secret("default", **spec)
+
+
+@pytest.mark.rule("25.5")
+@pytest.mark.parametrize("handler", [list_secrets, list_secrets_async])
+@pytest.mark.parametrize(
+    ("is_declared", "options", "result"),
+    [(False, {}, ("success", 100)), (True, {}, ("failure", 70)), (True, {"_request_timeout": 200.0}, ("success", 100))],
+)
+def test_an_injected_clients_request_times_out(event_injector, registry, handler, is_declared, options, result):
+    if is_declared:
+        opkit.use_defaults("0.4", registry)
+    opkit.reconcile(APPS, registry=registry)(handler)
+    op = event_injector(registry)
+    op.fail("list", "secrets").delay(100)
+    op.add("apps", "a", spec=options)
+    op.settle()
+    assert (op.calls()[0].outcome, op.calls()[0].duration) == result
+
+
+@pytest.mark.rule("25.5")
+def test_an_injected_clients_watch_may_be_silent(event_injector, registry):
+    opkit.use_defaults("0.4", registry)
+
+    @opkit.reconcile(APPS, registry=registry)
+    def reconcile(api: kubernetes.client.ApiClient):
+        core = kubernetes.client.CoreV1Api(api)
+        list(kubernetes.watch.Watch().stream(core.list_namespaced_secret, "default", timeout_seconds=200))
+
+    op = event_injector(registry)
+    op.add("apps", "a")
+    op.settle()
+    assert [(call.outcome, call.duration) for call in op.calls()] == [("success", 200)]
