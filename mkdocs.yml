@@ -108,6 +108,7 @@ nav:
           - docs/reference/api/observer.md
           - docs/reference/api/queue.md
           - docs/reference/api/shared-queue.md
+      - docs/reference/defaults.md
       - docs/reference/settings.md
       - CLI: docs/reference/cli.md
       - Metrics: docs/reference/metrics.md

@@ -4,7 +4,6 @@ Write the generated parts of docs/reference from the code, or with `--check`, fa
 Such a part stands between `<!-- generated: NAME ARGUMENTS -->` and `<!-- end generated -->`.
 """
 
-import dataclasses
 import enum
 import inspect
 import os
@@ -115,8 +114,7 @@ def _settings() -> Iterator[str]:
         yield f'<a id="{group.path}"></a>'
         yield reference.docstring(group.path)
         for name, field in group.fields.items():
-            # A computed default is described in the docstring.
-            has_value = field.default is not dataclasses.MISSING
+            has_value = reference.has_constant_default(field)
             yield f'<a id="{group.path}.{name}"></a>'
             yield f"{'#' * (group.name.count('.') + 2)} {group.name}.{name}"
             yield f"```py\n{declaration(members[name].node, has_value=has_value)}\n```"

@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 
 import opkit
 from opkit._aliases.members import current_name
+from opkit._core.config.settings import _Unset
 
 GENERATED = re.compile(r"^<!-- generated: (.*?) -->\n(.*?)^<!-- end generated -->$", re.MULTILINE | re.DOTALL)
 # The section for a top-level class or function, by the module that defines it. `section` has the other cases.
@@ -181,6 +182,11 @@ def settings_groups(group: Any = None, name: str = "settings") -> Iterator[Setti
         yield from settings_groups(getattr(group, key), f"{name}.{key}")
 
 
+def has_constant_default(field: dataclasses.Field[Any]) -> bool:
+    """Return whether a setting's default can be shown. The docstring describes any other."""
+    return field.default is not dataclasses.MISSING and not isinstance(field.default, _Unset)
+
+
 def _directive(path: str, **options: Any) -> str:
     return f"::: {path}\n    options: {json.dumps(options)}"
 
@@ -216,6 +222,5 @@ def _settings() -> Iterator[str]:
         for name, field in group.fields.items():
             title = f"{group.name}.{name}"
             heading = {"heading": title, "toc_label": name if level > 2 else title, "heading_level": level}
-            # A computed default is described in the docstring.
-            is_constant = field.default is not dataclasses.MISSING
+            is_constant = has_constant_default(field)
             yield _directive(f"{group.path}.{name}", show_labels=False, show_attribute_values=is_constant, **heading)
