@@ -10,6 +10,8 @@ from storage import Storage, open_session
 
 import opkit
 
+opkit.use_defaults("0.4")
+
 SECRETS = opkit.watch("secrets", metadata_only=True)  # keeps the data of all Secrets out of the cache
 
 
@@ -64,7 +66,7 @@ async def reconcile(
         conditions.set("Ready", False, "BucketMissing", f"Restore {bucket_id}, or delete and recreate this Bucket")
         return
     wanted, allowed = {namespace, *bucket.spec.copyTo}, {namespace, *config.spec.copyNamespaces}
-    await cluster.sync([connection_secret(bucket, one, connection) for one in sorted(wanted & allowed)], adopt=False)
+    await cluster.sync([connection_secret(bucket, one, connection) for one in sorted(wanted & allowed)])
     if denied := sorted(wanted - allowed):
         conditions.set("Ready", False, "CopyDenied", f"The ProviderConfig allows no copy in {', '.join(denied)}")
     else:

@@ -12,6 +12,8 @@ from typing import Any
 import opkit
 from opkit import Body, Cluster
 
+opkit.use_defaults("0.4")
+
 CONFIGMAPS = "configmaps"
 ENABLED = "mirror.example.com/enabled"
 NAMESPACES = "mirror.example.com/namespaces"

@@ -19,6 +19,8 @@ from upgrades import Upgrade
 
 import opkit
 
+opkit.use_defaults("0.4")
+
 BACKUP_POLL = 30
 SECRETS = opkit.watch(V1Secret, metadata_only=True)  # keeps the data of all Secrets out of the cache
 JOBS = opkit.watch(V1Job, label_selector=children.PART_OF)
@@ -58,8 +60,8 @@ async def reconcile(
 ) -> opkit.Result:
     """Create or repair the children of a Database, and report their state."""
     claim = await get_claim(db, cluster)
-    stored = secondary(V1Secret, children.password_name(db))
-    if claim and not stored:
+    password = await cluster.get("secrets", children.password_name(db), missing_ok=True)
+    if claim and not password:
         # The data volume was initialized with the old password, so a new one would not work.
         conditions.set("Ready", False, "PasswordMissing", f"Restore the Secret {children.password_name(db)}")
         return opkit.success()
@@ -68,10 +70,10 @@ async def reconcile(
         conditions.set("Ready", False, "ConfigMissing", f"Create the Secret {db.spec.configSecret}")
         return opkit.success()
 
-    # The password and the claim outlive the Database.
-    # The API server rejects the creation of a stored body, so even a stale cache can't cause a second password.
-    secret = opkit.create_only(stored or children.password_secret(db, generate_password()))
-    (password,) = await cluster.sync([opkit.retain(secret)], group="password")
+    # The password and the claim outlive the Database. A user may supply either, so they are only created if missing.
+    if not password:
+        secret = opkit.create_only(children.password_secret(db, generate_password()))
+        (password,) = await cluster.sync([opkit.retain(secret)], group="password")
     claim = claim or await cluster.create(children.data_claim(db))
 
     # The server runs the recorded image, and gets every other change at once.

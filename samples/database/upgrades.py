@@ -53,7 +53,7 @@ class Upgrade:
             skip = f"kubectl annotate pvc {self.claim.name} -n {self.db.namespace} --overwrite {IMAGE}={wanted}"
             return "WaitingForServer", f"The migration needs a ready server. If it has never started, run: {skip}"
         # The Pod of a deleted Job can still be running, and the cache may lack it.
-        pods = await cluster.list(V1Pod, self.db.namespace, label_selector=f"{PART_OF}={self.db.name},job-name")
+        pods = await cluster.list(V1Pod, label_selector=f"{PART_OF}={self.db.name},job-name")
         if not all(map(workloads.has_ended, pods)):
             return "WaitingForPod", "The Pod of an earlier Job is still running"
         await cluster.create(children.migration_job(self.db, self.job_name), owner=self.db)

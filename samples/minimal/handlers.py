@@ -5,6 +5,9 @@ from typing import Any
 
 import opkit
 
+# Selects defaults that are safe in a cluster that others use.
+opkit.use_defaults("0.4")
+
 
 @opkit.reconcile("greetings.v1.example.com")
 def greet(spec: dict[str, Any], patch: opkit.Patch, logger: logging.LoggerAdapter[logging.Logger]) -> None:

@@ -13,6 +13,8 @@ from nameserver import create_dns, drop_dns
 import opkit
 from opkit import Body, Meta
 
+opkit.use_defaults("0.4")
+
 WEBAPPS = "webapps.v1.example.com"
 REQUEUE_DELAY = 5
 

@@ -14,6 +14,8 @@ from kubernetes.utils import parse_quantity
 import opkit
 from opkit import Body
 
+opkit.use_defaults("0.4")
+
 
 # With `owns`, a claim that changes or is deleted triggers its Disk, and `opkit generate` grants access to claims.
 @opkit.reconcile("disks.v1.example.com", owns=["persistentvolumeclaims"])

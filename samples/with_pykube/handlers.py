@@ -16,6 +16,8 @@ import pykube
 import opkit
 from opkit import Body
 
+opkit.use_defaults("0.4")
+
 ALPHABET = string.ascii_letters + string.digits
 
 

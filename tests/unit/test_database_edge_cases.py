@@ -30,6 +30,15 @@ def test_a_surviving_volume_gets_no_new_password(op, running):
     assert not op.exists("secrets", "orders-password")
 
 
+def test_a_supplied_password_is_used_as_it_is(op):
+    secret = op.add("secrets", "orders-password", stringData={"password": "supplied"})
+    before = op.get(secret)
+    op.add("databases", "orders", spec={})
+    op.settle()
+    assert op.exists("statefulsets", "orders")
+    assert op.get(secret) == before
+
+
 def test_the_checksum_depends_on_the_password(op, db):
     """Without it, someone who can read Pods could test guesses of the configuration."""
     op.add("databases", "users", spec={"configSecret": "config"})
