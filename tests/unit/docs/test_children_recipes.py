@@ -55,6 +55,7 @@ def recipe(event_injector):
     def start(text, *existing, **spec):
         (source,) = [one for one in BLOCKS if text in one]
         with opkit.Registry().as_default() as registry:
+            opkit.use_defaults("0.4")
             run_block(source, {"opkit": opkit, **HELPERS})
         op = event_injector(registry)
         for body in existing:
@@ -88,6 +89,12 @@ def test_a_password_outlives_its_owner_and_is_not_replaced(recipe):
     op.advance(60)
     assert not op.exists("secrets", "web-password")
     assert "restore the Secret" in str(op.calls()[-1].error)
+
+
+def test_a_supplied_password_is_used_as_it_is(recipe):
+    op = recipe("password_name", secret_of(None, "supplied"), claim_of({"spec": {}}))
+    assert op.exists("statefulsets", "web")
+    assert not op.get("secrets", "web-password").annotations
 
 
 def test_a_changed_configuration_changes_the_pod_template(recipe):
