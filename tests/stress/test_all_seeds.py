@@ -6,7 +6,10 @@ from tests.integration import test_database_sample as database
 from tests.unit.leaderelection import test_randomized as leases
 from tests.unit.leaderelection.operators import test_cold as partial_cache
 from tests.unit.leaderelection.operators import test_randomized as election
+from tests.unit.runtime.invariants import test_features as features
+from tests.unit.runtime.invariants import test_invariants as invariants
 from tests.unit.runtime.invariants import test_restores as restores
+from tests.unit.runtime.invariants.world import DEFAULTS
 from tests.unit.testing import test_invariants as runtime
 from tests.unit.testing import test_random_faults as one_replica
 from tests.unit.workqueue.backends import test_randomized as shared_queue
@@ -58,6 +61,23 @@ def test_runtime_guarantees(seed):
     runtime.test_invariants_hold(seed)
 
 
+@pytest.mark.parametrize("seed", range(120))
+@pytest.mark.parametrize("defaults", DEFAULTS)
+def test_invariants(seed, defaults, caplog):
+    invariants.test_no_scenario_breaks_an_invariant(seed, defaults, caplog)
+
+
+@pytest.mark.parametrize("seed", range(80))
+@pytest.mark.parametrize("defaults", DEFAULTS)
+def test_features(seed, defaults, caplog):
+    features.test_no_scenario_loses_or_leaks_a_resource(seed, defaults, caplog)
+
+
 @pytest.mark.parametrize("seed", range(300))
 def test_restores(seed, caplog):
-    restores.test_ownership_survives_restores_and_reinstallations(seed, caplog)
+    restores.test_ownership_survives_restores_and_reinstallations(seed, None, caplog)
+
+
+@pytest.mark.parametrize("seed", range(150))
+def test_restores_and_clones(seed, caplog):
+    restores.test_ownership_survives_restores_and_reinstallations(seed, "0.4", caplog)

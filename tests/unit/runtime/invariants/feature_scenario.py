@@ -41,10 +41,10 @@ class FeatureWorld(World):
         {**World.roles, "gadgets": "gadget", "secrets": "secret", "controllerrevisions": "anchor"}
     )
 
-    def __init__(self, seed):
+    def __init__(self, seed, defaults):
         self.is_plain = seed % 3 == 0
         self.service = Service(self)
-        super().__init__(seed)
+        super().__init__(seed, defaults)
 
 
 class FeatureScenario(Scenario):

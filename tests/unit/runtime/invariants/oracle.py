@@ -99,6 +99,13 @@ class Oracle:
             self.log(f"VIOLATION of {rule}: {message}")
             self.violations.append(f"{rule}: {message}")
 
+    def foreign_names(self):
+        return {name for name, body in self.objects.items() if body["metadata"]["uid"] in self._foreign}
+
+    def allow_deletion(self, name):
+        """Stop guarding a foreign object, because its user is about to delete it."""
+        self._foreign.remove(self.objects[name]["metadata"]["uid"])
+
     # What handlers receive and do
 
     @contextlib.contextmanager
@@ -129,9 +136,14 @@ class Oracle:
             self._runs[pod, name].append(run)
         self._active.append(run)
         _current_run.set(run)
+        foreign = self.foreign_names()
         try:
             yield run
             run.has_succeeded = True
+            if self.world.defaults and pod.is_alive:
+                used = sorted(foreign & self.foreign_names() & set(run.listed))
+                may_use = handler == "reconcile" and body["spec"].get("adopt")
+                self.check(may_use or not used, "2 (foreign)", f"{run.note} gets no error for the user's {used}")
         except BaseException as error:
             self.log(f"{run.note} for {name} raises {error!r}")
             raise
@@ -285,7 +297,7 @@ class Oracle:
                 self._kept.pop(uid, None)  # a recreated owner has taken it over
             if uid in self._foreign:
                 adopt = run.body["spec"].get("adopt") if run.handler == "reconcile" else None
-                may_write = adopt or (adopt is None and plural != "secrets")
+                may_write = adopt or (adopt is None and plural != "secrets" and not self.world.defaults)
                 self.check(may_write, "2 (foreign)", f"{run.note} changes the user's {name}")
                 self.check(not added or adopt or plural not in PROTECTED, "2 (protected)", f"{run.note} adopts {name}")
                 if added:
@@ -330,7 +342,7 @@ class Oracle:
                 continue
             self.check(not is_going(widget), "progress", f"{name} is still being deleted")
             run = next(reversed(self._runs[pod, name]), None)
-            if run and widget["spec"].get("adopt") is False and not run.has_succeeded:
+            if run and widget["spec"].get("adopt") is False and not run.has_succeeded and not self.world.defaults:
                 continue
             is_done = run and run.has_succeeded and run.body["spec"] == widget["spec"]
             self.check(is_done, "progress", f"{pod.name} has not reconciled {name}")

@@ -19,9 +19,8 @@ class Child:
     is_create_only: bool = False
     is_retained: bool = False
 
-    @property
-    def is_released_without_reference(self):
-        is_guarded = self.is_create_only or self.kind == "PersistentVolumeClaim"
+    def is_released_without_reference(self, defaults):
+        is_guarded = bool(defaults) or self.is_create_only or self.kind == "PersistentVolumeClaim"
         return is_guarded and self.namespace == "home" and not self.is_retained
 
 
@@ -41,7 +40,8 @@ CHILDREN = {
 
 def child_manifest(name, spec, owner_namespace):
     child = CHILDREN[name]
-    body = manifest(child.kind, child.namespace, name)
+    namespace = spec.get("namespaces", {}).get(child.namespace, child.namespace)
+    body = manifest(child.kind, namespace, name)
     body["metadata"]["annotations"] = {WRITTEN_FOR: owner_namespace, **spec["fields"]}
     if child.kind == "PersistentVolumeClaim":
         body.update(copy.deepcopy(KINDS["persistentvolumeclaims"]))
@@ -63,8 +63,9 @@ def registry_of(pod):
     async def reconcile(spec, namespace, cluster, patch, external):
         pod.world.reach("handler")
         await external.create_once("bucket", lambda token: oracle.create_bucket(namespace, token), **search)
+        children = [child_manifest(name, spec, namespace) for name in spec["children"]]
         try:
-            await cluster.sync([child_manifest(name, spec, namespace) for name in spec["children"]])
+            await cluster.sync(children, adopt=spec.get("adopt"))
         except Exception as error:
             pod.world.oracle.log(f"sync for the widget in {namespace} raises {error!r}")
             raise

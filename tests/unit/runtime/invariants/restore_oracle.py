@@ -9,13 +9,22 @@ from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS, WRI
 
 OWNER = "home/shop"
 OTHER_WIDGET = "away/shop"
+CLONE = "clone/shop"
+CLONE_NAMESPACES = {"home": "clone", "east": "clone-east"}
+"""Where a clone and its children are restored, by their original namespace."""
 FOREIGN_FIELD = "foreign"
 RELEASED = "example.com/released"
 """The annotation that tells the oracle of a release, also after a restore. It means nothing to opkit."""
 QUIET_SECONDS = 10
 
 
+def is_cloned(body):
+    return body["metadata"].get("namespace") in CLONE_NAMESPACES.values()
+
+
 def key_of(body):
+    if is_cloned(body):
+        return f"clone/{name_of(body)}"
     return f"{body['metadata']['namespace']}/{name_of(body)}" if body["kind"] == "Widget" else name_of(body)
 
 
@@ -40,7 +49,7 @@ def is_kept(child):
 
 
 class RestoreOracle(Oracle):
-    """Follow one scenario. Only the two widgets share a name."""
+    """Follow one scenario. Only the widgets, and a child and its clone, share a name."""
 
     def __init__(self, world):
         super().__init__(world)
@@ -95,7 +104,7 @@ class RestoreOracle(Oracle):
         self.log(f"{writer} {'updates' if old else 'creates'} {key}: {self._describe(new)}")
         if key.startswith("copy-"):
             self.require(writer != "operator", f"the operator changes or deletes {key}")
-        elif key in CHILDREN:
+        elif name_of(body) in CHILDREN:
             if writer == "restore":
                 # Until the handler lists it again, a restored child may as well be a copy.
                 self._confirmed.pop(uid_of(body), None)
@@ -121,39 +130,48 @@ class RestoreOracle(Oracle):
         }
         return " ".join(f"{name}={value}" for name, value in parts.items() if value)
 
-    def _on_deletion(self, writer, name, child):
-        what = f"the {writer} deletes {name}"
+    def _on_deletion(self, writer, key, child):
+        name = name_of(child)
+        what = f"the {writer} deletes {key}"
         self.require(not is_kept(child), f"{what}, which is retained or released")
-        owner = self.objects.get(OWNER)
+        owner = self.objects.get(CLONE if is_cloned(child) else OWNER)
         if writer != "operator":
             return
         self.require(owner, f"{what}, whose owner does not exist")
         if not is_going(owner):
-            self.require(name not in owner["spec"]["children"], f"{what}, which is listed")
+            lists_originals = is_cloned(owner) and not owner["spec"]["namespaces"]
+            self.require(lists_originals or name not in owner["spec"]["children"], f"{what}, which is listed")
             self.require(name != owner["spec"].get("existingClaim"), f"{what}, to which its owner refers")
             self.require(installation_of(child) in (None, self.world.installation), f"{what} of another installation")
 
     def _on_update(self, name, old, new):
-        fixed = [FOREIGN_FIELD, RELEASED, WRITTEN_FOR, *(FIELDS if CHILDREN[name].is_create_only else ())]
+        fixed = [FOREIGN_FIELD, RELEASED, *(FIELDS if CHILDREN[name_of(old)].is_create_only else ())]
+        if not is_cloned(old):
+            fixed.append(WRITTEN_FOR)
         before = values(old, fixed)
         after = values(new, fixed)
         self.require(before == after, f"the operator changes {name} from {before} to {after}")
         if is_kept(old):
             self.require(owners(new) <= owners(old), f"{name} gets an owner, although it is retained or released")
-        if other_widget := self.objects.get(OTHER_WIDGET):
-            self.require(uid_of(other_widget) not in {*owners(new), owner_of(new)}, f"the other widget gets {name}")
+        for key in (OTHER_WIDGET,) if is_cloned(old) else (OTHER_WIDGET, CLONE):
+            if widget := self.objects.get(key):
+                self.require(uid_of(widget) not in {*owners(new), owner_of(new)}, f"{key} gets {name}")
 
     def check_settled(self):
         """Check the state that the operator must reach without faults."""
         self.require(self.world.now - self._last_write > QUIET_SECONDS, "the operator keeps writing")
-        owner = self.objects.get(OWNER)
+        self._check_widget(self.objects.get(OWNER), "")
+        self._check_widget(self.objects.get(CLONE), "clone/")
+        # A clone that is restored with its status shares the original's bucket (rule 24.10).
+        stored = {self.objects[key].get("status", {}).get("bucket") for key in (OWNER, CLONE) if key in self.objects}
+        self.require(set(self.buckets) == stored, f"the buckets are {list(self.buckets)} instead of {stored}")
+
+    def _check_widget(self, owner, prefix):
         if owner:
             self.require(not is_going(owner), "the owner's deletion hangs")
             self.require(owner.get("status", {}).get("revision") == owner["spec"]["revision"], "sync does not succeed")
-        stored = [owner.get("status", {}).get("bucket")] if owner else []
-        self.require(list(self.buckets) == stored, f"the buckets are {list(self.buckets)} instead of {stored}")
         for name in CHILDREN:
-            child = self.objects.get(name)
+            child = self.objects.get(prefix + name)
             if owner and name in owner["spec"]["children"]:
                 self.require(child, f"{name} is missing")
                 if child:

@@ -9,6 +9,8 @@ from tests.unit.runtime.invariants.feature_handlers import manifest, namespaced_
 from tests.unit.runtime.invariants.feature_oracle import name_of, uid_of
 from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS, registry_of
 from tests.unit.runtime.invariants.restore_oracle import (
+    CLONE,
+    CLONE_NAMESPACES,
     FOREIGN_FIELD,
     OTHER_WIDGET,
     OWNER,
@@ -43,10 +45,12 @@ class RestoreWorld(World):
     rivals = (None,)
     roles = types.MappingProxyType({**World.roles, "controllerrevisions": "anchor"})
 
-    def __init__(self, seed):
+    def __init__(self, seed, defaults):
         self.identity = ("installed", "named", "installed", "anonymous")[seed % 4]
+        if defaults:
+            self.manifests += tuple(manifest("Namespace", None, name) for name in CLONE_NAMESPACES.values())
         self.installation = None if self.identity == "anonymous" else "release0"
-        super().__init__(seed)
+        super().__init__(seed, defaults)
 
     def name_of(self, operator):
         return operator if self.identity == "named" else None
@@ -87,6 +91,8 @@ class RestoreScenario:
         ]
         episodes = [self.restore, self.restore, self.reinstall, self.drop_field, self.try_backup]
         episodes += self.random.sample(others, 3)
+        if self.world.defaults:
+            episodes.append(self.clone)
         self.random.shuffle(episodes)
         last = self.random.sample([self.drop_field, self.edit_children], self.random.randint(0, 2))
         for episode in [self.create_owner, self.add_foreign_fields, *episodes, *last, self.delete_owner]:
@@ -127,7 +133,7 @@ class RestoreScenario:
     def release(self):
         self.maybe(self.world.stop_operator)
         for name in self.some(self.listed()):
-            if CHILDREN[name].is_released_without_reference:
+            if CHILDREN[name].is_released_without_reference(self.world.defaults):
                 self.patch(name, {"metadata": {"ownerReferences": None, "annotations": {RELEASED: "true"}}})
             elif not is_kept(self.objects[name]):
                 self.patch(name, {"metadata": {"annotations": {"opkit/keep": "true", RELEASED: "true"}}})
@@ -176,6 +182,19 @@ class RestoreScenario:
         self.world.start_operator()
         self.world.advance(30)
         self.oracle.require(OTHER_WIDGET not in self.objects, "the copy's deletion hangs")
+
+    def clone(self):
+        """Restore the owner with its children into other namespaces, and then edit and delete that clone."""
+        names = [name for name in self.listed() if CHILDREN[name].namespace]
+        self.restore_clone(names)
+        self.settle()
+        self.edit_spec(CLONE, children=names[1:], fields={self.pick(FIELDS): None})
+        self.settle()
+        self.maybe(self.list_originals)
+        self.delete(CLONE, self.pick(["Background", "Foreground"]))
+        self.settle()
+        for name in names:
+            self.delete(f"clone/{name}")
 
     def reinstall(self):
         self.world.stop_operator()
@@ -269,6 +288,30 @@ class RestoreScenario:
             self.delete(key)
         self.world.advance(self.pick([0, 2]))
 
+    def restore_clone(self, names):
+        parts = self.some(OPTIONAL_PARTS)
+        self.oracle.log(f"the backup has {parts}")
+        backup = [exported(self.objects[key], parts) for key in (OWNER, *names)]
+        backup[0]["spec"].update(children=names, namespaces=CLONE_NAMESPACES, **self.pick([{}, {"adopt": False}]))
+        self.random.shuffle(backup)
+        self.maybe(self.world.stop_operator)
+        self.world.pause_collector("ownerReferences" in parts and self.random.random() < 0.7)
+        for body in backup:
+            body["metadata"]["namespace"] = CLONE_NAMESPACES[body["metadata"]["namespace"]]
+            if key_of(body) not in self.objects:
+                self.restore_by_create(body)
+            self.maybe(self.disturb, 0.15)
+            self.world.advance(self.pick([0, 0, 0.05, 2]))
+
+    def list_originals(self):
+        """Let the clone list a child of the original, which must fail."""
+        name = self.pick(self.listed())
+        namespaces = dict.fromkeys(CLONE_NAMESPACES)
+        self.edit_spec(CLONE, children=[name], namespaces=namespaces, adopt=self.pick([None, False, True]))
+        self.world.advance(5)
+        revision = self.objects[CLONE].get("status", {}).get("revision")
+        self.oracle.require(revision != self.revision, f"the clone gets no error for the original's {name}")
+
     def restore_by_create(self, body):
         """Create an object, and then patch its status and its managedFields back, as Velero does."""
         managers = body["metadata"].pop("managedFields", None)
@@ -308,9 +351,9 @@ class RestoreScenario:
             with self.oracle.client(client):
                 self.store.patch(*self.address(self.objects[key]), patch, "merge", options)
 
-    def edit_spec(self, **changes):
+    def edit_spec(self, key=OWNER, **changes):
         self.revision += 1
-        self.patch(OWNER, {"spec": {"revision": self.revision, **changes}})
+        self.patch(key, {"spec": {"revision": self.revision, **changes}})
 
     def delete(self, key, propagation="Background"):
         if key in self.objects:

@@ -7,6 +7,7 @@ reaches a certain point in it, and interferes there.
 
 from opkit._apiserver.writes.options import DeleteOptions, Options
 from tests.unit.runtime.invariants.handlers import TIMEOUT, WIDGETS, manifest, namespace_of
+from tests.unit.runtime.invariants.oracle import is_going
 
 PARTS = ["plain", "other", "once", "data"]
 REQUESTS = ["write status", "write owner", "write child", "delete child", "get owner", "get child", "list owner"]
@@ -38,6 +39,8 @@ class Scenario:
         self.oracle.log("--- no more faults")
         self.world.work.clear()
         self.world.advance(70)
+        if self.world.defaults:
+            self.free_names()
         if not self.oracle.violations:
             self.oracle.check_settled()
 
@@ -144,6 +147,16 @@ class Scenario:
         for _ in range(2):
             self.wait_for(*POINTS)
             self.pick([*edits, self.restart, self.depose, self.stop])()
+
+    def free_names(self):
+        """Delete the foreign objects for which handlers get `AlreadyOwned`, so that all must succeed."""
+        for name in sorted(self.oracle.foreign_names()):
+            widget = self.oracle.objects.get(name.partition("-")[0])
+            if widget and (is_going(widget) or not widget["spec"].get("adopt")):
+                plural = self.world.plurals[name.rpartition("-")[2]]
+                self.oracle.allow_deletion(name)
+                self.store.delete(self.world.endpoint(plural), name, namespace_of(plural), DeleteOptions())
+                self.world.advance(20)
 
     # Steps
 

@@ -7,15 +7,16 @@ import pytest
 
 from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.scenario import Scenario
-from tests.unit.runtime.invariants.world import World
+from tests.unit.runtime.invariants.world import DEFAULTS, World
 
 
 @pytest.mark.rule("1.2", "1.17", "5.11", "7.28", "13.15", "13.21")
 @pytest.mark.parametrize("seed", seeds(80))
-@pytest.mark.full(keep=3)
-def test_no_scenario_breaks_an_invariant(seed, caplog):
+@pytest.mark.parametrize("defaults", DEFAULTS)
+@pytest.mark.full(keep=4)
+def test_no_scenario_breaks_an_invariant(seed, defaults, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
-    with contextlib.closing(World(seed)) as world:
+    with contextlib.closing(World(seed, defaults)) as world:
         Scenario(world).play()
         if violations := world.oracle.violations:
             pytest.fail("\n".join([f"seed {seed} violates {violations[0]}", *world.oracle.trace]), pytrace=False)

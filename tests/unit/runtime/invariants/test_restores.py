@@ -7,14 +7,16 @@ import pytest
 
 from tests.support.sizes import seeds
 from tests.unit.runtime.invariants.restore_scenario import RestoreScenario, RestoreWorld
+from tests.unit.runtime.invariants.world import DEFAULTS
 
 
 @pytest.mark.rule("7.30", "7.32", "13.15", "13.27", "24.9", "24.10", "24.11")
 @pytest.mark.parametrize("seed", seeds(80))
-@pytest.mark.full(keep=4)
-def test_ownership_survives_restores_and_reinstallations(seed, caplog):
+@pytest.mark.parametrize("defaults", DEFAULTS)
+@pytest.mark.full(keep=6)
+def test_ownership_survives_restores_and_reinstallations(seed, defaults, caplog):
     caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
-    with contextlib.closing(RestoreWorld(seed)) as world:
+    with contextlib.closing(RestoreWorld(seed, defaults)) as world:
         RestoreScenario(world).play()
         if violations := world.oracle.violations:
             pytest.fail("\n".join([f"seed {seed} violates {violations[0]}", *world.oracle.trace]), pytrace=False)

@@ -24,6 +24,9 @@ from opkit.testing._wall_clock import START
 from tests.unit.runtime.invariants.handlers import CRD, WIDGETS, registry_of
 from tests.unit.runtime.invariants.oracle import Oracle
 
+DEFAULTS = [None, "0.4"]
+"""The versions for `opkit.use_defaults`. With `None`, the operator does not call it."""
+
 
 class Connection(ProcessConnection):
     """Delay each request and response, and apply the faults that the scenario has set for this process."""
@@ -99,10 +102,13 @@ class Pod(Observer):
         if world.has_election and operator == "first":
             settings.leader_election.mode = "single"
             settings.leader_election.lease_name = operator
+        registry = world.registry_of(self)
+        if world.defaults:
+            opkit.use_defaults(world.defaults, registry)
         self.process = Process(
             loop=self.loop,
             cluster=Connection(self),
-            registry=world.registry_of(self),
+            registry=registry,
             settings=settings,
             observers=[self],
             gates=Gates(),
@@ -144,7 +150,8 @@ class World:
     roles = types.MappingProxyType({"widgets": "owner", "leases": "lease", "events": "event"})
     """The word for each resource in the names of faults and points. Any other is a child."""
 
-    def __init__(self, seed):
+    def __init__(self, seed, defaults):
+        self.defaults = defaults
         self.random = random.Random(seed)
         self.now = 0.0
         self.rival = self.rivals[seed % len(self.rivals)]
