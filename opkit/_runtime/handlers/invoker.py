@@ -11,6 +11,7 @@ A child process that a function forks exits when that function ends. Otherwise i
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import inspect
 import itertools
 import logging
@@ -150,7 +151,8 @@ class Invoker:
                 if type(result) is types.CoroutineType or inspect.isawaitable(result):
                     result = await result
             else:
-                async with asyncio.timeout(timeout):
+                async with asyncio.timeout(None) as limit:
+                    _without_run(limit.reschedule, asyncio.get_running_loop().time() + timeout)
                     result = await _await_if_needed(function(**arguments))
             # Present only if the function requested `cluster`.
             if calls := source.__dict__.get("calls"):
@@ -179,6 +181,8 @@ class Invoker:
             return
         if sys.exception() is not None:
             source.stop()
+        # A default timeout that has not expired is too far away to explain the wait.
+        is_timed = is_timed and (not source.has_default_timeout or isinstance(sys.exception(), TimeoutError))
         overdue = None if is_timed else _warn_later(_OVERDUE, source, "has ended, but left a function in a thread")
         try:
             await wait_for_threads(running, source.stop)
@@ -313,6 +317,11 @@ def _name_of(handler: Handler, source: Source) -> str:
     return source.what or handler.name
 
 
+def _without_run(set_timer: Callable[..., T], *arguments: Any) -> T:
+    """Set a timer outside the run's context, which it would keep in memory long after it is cancelled."""
+    return contextvars.Context().run(set_timer, *arguments)
+
+
 def _warn_later(delay: float, run: Run, problem: str) -> asyncio.TimerHandle:
     """Schedule a warning that a run is still active, and set its `stopping` argument then."""
 
@@ -326,7 +335,7 @@ def _warn_later(delay: float, run: Run, problem: str) -> asyncio.TimerHandle:
             extra=run.log_fields(),
         )
 
-    return asyncio.get_running_loop().call_later(delay, warn)
+    return _without_run(asyncio.get_running_loop().call_later, delay, warn)
 
 
 def _is_outside_coroutines(error: BaseException) -> bool:
@@ -344,7 +353,8 @@ async def _await_returned(result: Any, source: Source, deadline: float | None) -
     """Await the awaitable that a synchronous function has returned, until the deadline of the handler call."""
     if (calls := source.__dict__.get("calls")) is not None:
         calls.may_await = True
-    async with asyncio.timeout_at(deadline):
+    async with asyncio.timeout(None) as limit:
+        _without_run(limit.reschedule, deadline)
         return await _await_if_needed(result)
 
 
@@ -365,7 +375,7 @@ async def _await_thread_with_timeout(future: asyncio.Future[Any], run: Run, time
     if timeout is None:
         return await _await_thread(future, run)
     loop = asyncio.get_running_loop()
-    late = loop.call_later(timeout, run.stop)
+    late = _without_run(loop.call_later, timeout, run.stop)
     started = loop.time()
     try:
         result = await _await_thread(future, run)

@@ -659,7 +659,8 @@ def test_a_new_default_of_the_crd_does_not_block_pruning(registry, event_injecto
     assert names(op) == []
 
 
-def test_a_finished_run_is_freed_without_garbage_collection(run):
+@pytest.mark.parametrize("timeout", [None, 600])
+def test_a_finished_run_is_freed_without_garbage_collection(run, timeout):
     """`opkit run` collects rarely, so a reference cycle would keep the bodies of thousands of runs."""
     clusters = []
 
@@ -668,7 +669,7 @@ def test_a_finished_run_is_freed_without_garbage_collection(run):
         await cluster.sync([config("x")])
         conditions.set("Ready", bool(secondary("configmaps", "x")), "Done")
 
-    op = run(reconcile, error_condition="Ready")
+    op = run(reconcile, error_condition="Ready", timeout=timeout)
     gc.disable()
     try:
         op.settle()
@@ -762,3 +763,20 @@ def test_a_crd_may_be_followed_by_its_objects(sync_of):
     op, _ = sync_of(permissive_crd("parts", "Part", "example.com"), part, owns=owns, primary=("v1", "namespaces"))
     assert [call.error for call in op.calls() if call.name == "a" and call.error] == []
     assert op.get("parts", "p", "a").metadata["ownerReferences"][0]["name"] == "a"
+
+
+@pytest.mark.rule("13.22", "25.3")
+def test_a_crd_is_created_once_the_test_has_deleted_the_guessed_one(event_injector, registry):
+    opkit.use_defaults("0.4", registry)
+    part = {"apiVersion": "example.com/v1", "kind": "Part", "metadata": {"name": "p", "namespace": "default"}}
+
+    @opkit.reconcile("nodes", owns=["customresourcedefinitions", "parts.v1.example.com"], registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([permissive_crd("parts", "Part", "example.com"), part])
+
+    op = event_injector(registry)
+    op.delete(("customresourcedefinitions", "parts.example.com"))
+    op.add("nodes", "a")
+    op.settle()
+    assert op.exists("parts", "p")
+    assert not any(call.error for call in op.calls())

@@ -123,6 +123,21 @@ def test_a_run_is_timed_from_its_own_start(event_injector, registry, caplog):
     assert "use_defaults" not in message
 
 
+@pytest.mark.rule("25.5")
+def test_the_default_timeout_does_not_delay_the_warning_about_a_thread(event_injector, registry, caplog):
+    opkit.use_defaults("0.4", registry)
+
+    @opkit.reconcile(APPS, registry=registry)
+    async def reconcile(api: kubernetes.client.ApiClient):
+        asyncio.get_running_loop().run_in_executor(None, list_secrets, {}, api)
+
+    op = event_injector(registry)
+    op.fail("list", "secrets").delay(10)
+    op.add("apps", "a")
+    op.settle()
+    assert "left a function in a thread" in caplog.text
+
+
 def list_secrets(spec, api: kubernetes.client.ApiClient):
     kubernetes.client.CoreV1Api(api).list_namespaced_secret("default", **spec)
 
