@@ -277,14 +277,23 @@ def _parse_enum(name: str, value: str, kind: type[enum.Enum]) -> enum.Enum:
 # The maximum length of an error message in HTTP responses.
 _LONGEST_SHOWN = 300
 
-
-class _Unset(str):
-    """Mark a default value, to distinguish it from the same value in an assignment or an argument."""
+_G = typing.TypeVar("_G", bound=Group)
 
 
-_TIMEOUT_UNSET: Any = _Unset("unset")
+def _noting_timeout(cls: type[_G]) -> type[_G]:
+    """Make a constructor tell `timeout=None` from its default, which is `None` in released signatures too."""
+    plain = cls.__init__
+
+    @functools.wraps(plain)
+    def init(self: _G, *args: Any, **kwargs: Any) -> None:
+        plain(self, *args, **kwargs)
+        self.__dict__["_is_timeout_set"] = "timeout" in (*_names(cls)[: len(args)], *kwargs)
+
+    cls.__init__ = init  # type: ignore[method-assign, assignment]
+    return cls
 
 
+@_noting_timeout
 @dataclasses.dataclass(eq=False, repr=False)
 class ReconcileSettings(Group):
     """
@@ -304,7 +313,7 @@ class ReconcileSettings(Group):
     Seconds (+-10 %) after its last reconcile until an unchanged object is reconciled again; `None` disables resync.
     """
 
-    timeout: float | None = _TIMEOUT_UNSET
+    timeout: float | None = None
     """
     The time limit for one reconcile, in seconds; `None` means no limit. Unless you set it, it is 600 with the "0.4"
     defaults, and otherwise `None`.
@@ -314,9 +323,9 @@ class ReconcileSettings(Group):
     """Skip an apply of a child in `owns=` if the cached child shows that it would change nothing."""
 
     def __setattr__(self, name: str, value: Any) -> None:
-        super().__setattr__(name, None if value is _TIMEOUT_UNSET else value)
+        super().__setattr__(name, value)
         if name == "timeout":
-            self.__dict__["_is_timeout_set"] = value is not _TIMEOUT_UNSET
+            self.__dict__["_is_timeout_set"] = value is not None or "_frozen" in self.__dict__
 
     @property
     def _has_default_timeout(self) -> bool:
@@ -326,9 +335,6 @@ class ReconcileSettings(Group):
         """Set the timeout, unless the program has set one or `None`."""
         if self._has_default_timeout:
             self.__dict__["timeout"] = seconds
-
-
-ReconcileSettings.timeout = None  # only the constructor needs the marker
 
 
 @dataclasses.dataclass(eq=False, repr=False)
@@ -390,6 +396,10 @@ class ParallelSettings(Group):
 
     threads: int | None = None
     """The number of threads for the synchronous handlers of each resource; `None` means as many as `limit`."""
+
+
+class _Unset(str):
+    """Mark a default value, to distinguish it from the same value in an assignment or an argument."""
 
 
 _ON_LEAVE_UNSET: Any = _Unset(OnLeave.DETACH)

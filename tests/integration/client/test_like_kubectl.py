@@ -352,7 +352,7 @@ def test_a_failed_connection_names_the_ignored_proxy_variable(tmp_path, monkeypa
 @pytest.mark.rule("20.1")
 @pytest.mark.parametrize("verb", ["get", "list"])
 def test_a_request_without_a_response_is_sent_again(monkeypatch, verb):
-    monkeypatch.setattr(connection, "RESPONSE_TIMEOUT", 0.2)
+    monkeypatch.setattr("opkit._client.timeouts.RESPONSE_TIMEOUT", 0.2)
 
     async def swallow(request):
         await asyncio.Event().wait()
