@@ -119,6 +119,8 @@ class Claim:
         if self.intent.group is not None and has_same_marks(manifest, child):
             return True  # the marks record an earlier decision with the same result
         marks = self.marks_of(child, operator)
+        if self.may_record_origin and marks.group is not None:
+            return False  # only `managedFields` shows whether this apply would remove the origin that `sync` wrote
         if self.intent.is_retained:
             return marks.keep == RETAINED and marks.controller is marks.synced_for is Relation.OWNER
         return decide_write(marks, self.intent) is WriteAction.OWN and marks.synced_for is not Relation.PREDECESSOR

@@ -147,8 +147,10 @@ def is_origin_evidence(marks: Marks, action: WriteAction) -> bool:
 
 def needs_origin(marks: Marks, action: WriteAction) -> bool:
     """Return whether `cluster.apply` writes `opkit/origin` to an existing child. None is rewritten only to add it."""
-    if action is WriteAction.USE or marks.group is not None or is_origin_evidence(marks, action):
+    if action is WriteAction.USE or is_origin_evidence(marks, action):
         return False
+    if marks.group is not None:  # `sync` maintains the annotation, but an apply under its field manager would remove it
+        return marks.is_origin_applied
     return action is not WriteAction.OWN or marks.synced_for is not Relation.NONE
 
 

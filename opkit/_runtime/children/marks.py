@@ -24,7 +24,9 @@ from opkit._core.api.children import (
     labeled_owner_of,
 )
 from opkit._core.config.defaults import UNDECLARED, Defaults
+from opkit._kubemodel import field_sets
 from opkit._runtime.children.owner_references import controller_of, has_same_name, reference_to, references_of
+from opkit._runtime.children.restorers import PROVENANCE_PATH
 from opkit._runtime.writer.field_managers import (
     applied_by,
     managers_of,
@@ -91,6 +93,8 @@ class Marks:
     """Whether another client has given it another owner."""
     is_origin_reverted: bool = False
     """Whether another client has changed `opkit/origin` since the operator's write, as `kubectl rollout undo` does."""
+    is_origin_applied: bool = False
+    """Whether the last apply of this field manager had `opkit/origin`."""
     is_applied_without_marks: bool = False
     """Whether the operator has applied it before, without recording an owner."""
 
@@ -201,7 +205,9 @@ def _add_managed_fields(marks: Marks, live: Raw, operator: str, manager: str, ui
 
 def _add_own_applies(marks: Marks, live: Raw, operator: str, manager: str) -> None:
     """Add what follows if the operator has written this very object, and not only the one in a backup."""
-    has_applied = applied_by(live, manager) is not None
+    applied = applied_by(live, manager)
+    has_applied = applied is not None
+    marks.is_origin_applied = field_sets.node(applied or {}, PROVENANCE_PATH) is not None
     if marks.provenance is None:
         marks.is_applied_without_marks = has_applied
     elif marks.synced_by or (has_applied and marks.group is None):

@@ -108,6 +108,20 @@ def test_an_orphan_goes_only_to_an_owner_with_the_same_name(start, method, name)
     assert isinstance(op.calls()[-1].error, opkit.AlreadyOwned) == (name == "b")
 
 
+@pytest.mark.parametrize("manager", [None, "mine"])
+def test_an_apply_keeps_the_origin_of_a_synced_child(start, registry, manager):
+    @opkit.finalizer(APPS, name="example.com/note", registry=registry)
+    async def note(body, cluster):
+        child = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "web"}, "data": {"note": "deleted"}}
+        await cluster.apply(child, owner=body, manager=manager)
+
+    op = start("sync")
+    op.delete(add_app(op), propagation="orphan")
+    op.settle()
+    app = add_app(op)
+    assert owner_of(op.get(CHILD)) == app.uid
+
+
 @each_method
 @pytest.mark.parametrize("state", ["created", "adopted", "released"])
 def test_adding_the_declaration_rewrites_no_child(start, registry, method, state):
