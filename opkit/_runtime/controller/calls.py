@@ -162,10 +162,11 @@ class HandlerCalls:
         return await self._call(handler, run, uid)
 
     async def _call(self, handler: Handler, run: Run, uid: str) -> Report:
-        if wait := self._throttle.pause(run.raw):  # the requests that prepare a call take time
+        subject = _subject(run)
+        failure = await self._hide_foreign_ids(handler, run) if self._tools.external_fields.is_used else None
+        if wait := self._throttle.pause(subject.body):  # the requests that prepare a call take time
             return _waiting(wait)
         started = self._clock.now()
-        subject = _subject(run)
         call: Call | None = None
         refusals: list[Throttled] = []
         if self._on_call is not None:
@@ -173,8 +174,8 @@ class HandlerCalls:
             self._on_call(call)
         try:
             try:
-                if self._tools.external_fields.is_used:
-                    await self._tools.hide_foreign_ids(run, handler)
+                if failure is not None:
+                    raise failure
                 returned = await self._invoker.call(handler, run, self._timeout)
             finally:
                 # Deliver a pending cancellation here, not in the code that follows.
@@ -206,6 +207,14 @@ class HandlerCalls:
         report.subject = subject
         self._complete(report, handler, run, call, started)
         return report
+
+    async def _hide_foreign_ids(self, handler: Handler, run: Run) -> Exception | None:
+        """Remove other objects' external IDs from a run's body, or return the error with which the call must fail."""
+        try:
+            await self._tools.hide_foreign_ids(run, handler)
+        except Exception as error:
+            return error
+        return None
 
     def _note_cancelled(self, handler: Handler, run: Run, call: Call | None, started: float) -> None:
         """Count a call that opkit has cancelled, and complete its patch, which is kept."""

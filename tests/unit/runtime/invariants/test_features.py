@@ -21,3 +21,8 @@ def test_no_scenario_loses_or_leaks_a_resource(seed, defaults, caplog):
         FeatureScenario(world).play()
         if violations := world.oracle.violations:
             pytest.fail("\n".join([f"seed {seed} violates {violations[0]}", *world.oracle.trace]), pytrace=False)
+
+
+@pytest.mark.rule("6.14")
+def test_throttling_that_begins_while_a_finalizers_external_id_is_checked_delays_it(caplog):
+    test_no_scenario_loses_or_leaks_a_resource(124, None, caplog)
