@@ -8,7 +8,7 @@ from opkit._core.config.defaults import DECLARABLE, DECLARATION, UNDECLARED, Def
 from opkit._registry.declarations.declarations import Declaration, DefaultsDeclaration
 from opkit._registry.plan.problems import Problems
 
-_VALID = "the valid versions are the strings: " + ", ".join(f'"{defaults.version}"' for defaults in DECLARABLE)
+_VALID = "the valid versions, with their quotes, are: " + ", ".join(f'"{defaults.version}"' for defaults in DECLARABLE)
 
 
 def compile_defaults(declarations: Iterable[Declaration], problems: Problems) -> Defaults:

@@ -65,13 +65,14 @@ class Claim:
         annotations = {key: value for key, value in given.items() if key != PROVENANCE_ANNOTATION}
         if stored is None or needs_origin(stored, action):
             uid = "" if action is WriteAction.RELEASE else self.reference["uid"]
-            annotations[PROVENANCE_ANNOTATION] = self._origin(manifest, uid)
+            annotations[PROVENANCE_ANNOTATION] = self.origin_of(manifest, uid)
         if annotations == given:
             return manifest
         meta = {key: value for key, value in manifest["metadata"].items() if key != "annotations"}
         return {**manifest, "metadata": {**meta, "annotations": annotations} if annotations else meta}
 
-    def _origin(self, child: Raw, uid: str) -> str:
+    def origin_of(self, child: Raw, uid: str) -> str:
+        """Return the value of a child's `opkit/origin`."""
         return str(Provenance(self.author.operator, reference(child), owner_name(self.owner, child), uid))
 
     def marked(self, manifest: Raw, action: WriteAction, keep: str | None = None) -> Raw:
@@ -137,7 +138,7 @@ class Claim:
         elif action is WriteAction.RETAIN:
             keep = RETAINED
         elif action is WriteAction.RELEASE and keep is None:
-            keep = RELEASED
+            keep = "true" if intent.adopt else RELEASED  # `adopt=True` would undo the latter
         if intent.group is None:
             return {} if keep is None else {"annotations": {KEEP_ANNOTATION: keep}}
         if action is WriteAction.USE:
@@ -152,7 +153,7 @@ class Claim:
         }
         return {
             "labels": labels,
-            "annotations": {PROVENANCE_ANNOTATION: self._origin(child, uid), KEEP_ANNOTATION: keep},
+            "annotations": {PROVENANCE_ANNOTATION: self.origin_of(child, uid), KEEP_ANNOTATION: keep},
         }
 
 

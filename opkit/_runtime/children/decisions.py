@@ -118,7 +118,7 @@ def _stays_kept(marks: Marks, intent: Intent) -> bool:
 def _decide_detached(marks: Marks, intent: Intent, is_terminating: bool | None) -> WriteAction:
     """Decide on one of our children that would not be deleted with the owner."""
     is_unowned = marks.controller is Relation.NONE and marks.keep is None
-    was_released = intent.is_guarded and is_unowned and _has_lost_reference(marks, intent)
+    was_released = is_unowned and _may_be_released(marks, intent)
     if intent.is_retained and (is_terminating or not was_released):
         return WriteAction.RETAIN
     if is_terminating is None:
@@ -133,11 +133,12 @@ def _decide_detached(marks: Marks, intent: Intent, is_terminating: bool | None) 
     return WriteAction.ORPHAN if is_unowned else WriteAction.ADOPT
 
 
-def _has_lost_reference(marks: Marks, intent: Intent) -> bool:
+def _may_be_released(marks: Marks, intent: Intent) -> bool:
     """Return whether an unowned child may have been released, as opposed to restored or orphaned."""
-    if marks.synced_for is Relation.OWNER:
-        return marks.is_origin_reverted or not marks.is_restored
-    return marks.is_origin_reverted and not intent.defaults.adopts_existing
+    if marks.is_origin_reverted and not intent.defaults.adopts_existing:
+        return True  # the rollback may have removed a user's `opkit/keep`, which holds even with `adopt=True`
+    has_lost_reference = marks.synced_for is Relation.OWNER and (marks.is_origin_reverted or not marks.is_restored)
+    return intent.is_guarded and has_lost_reference
 
 
 def is_origin_evidence(marks: Marks, action: WriteAction) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 
 from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.children import INSTALLATION_LABEL, KEEP_ANNOTATION, OWNER_LABEL
+from opkit._core.api.children import INSTALLATION_LABEL, KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
 from opkit._core.config.defaults import NEWEST, DefaultsInEffect
 from opkit._core.safe_text import escape_line
 from opkit._runtime.children.claims import Claim
@@ -46,6 +46,9 @@ def rejection(live: Raw, marks: Marks, claim: Claim) -> AlreadyOwned:
     else:
         remedy = f"give the child another name or, if that owner is gone, remove the label {OWNER_LABEL}"
         detail = f"belongs to {recorded}; {remedy}"
+    if not claim.intent.defaults.adopts_existing and marks.provenance is None and marks.controller is Relation.NONE:
+        mark = f"{PROVENANCE_ANNOTATION}={claim.origin_of(live, '')}"
+        detail += f". If it is this owner's, as after kubectl replace, annotate it with {mark}"
     return AlreadyTaken(f"{describe(live)} already exists, and {detail}", details={"name": metadata(live).get("name")})
 
 

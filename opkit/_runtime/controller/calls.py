@@ -191,7 +191,7 @@ class HandlerCalls:
             _withdraw_cancellation()
             report = _failed(error, "the handler was cancelled, but not by opkit")
         except TimeoutError as error:
-            report = _timed_out(error, self._timeout, self._clock.now() - started)
+            report = _timed_out(error, run, self._timeout, self._clock.now() - started)
         except BaseException as error:
             # No exception may stop the operator. Even SystemExit only fails this reconcile.
             refusals, others = split_throttled(error)
@@ -312,11 +312,12 @@ def _failed(error: BaseException, why: str) -> Report:
     return Report(Outcome.FAILURE, why=why, error=error)
 
 
-def _timed_out(error: TimeoutError, timeout: float | None, duration: float) -> Report:
-    is_expired = timeout is not None and duration >= timeout
+def _timed_out(error: TimeoutError, run: Run, timeout: float | None, duration: float) -> Report:
+    is_expired = run.has_timed_out or (timeout is not None and duration >= timeout)
     # asyncio's TimeoutError has no message. One with a message came from the handler.
     is_ours = is_expired and not str(error)
-    report = _failed(error, f"took longer than {timeout} s" if is_ours else describe(error))
+    remedy = "; to allow more, set timeout= in @opkit.reconcile" if run.has_default_timeout else ""
+    report = _failed(error, f"took longer than {timeout} s{remedy}" if is_ours else describe(error))
     report.timed_out = is_expired
     return report
 

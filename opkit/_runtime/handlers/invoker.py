@@ -151,9 +151,7 @@ class Invoker:
                 if type(result) is types.CoroutineType or inspect.isawaitable(result):
                     result = await result
             else:
-                async with asyncio.timeout(None) as limit:
-                    _without_run(limit.reschedule, asyncio.get_running_loop().time() + timeout)
-                    result = await _await_if_needed(function(**arguments))
+                result = await _await_until(function(**arguments), source, asyncio.get_running_loop().time() + timeout)
             # Present only if the function requested `cluster`.
             if calls := source.__dict__.get("calls"):
                 await calls.check()
@@ -182,7 +180,7 @@ class Invoker:
         if sys.exception() is not None:
             source.stop()
         # A default timeout that has not expired is too far away to explain the wait.
-        is_timed = is_timed and (not source.has_default_timeout or isinstance(sys.exception(), TimeoutError))
+        is_timed = is_timed and (not source.has_default_timeout or source.has_timed_out)
         overdue = None if is_timed else _warn_later(_OVERDUE, source, "has ended, but left a function in a thread")
         try:
             await wait_for_threads(running, source.stop)
@@ -353,9 +351,17 @@ async def _await_returned(result: Any, source: Source, deadline: float | None) -
     """Await the awaitable that a synchronous function has returned, until the deadline of the handler call."""
     if (calls := source.__dict__.get("calls")) is not None:
         calls.may_await = True
+    return await _await_until(result, source, deadline)
+
+
+async def _await_until(result: Any, source: Source, deadline: float | None) -> Any:
+    """Await a handler's result if it is awaitable, and record whether the deadline has ended that."""
     async with asyncio.timeout(None) as limit:
         _without_run(limit.reschedule, deadline)
-        return await _await_if_needed(result)
+        try:
+            return await _await_if_needed(result)
+        finally:
+            source.has_timed_out = limit.expired()
 
 
 def _close_coroutine(future: asyncio.Future[Any]) -> None:

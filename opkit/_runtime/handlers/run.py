@@ -89,6 +89,9 @@ class Source:
     is_webhook: ClassVar[bool] = False
     """Whether a synchronous handler runs in a thread pool of its own."""
 
+    has_timed_out = False
+    """Whether opkit has cancelled the call at its timeout. The duration can't tell, because timers may fire early."""
+
     thread: int | None = None
     """The ID of the thread in which a synchronous handler is running."""
 

@@ -374,9 +374,15 @@ class Poller:
         await self._coordinator.wait_idle(_CALM)
         begun, schedule.is_repeat_requested = self._moment(), False
         warning = self._runtime.clock.call_at(self._runtime.clock.now() + LONG_RUN, self._warn_of_long_poll)
+        timeout = self._timeout_for_all()
+        limit = asyncio.timeout(timeout)
         try:
-            async with asyncio.timeout(self._timeout_for_all()):
+            async with limit:
                 result = await self._call(None)
+        except TimeoutError as error:
+            if limit.expired():
+                raise TimeoutError(f"took longer than {timeout:g} s; see settings.reconcile.timeout") from error
+            raise
         finally:
             warning.cancel()
         if not isinstance(result, Mapping):

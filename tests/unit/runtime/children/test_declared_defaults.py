@@ -157,9 +157,9 @@ def test_a_restart_sends_no_apply(start, method):
 
 
 @each_owning_method
-@pytest.mark.parametrize("case", ["declared", "recreated owner", "adopt=False"])
+@pytest.mark.parametrize("case", ["declared", "recreated owner", "adopt=False", "adopt=True"])
 def test_a_released_child_stays_released_when_its_annotations_are_rolled_back(start, method, case):
-    op = start(method, adopt=False, is_declared=False) if case == "adopt=False" else start(method)
+    op = start(method, adopt={"adopt=False": False, "adopt=True": True}.get(case), is_declared=case != "adopt=False")
     app = add_app(op)
     earlier = op.get(CHILD).annotations
     op.modify(CHILD, {"metadata": {"annotations": {"opkit/keep": "true"}}})
@@ -171,10 +171,24 @@ def test_a_released_child_stays_released_when_its_annotations_are_rolled_back(st
     op.modify(CHILD, {"metadata": {"annotations": {**earlier, "opkit/keep": None}}})
     op.restart()
     op.settle()
+    rerun(op, app)
     assert owner_of(op.get(CHILD)) is None
     op.modify(CHILD, {"metadata": {"annotations": {"opkit/keep": None}}})
     rerun(op, app)
     assert owner_of(op.get(CHILD)) == app.uid
+
+
+@pytest.mark.parametrize(("method", "target"), [*((method, "default") for method in OWNING), ("sync", "other")])
+def test_the_annotation_in_the_error_gives_an_object_to_the_owner(start, method, target):
+    op = start(method)
+    child = op.add(*CHILD, target)
+    app = add_app(op, target=target)
+    key, value = str(op.calls()[-1].error).split()[-1].split("=")
+    op.modify(child, {"metadata": {"annotations": {key: value}}})
+    op.settle()
+    op.restart()
+    op.settle()
+    assert owner_of(op.get(child)) == app.uid
 
 
 def test_an_interrupted_adoption_does_not_look_like_a_release(start):

@@ -60,6 +60,7 @@ def test_a_cleanup_is_reported_and_times_out(event_injector, registry, caplog, d
     op.delete(app)
     op.advance(700)
     assert [call.outcome for call in op.calls("hang")] == ["failure", None]
+    assert "took longer than 600.0 s; to allow more, set timeout=" in caplog.text
     (message,) = long_runs(caplog)
     assert "App default/stuck" in message
     assert "use_defaults" not in message
@@ -82,6 +83,7 @@ def test_a_poll_for_all_objects_times_out(event_injector, registry, caplog, is_d
     op.add("apps", "a")
     op.advance(700)
     assert len(polls) == count
+    assert ("took longer than 600 s" in caplog.text) == is_declared
     assert ["use_defaults" in message for message in long_runs(caplog)] == [not is_declared]
 
 
