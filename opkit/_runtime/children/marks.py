@@ -121,7 +121,7 @@ def read_marks(live: Raw, operator: str, owner: Raw, defaults: Defaults = UNDECL
         marks.keep = RELEASED  # `sync` never writes both, so a user wants to keep the child
     if "managedFields" in live["metadata"]:
         _add_managed_fields(marks, live, operator, manager, identity(owner))
-        if not is_copy:
+        if provenance is not None or not is_copy:
             _add_own_applies(marks, live, operator, manager)
     if provenance is None:
         if not (is_copy and defaults.recognizes_clones and marks.controller is Relation.NONE):

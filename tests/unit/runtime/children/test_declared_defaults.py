@@ -157,11 +157,13 @@ def test_a_restart_sends_no_apply(start, method):
 
 
 @each_owning_method
-@pytest.mark.parametrize("case", ["declared", "recreated owner", "adopt=False", "adopt=True"])
+@pytest.mark.parametrize("case", ["declared", "recreated owner", "clone", "adopt=False", "adopt=True"])
 def test_a_released_child_stays_released_when_its_annotations_are_rolled_back(start, method, case):
     op = start(method, adopt={"adopt=False": False, "adopt=True": True}.get(case), is_declared=case != "adopt=False")
     app = add_app(op)
-    earlier = op.get(CHILD).annotations
+    earlier = dict(op.get(CHILD).annotations)
+    if case == "clone":
+        earlier["opkit/origin"] = "opkit:original/web:App/a:original-uid"
     op.modify(CHILD, {"metadata": {"annotations": {"opkit/keep": "true"}}})
     rerun(op, app)
     if case == "recreated owner":

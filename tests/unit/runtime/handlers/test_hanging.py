@@ -60,10 +60,11 @@ def test_a_cleanup_is_reported_and_times_out(event_injector, registry, caplog, d
     op.delete(app)
     op.advance(700)
     assert [call.outcome for call in op.calls("hang")] == ["failure", None]
-    assert "took longer than 600.0 s; to allow more, set timeout=" in caplog.text
     (message,) = long_runs(caplog)
     assert "App default/stuck" in message
     assert "use_defaults" not in message
+    op.advance(1200)
+    assert "took longer than 600.0 s; to allow more, set timeout=" in caplog.text
 
 
 @pytest.mark.rule("25.5")
