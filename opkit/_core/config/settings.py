@@ -289,7 +289,7 @@ def _noting_timeout(cls: type[_G]) -> type[_G]:
         plain(self, *args, **kwargs)
         self.__dict__["_is_timeout_set"] = "timeout" in (*_names(cls)[: len(args)], *kwargs)
 
-    cls.__init__ = init  # type: ignore[method-assign, assignment]
+    cls.__init__ = init  # type: ignore[method-assign, assignment]  # `wraps` keeps the signature
     return cls
 
 

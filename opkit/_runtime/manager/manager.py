@@ -367,6 +367,8 @@ class Manager:
             raise RegistrationError(problems)  # startup handlers may have set a role that the plan does not support
         if self.settings.queue.role is Role.WORK:
             self.settings.leader_election.mode = LeaderElectionMode.NONE  # all workers must run
+        # Again, because a startup handler may have replaced the group.
+        self.settings.reconcile._set_default_timeout(self.plan.defaults.handler_timeout)
         self.settings.freeze()
         hosts, has_controllers = self.kopf is not None, bool(self.plan.resources)
         for warning in ignored_settings(self.settings.touched_kopf, hosts=hosts, has_controllers=has_controllers):

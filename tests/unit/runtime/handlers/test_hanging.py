@@ -30,6 +30,7 @@ def long_runs(caplog):
     ("where", "timeout", "durations"),
     [
         ("nowhere", None, [600]),
+        ("new group", None, [600]),
         *((where, None, []) for where in ("decorator", "constructor", "startup")),
         *((where, 900, [900]) for where in ("decorator", "constructor", "startup")),
     ],
@@ -40,6 +41,9 @@ def test_a_handler_times_out_unless_the_program_says_otherwise(event_injector, r
     settings = opkit.Settings()
     if where == "constructor":
         settings.reconcile = opkit.settings.ReconcileSettings(timeout=timeout)
+    if where == "new group":
+        group = opkit.settings.ReconcileSettings(resync=None)
+        opkit.startup(registry=registry)(lambda settings: setattr(settings, "reconcile", group))
     if where == "startup":
         opkit.startup(registry=registry)(lambda settings: setattr(settings.reconcile, "timeout", timeout))
     op = event_injector(registry, settings=settings)
