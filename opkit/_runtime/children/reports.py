@@ -54,7 +54,7 @@ def rejection(live: Raw, marks: Marks, claim: Claim) -> AlreadyOwned:
 
 def advise(defaults: DefaultsInEffect, action: WriteAction, live: Raw, claim: Claim, operator: str) -> str:
     """Return how to get the result of the newest defaults, the first time that it differs from an action."""
-    if action is WriteAction.OWN:
+    if action is WriteAction.OWN or defaults.values is NEWEST:
         return ""
     newer = dataclasses.replace(claim, intent=dataclasses.replace(claim.intent, defaults=NEWEST))
     marks = newer.marks_of(live, operator)
