@@ -75,8 +75,9 @@ class Cluster:
 
     Reads go directly to the API server. Results are dicts, except that `get` and `list` return instances of a class
     that names the resource, such as `V1Secret`. What you send may also be, or contain, models of the `kubernetes`
-    client and pykube objects. The namespace defaults to that of the handled object. If the handled object was deleted
-    and recreated with the same name, writes to that name fail. API failures raise `opkit.ApiError` or a subclass.
+    client and pykube objects. The namespace defaults to that of the handled object; in `list`, only with the "0.4"
+    defaults. If the handled object was deleted and recreated with the same name, writes to that name fail. API failures
+    raise `opkit.ApiError` or a subclass.
 
     ```python
     @opkit.reconcile("widgets.v1.example.com", owns=["configmaps"])
