@@ -89,6 +89,10 @@ T = TypeVar("T")
 # Sends a patch unmodified to an object that is already chosen.
 _Send = Callable[[Raw | Sequence[Raw]], Awaitable[Raw]]
 
+_Counts = collections.Counter[tuple[str, str, str]]
+_Listener = Callable[[Write, Raw | None, WrittenBy | None], None]
+_SkipListener = Callable[[Write, WrittenBy | None], None]
+
 
 class ObjectGone(NotFound):
     """Report that an object was deleted, or was recreated with the same name."""
@@ -160,56 +164,74 @@ class _PinnedPatch:
         raise AssertionError("unreachable: the last attempt to send the patch returns or raises")
 
 
+class _SharedState:
+    """Hold what the operator's `Writer` shares with the writers of its handler calls."""
+
+    def __init__(self, cluster: ClusterApi, observer: Observer, leader_state: LeaderState, counts: _Counts) -> None:
+        self.cluster = cluster
+        self.observer = observer
+        self.reports_writes = observer.wants("on_write")
+        self.leader_state = leader_state
+        self.counts = counts
+        self.pruned_status_fields: set[tuple[object, ...]] = set()
+        self.unset = UnsetFields(cluster)
+        self.null_writes = NullWrites(self.unset)
+        self.listeners: list[_Listener] = []
+        self.skip_listeners: list[_SkipListener] = []
+        self.in_flight: set[asyncio.Task[Any]] = set()
+        self.watched: Callable[[Resource], WatchedResource | None] = lambda resource: None
+
+
 class Writer:
     """Send API writes, enforcing leadership and UID preconditions."""
 
     def __init__(
-        self,
-        cluster: ClusterApi,
-        observer: Observer,
-        leader_state: LeaderState,
-        counts: collections.Counter[tuple[str, str, str]] | None = None,
+        self, cluster: ClusterApi, observer: Observer, leader_state: LeaderState, counts: _Counts | None = None
     ) -> None:
         """Create the writer. `counts` counts writes by resource, verb and result: sent, skipped or failed."""
-        self._cluster = cluster
-        self._observer = observer
-        self._reports_writes = observer.wants("on_write")
-        self._leader_state = leader_state
-        self._counts = counts if counts is not None else collections.Counter()
-        self.pruned_status_fields: set[tuple[object, ...]] = set()
-        """
-        The status fields that the API server is known to prune from each resource, so that patches of them are not
-        retried.
-        """
-        self._unset = UnsetFields(cluster)
-        self.null_writes = NullWrites(self._unset)
-        self.listeners: list[Callable[[Write, Raw | None, WrittenBy | None], None]] = []
-        """
-        The callbacks to call after each API write. They get the response, or `None` if the write's outcome is unknown.
-        """
-        self.skip_listeners: list[Callable[[Write, WrittenBy | None], None]] = []
-        """The callbacks to call for each skipped apply."""
+        self._shared = _SharedState(
+            cluster, observer, leader_state, collections.Counter() if counts is None else counts
+        )
         self._skips: dict[tuple[Resource, str | None, str | None], dict[str, CachedApply]] = {}
         """The applies that one handler call has skipped, by resource, namespace and name, and then by field manager."""
         self._epoch: int | None = None
-        self._in_flight: set[asyncio.Task[Any]] = set()
-        self._watched: Callable[[Resource], WatchedResource | None] = lambda resource: None
+
+    @property
+    def pruned_status_fields(self) -> set[tuple[object, ...]]:
+        """Return the status fields that the API server is known to prune, whose patches are not retried."""
+        return self._shared.pruned_status_fields
+
+    @property
+    def null_writes(self) -> NullWrites:
+        """Return the component that writes manifests with null values."""
+        return self._shared.null_writes
+
+    @property
+    def listeners(self) -> list[_Listener]:
+        """Return the callbacks for each API write. They get the response, or `None` if the outcome is unknown."""
+        return self._shared.listeners
+
+    @property
+    def skip_listeners(self) -> list[_SkipListener]:
+        """Return the callbacks for each skipped apply."""
+        return self._shared.skip_listeners
 
     def set_lookup(self, watched: Callable[[Resource], WatchedResource | None]) -> None:
         """Set the function that looks up the caches of a resource."""
-        self._watched = watched
+        self._shared.watched = watched
 
     def watches(self, resource: Resource) -> bool:
         """Return whether a resource is watched, in which case the cache keeps the responses to writes."""
-        return self._watched(resource) is not None
+        return self._shared.watched(resource) is not None
 
     def unobserved(self) -> Writer:
         """
         Return a `Writer` for the Kubernetes Events that opkit itself posts, which does not report its writes to
         observers.
         """
-        writer = Writer(self._cluster, Observer(), self._leader_state, self._counts)
-        writer._in_flight = self._in_flight
+        shared = self._shared
+        writer = Writer(shared.cluster, Observer(), shared.leader_state, shared.counts)
+        writer._shared.in_flight = shared.in_flight
         return writer
 
     def for_run(self) -> Writer:
@@ -217,15 +239,11 @@ class Writer:
         Return a `Writer` for one handler call. Once leadership is lost it rejects all writes, even if leadership is
         regained.
         """
-        writer = object.__new__(type(self))  # several times faster than `copy.copy`
-        writer.__dict__ = {**self.__dict__, "_skips": {}}
-        if self._leader_state.is_elected:
-            writer._epoch = self._leader_state.epoch
-        return writer
+        return _RunWriter(self._shared)
 
     def check_leading(self) -> None:
         """Raise `ApiError` if this replica may no longer write."""
-        self._leader_state.check(self._epoch)
+        self._shared.leader_state.check(self._epoch)
 
     def abandon(self) -> None:
         """
@@ -233,23 +251,23 @@ class Writer:
 
         They raise `ApiError`, and the outcome of the writes is unknown.
         """
-        for request in self._in_flight:
+        for request in self._shared.in_flight:
             request.cancel()
 
     def newest(self, resource: Resource, raw: Raw) -> Raw:
         """Return the newest cached body with the same UID, or `raw` if there is none."""
-        watched, meta, uid = self._watched(resource), metadata(raw), identity(raw)
+        watched, meta, uid = self._shared.watched(resource), metadata(raw), identity(raw)
         bodies = watched.bodies(meta["name"], meta.get("namespace")) if watched is not None else ()
         return next((body for body in bodies if identity(body) == uid), raw)
 
     def cached(self, resource: Resource, name: str, namespace: str | None) -> Sequence[Raw]:
         """Return the cached bodies with this name, which may have only their metadata."""
-        watched = self._watched(resource)
+        watched = self._shared.watched(resource)
         return (watched.bodies(name, namespace) or watched.partial_bodies(name, namespace)) if watched else ()
 
     def cached_whole(self, resource: Resource, name: str, namespace: str | None) -> Sequence[Raw]:
         """Return the cached bodies with this name, except those that have only their metadata."""
-        watched = self._watched(resource)
+        watched = self._shared.watched(resource)
         return watched.bodies(name, namespace) if watched else ()
 
     async def patch(
@@ -273,7 +291,7 @@ class Writer:
         `seen` is a resource version that the caller has read; the patch is never skipped because of an older cached
         body. A patch of a subresource other than the status is never skipped, and its response is not cached.
         """
-        watched = self._watched(resource)
+        watched = self._shared.watched(resource)
         bodies = watched.bodies(name, namespace) if watched is not None else ()
         if target is not None and watched is not None and bodies:
             target, bodies = await self._cached_target(resource, target, watched, bodies)
@@ -287,7 +305,7 @@ class Writer:
                 self._skipped(watched, write, bodies[0])
                 return bodies[0]
         send = functools.partial(
-            self._cluster.patch, resource, name, namespace, type=type, subresource=subresource, manager=manager
+            self._shared.cluster.patch, resource, name, namespace, type=type, subresource=subresource, manager=manager
         )
         if not is_cached:
             request = functools.partial(send, patch) if target is None else _PinnedPatch(self, write, target, send).send
@@ -327,7 +345,9 @@ class Writer:
         """
         meta = metadata(raw)
         try:
-            found = await self.cancellable(lambda: self._cluster.get(resource, meta["name"], meta.get("namespace")))
+            found = await self.cancellable(
+                lambda: self._shared.cluster.get(resource, meta["name"], meta.get("namespace"))
+            )
         except NotFound as error:
             if not error.is_about_an_object:
                 raise
@@ -339,7 +359,7 @@ class Writer:
     async def refresh(self, resource: Resource, raw: Raw) -> Raw:
         """Read an object as `get_live` does, and cache the result like the response to a write."""
         name, namespace, found = metadata(raw)["name"], metadata(raw).get("namespace"), None
-        if (watched := self._watched(resource)) is None:
+        if (watched := self._shared.watched(resource)) is None:
             return await self.get_live(resource, raw)
         watched.begin_write(name, namespace)
         try:
@@ -347,7 +367,9 @@ class Writer:
                 found = await self.get_live(resource, raw)
             except Forbidden:
                 # A watched kind can be listed, even if the operator's role lacks `get`.
-                request = functools.partial(self._cluster.list, resource, namespace, None, f"metadata.name={name}")
+                request = functools.partial(
+                    self._shared.cluster.list, resource, namespace, None, f"metadata.name={name}"
+                )
                 found = next((one for one in await self.cancellable(request) if identity(one) == identity(raw)), None)
         finally:
             watched.end_write(name, namespace, found, written_by=None, created=False)
@@ -366,7 +388,7 @@ class Writer:
 
     async def preferred_version(self, resource: Resource) -> Resource:
         """Return the server's preferred version of a kind. Raises `NotFound` if none is served."""
-        return await self._cluster.resolve(ResourceSelector(resource.plural, resource.group))
+        return await self._shared.cluster.resolve(ResourceSelector(resource.plural, resource.group))
 
     async def create(
         self,
@@ -379,10 +401,10 @@ class Writer:
     ) -> Raw:
         """Create an object. Raises `AlreadyExists`."""
         if may_have_null(body):
-            body = await self._unset.omit(resource, body)
+            body = await self._shared.unset.omit(resource, body)
         write = Write("create", resource, metadata(body).get("name"), namespace, None, body)
-        request = functools.partial(self._cluster.create, resource, body, namespace, manager=manager)
-        return await self._send(write, request, self._watched(resource), written_by, manager, created=True)
+        request = functools.partial(self._shared.cluster.create, resource, body, namespace, manager=manager)
+        return await self._send(write, request, self._shared.watched(resource), written_by, manager, created=True)
 
     async def apply(
         self,
@@ -397,11 +419,11 @@ class Writer:
     ) -> Raw:
         """Server-side apply an object. `send` replaces the plain request, and may retry it. Raises `Conflict`."""
         self._skips.get((resource, namespace, name), {}).pop(manager, None)
-        watched = self._watched(resource)
+        watched = self._shared.watched(resource)
         # The response does not say whether the object is new. Assume so if it is not cached.
         created = watched is not None and not self.cached(resource, name, namespace)
         send = send or functools.partial(
-            self._cluster.apply, resource, name, namespace, body, manager=manager, force=False
+            self._shared.cluster.apply, resource, name, namespace, body, manager=manager, force=False
         )
         return await self._send(
             Write("apply", resource, name, namespace, None, body), send, watched, written_by, manager, created=created
@@ -413,8 +435,8 @@ class Writer:
         meta = comparison.manifest["metadata"]
         write = Write("apply", comparison.resource, meta["name"], meta.get("namespace"), None, comparison.manifest)
         self._skips.setdefault((write.resource, write.namespace, write.name), {})[comparison.manager] = comparison
-        self._skipped(self._watched(write.resource), write, child)
-        for listener in self.skip_listeners:
+        self._skipped(self._shared.watched(write.resource), write, child)
+        for listener in self._shared.skip_listeners:
             listener(write, written_by)
 
     async def replace(
@@ -429,8 +451,8 @@ class Writer:
     ) -> Raw:
         """Replace an object. Raises `Conflict` if it has changed since the body was read."""
         write = Write("replace", resource, name, namespace, None, body)
-        request = functools.partial(self._cluster.replace, resource, name, namespace, body, manager=manager)
-        return await self._send(write, request, self._watched(resource), written_by, manager)
+        request = functools.partial(self._shared.cluster.replace, resource, name, namespace, body, manager=manager)
+        return await self._send(write, request, self._shared.watched(resource), written_by, manager)
 
     async def delete(
         self,
@@ -446,11 +468,13 @@ class Writer:
         """Delete an object; with `uid` or `version`, only if it has that UID or resource version."""
         # Expect no echo: every controller must see a deletion, including the one that requested it.
         write = Write("delete", resource, name, namespace, None, None)
-        request = functools.partial(self._cluster.delete, resource, name, namespace, uid=uid, propagation=propagation)
+        request = functools.partial(
+            self._shared.cluster.delete, resource, name, namespace, uid=uid, propagation=propagation
+        )
         if version is not None:
             request = functools.partial(request, version=version)
         response = await self._send_uncached(write, request, written_by)
-        self._settled(self._watched(resource), write, response)
+        self._settled(self._shared.watched(resource), write, response)
         return response
 
     async def post(
@@ -458,7 +482,12 @@ class Writer:
     ) -> Raw:
         """Post a body, such as an Eviction, to a subresource of an object, and return the response."""
         send = functools.partial(
-            self._cluster.create, resource, namespace=namespace, name=name, subresource=subresource, manager=manager
+            self._shared.cluster.create,
+            resource,
+            namespace=namespace,
+            name=name,
+            subresource=subresource,
+            manager=manager,
         )
 
         async def request() -> Raw:
@@ -482,9 +511,9 @@ class Writer:
         Its watch event is not ignored as the operator's own write, as for a deletion.
         """
         self.check_leading()
-        if self._reports_writes:
-            self._observer.on_write(write)
-        if (watched := self._watched(write.resource)) is not None:
+        if self._shared.reports_writes:
+            self._shared.observer.on_write(write)
+        if (watched := self._shared.watched(write.resource)) is not None:
             watched.mark_stale(write.name, write.namespace)
         return await self._request(write, request, written_by)
 
@@ -500,8 +529,8 @@ class Writer:
     ) -> Raw:
         self.check_leading()
         begun = _now()
-        if self._reports_writes:
-            self._observer.on_write(write)
+        if self._shared.reports_writes:
+            self._shared.observer.on_write(write)
         if watched is None or write.name is None:
             response = await self._request(write, request, written_by)
             if watched is not None:  # the server generated the name, so its events could not be held back
@@ -537,7 +566,7 @@ class Writer:
         """
         Report a write that a handler sent with the `kubernetes` or pykube library, so that `secondary()` reflects it.
         """
-        watched = self._watched(sent.resource)
+        watched = self._shared.watched(sent.resource)
         if watched is None and sent.response is None:
             return
         if watched is not None and (sent.name or sent.verb == "delete"):
@@ -548,7 +577,7 @@ class Writer:
             # always fail.
             written_by = None
         write = Write(sent.verb, sent.resource, sent.name, sent.namespace, sent.subresource, None)
-        for listener in self.listeners:
+        for listener in self._shared.listeners:
             listener(write, sent.response, written_by)
         if watched is not None and sent.response is not None and sent.verb != "delete":
             watched.track([sent.response], _now() - (time.monotonic() - sent.began))
@@ -559,7 +588,7 @@ class Writer:
         """
         begun = _now()
         found = await self.cancellable(request)
-        if (watched := self._watched(resource)) is not None:
+        if (watched := self._shared.watched(resource)) is not None:
             watched.track(found, begun)
         return found
 
@@ -579,11 +608,11 @@ class Writer:
             is_rejected = True
             raise
         finally:
-            self._counts[write.resource.kind_name, write.verb, result] += 1
+            self._shared.counts[write.resource.kind_name, write.verb, result] += 1
             written: Raw | None = response
             if write.subresource not in _CACHED and response and response.get("kind") != write.resource.kind:
                 written = written_by = None  # a Scale or a Status does not show the object; see `record`
-            for listener in () if is_rejected else self.listeners:
+            for listener in () if is_rejected else self._shared.listeners:
                 listener(write, written, written_by)
         return response
 
@@ -591,33 +620,42 @@ class Writer:
         """
         Send an API request in a way that lets opkit cancel it when leadership is lost, even for a handler in a thread.
         """
-        return self._cancellable(request) if self._leader_state.is_elected else request()
+        return self._cancellable(request) if self._shared.leader_state.is_elected else request()
 
     async def _cancellable(self, request: Callable[[], Awaitable[T]]) -> T:
         async def send() -> T:
             return await request()
 
         sending = asyncio.get_running_loop().create_task(send(), name="request")
-        self._in_flight.add(sending)
-        sending.add_done_callback(self._in_flight.discard)
+        self._shared.in_flight.add(sending)
+        sending.add_done_callback(self._shared.in_flight.discard)
         try:
             return await sending
         except asyncio.CancelledError:
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise
-            raise not_leading(in_doubt=self._leader_state.is_open) from None
+            raise not_leading(in_doubt=self._shared.leader_state.is_open) from None
 
     def _skipped(self, watched: WatchedResource | None, write: Write, cached: Raw) -> None:
         self._settled(watched, write, cached, sent=False, why="would change nothing")
-        self._observer.on_skipped_write(write)
-        self._counts[write.resource.kind_name, write.verb, "skipped"] += 1
+        self._shared.observer.on_skipped_write(write)
+        self._shared.counts[write.resource.kind_name, write.verb, "skipped"] += 1
 
     def _settled(
         self, watched: WatchedResource | None, write: Write, body: Raw, *, sent: bool = True, why: str = ""
     ) -> None:
         if metadata(body).get("name"):
-            observer = watched.observer if watched is not None else self._observer
+            observer = watched.observer if watched is not None else self._shared.observer
             observer.on_settled_write(identity(body), write, sent, why)
+
+
+class _RunWriter(Writer):
+    """Send the API writes of one handler call, with the shared state of the operator's `Writer`."""
+
+    def __init__(self, shared: _SharedState) -> None:
+        self._shared = shared
+        self._skips = {}
+        self._epoch = shared.leader_state.epoch if shared.leader_state.is_elected else None
 
 
 def _now() -> float:
