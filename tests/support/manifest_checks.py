@@ -92,7 +92,7 @@ class Scene:
 
     def write_with_nulls(self, child):
         """Sync a child as release 0.2.0 does."""
-        with mock.patch("opkit._runtime.children.executor.may_have_null", return_value=False):
+        with mock.patch("opkit._runtime.apply.sender.may_have_null", return_value=False):
             return self.write(child)
 
     def is_skipped(self, child):

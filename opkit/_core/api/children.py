@@ -37,6 +37,16 @@ ANCHOR_LABEL = "opkit/anchor"
 
 _MARKS = frozenset({GROUP_LABEL, INSTALLATION_LABEL, OWNER_LABEL, PROVENANCE_ANNOTATION, KEEP_ANNOTATION})
 
+DATA_KINDS = frozenset(
+    {
+        ("", "namespaces"),
+        ("", "persistentvolumeclaims"),
+        ("", "persistentvolumes"),
+        ("apiextensions.k8s.io", "customresourcedefinitions"),
+    }
+)
+"""The kinds whose deletion destroys the data in them."""
+
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class CreateOnly:

@@ -13,9 +13,9 @@ from opkit._core.api.children import (
     OWNER_LABEL,
     PROVENANCE_ANNOTATION,
 )
+from opkit._core.api.owner_references import controller_of, has_same_name, references_of
 from opkit._runtime.children.decisions import Intent, PruneAction, WriteAction, decide_write, needs_origin
 from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Provenance, Relation, owner_name, read_marks
-from opkit._runtime.children.owner_references import controller_of, has_same_name, references_of
 
 _OWNING = (WriteAction.OWN, WriteAction.ADOPT)
 

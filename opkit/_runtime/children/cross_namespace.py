@@ -18,6 +18,7 @@ from typing import Any, Literal
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
 from opkit._core.api.children import ANCHOR_LABEL, CHILDREN_FINALIZER, OWNER_LABEL
+from opkit._core.api.owner_references import reference_to, references_of
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import dns_label
@@ -26,7 +27,6 @@ from opkit._runtime.children.decisions import PruneAction, PruneContext, decide_
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.marks import is_cross_namespace, read_marks
-from opkit._runtime.children.owner_references import reference_to, references_of
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.writer import Writer

@@ -10,16 +10,6 @@ from opkit._core.api.children import obsolete_label_value
 from opkit._core.config.defaults import UNDECLARED, Defaults
 from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Relation
 
-DATA_KINDS = frozenset(
-    {
-        ("", "namespaces"),
-        ("", "persistentvolumeclaims"),
-        ("", "persistentvolumes"),
-        ("apiextensions.k8s.io", "customresourcedefinitions"),
-    }
-)
-"""The kinds whose deletion destroys the data in them."""
-
 _SAME_NAME = (Relation.OWNER, Relation.PREDECESSOR)
 
 
@@ -189,18 +179,23 @@ class PruneContext:
     is_orphan_deletion: bool = False
     may_be_shared: bool = False
     """Whether another operator with the default name may want the object."""
+    is_only_operator: bool = False
+    """Whether a test has declared that there is no such operator."""
+    is_exempt: bool = False
+    """Whether the object is being deleted already, or a concurrent call has listed it."""
 
 
 def decide_prune(marks: Marks, context: PruneContext) -> PruneAction:
     """Decide on an object that is not listed."""
-    if marks.controller is not Relation.OWNER or marks.synced_for is Relation.NONE:
+    if context.is_exempt or marks.controller is not Relation.OWNER or marks.synced_for is Relation.NONE:
         return PruneAction.IGNORE
     if marks.keep is not None:  # in any group, because its own may never be synced again
         return PruneAction.RELEASE if marks.has_reference else PruneAction.IGNORE
     is_in_group = context.group is None or marks.group in (context.group, obsolete_label_value(context.group))
     if not is_in_group or context.rivals:
         return PruneAction.IGNORE
-    is_ambiguous = context.may_be_shared and marks.installation is None and not marks.is_restored
+    may_be_shared = context.may_be_shared and not context.is_only_operator
+    is_ambiguous = may_be_shared and marks.installation is None and not marks.is_restored
     if is_ambiguous and not context.holds_data:
         return PruneAction.RELABEL
     if context.is_referred_to:
@@ -212,3 +207,14 @@ def decide_prune(marks: Marks, context: PruneContext) -> PruneAction:
     if is_ambiguous:
         return PruneAction.REPORT_SHARED_NAME  # the other operator may be down
     return PruneAction.ORPHAN if marks.has_second_owner or context.is_orphan_deletion else PruneAction.DELETE
+
+
+def decide_unshared(marks: Marks, context: PruneContext) -> PruneAction:
+    """Decide on an unlisted object that no other operator wants."""
+    return decide_prune(marks, dataclasses.replace(context, may_be_shared=False))
+
+
+def is_pruned_only_in_tests(marks: Marks, context: PruneContext) -> bool:
+    """Return whether only `is_only_operator` allows pruning an object."""
+    production = dataclasses.replace(context, is_only_operator=False)
+    return context.is_only_operator and decide_prune(marks, production) is PruneAction.REPORT_SHARED_NAME

@@ -16,12 +16,12 @@ from opkit._core.api.children import (
     CreateOnly,
     Retained,
 )
+from opkit._core.api.owner_references import already_owned, controller_of, has_same_name
 from opkit._core.api.resource import path_segment
 from opkit._core.api.watch import MetadataBody
 from opkit._crd.library_objects import is_library_object
 from opkit._crd.objects import Object, as_json, body_of
 from opkit._runtime.children.marks import RELEASED, RETAINED, is_cross_namespace
-from opkit._runtime.children.owner_references import already_owned, controller_of, has_same_name
 from opkit._runtime.writer.unset_fields import omit_all
 
 

@@ -23,10 +23,10 @@ from opkit._core.api.children import (
     installation_of,
     labeled_owner_of,
 )
+from opkit._core.api.owner_references import controller_of, has_same_name, reference_to, references_of
 from opkit._core.config.defaults import UNDECLARED, Defaults
 from opkit._kubemodel import field_sets
-from opkit._runtime.children.owner_references import controller_of, has_same_name, reference_to, references_of
-from opkit._runtime.children.restorers import PROVENANCE_PATH
+from opkit._runtime.apply.restorers import PROVENANCE_PATH
 from opkit._runtime.writer.field_managers import (
     applied_by,
     managers_of,

@@ -13,18 +13,25 @@ import math
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.children import GROUP_LABEL, obsolete_label_value
+from opkit._core.api.children import DATA_KINDS, GROUP_LABEL, obsolete_label_value
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import cached_metadata
+from opkit._runtime.apply.state import remember
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
-from opkit._runtime.children.decisions import DATA_KINDS, PruneAction, PruneContext, decide_prune
+from opkit._runtime.children.decisions import (
+    PruneAction,
+    PruneContext,
+    decide_prune,
+    decide_unshared,
+    is_pruned_only_in_tests,
+)
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.marks import Marks, read_marks
 from opkit._runtime.children.owner_changes import has_changed
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.reports import describe
-from opkit._runtime.children.state import Relabeled, remember
+from opkit._runtime.children.state import Relabeled
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, Conflict, NotFound
 
@@ -62,23 +69,24 @@ class Pruner:
         unlisted = {identity(raw): (kind, raw) for kind, raw in found if not self.is_listed(kind, raw)}
         return sorted(unlisted.values(), key=lambda pair: (pair[0].kind_name, reference(pair[1])))
 
-    def decide(
-        self, resource: Resource, child: Raw, *, is_referred_to: bool = False, may_be_shared: bool = False
-    ) -> tuple[PruneAction, Marks]:
-        """Return the action for a child, and its marks."""
-        author = self.executor.state.author
-        marks = read_marks(child, author.operator, self.parent.raw)
-        if is_deleting(child) or self.is_listed(resource, child):
-            return PruneAction.IGNORE, marks
-        context = PruneContext(
+    def would_delete(self, resource: Resource, child: Raw) -> bool:
+        """Return whether pruning would delete a child, unless something else turns out to need it."""
+        return decide_unshared(*self._evidence(resource, child)) is PruneAction.DELETE
+
+    def _evidence(self, resource: Resource, child: Raw) -> tuple[Marks, PruneContext]:
+        state = self.executor.state
+        marks = read_marks(child, state.author.operator, self.parent.raw)
+        # No operator reconciles a terminating object, or could claim its child.
+        may_be_claimed = state.has_name_conflict or not is_deleting(self.parent.raw)
+        return marks, PruneContext(
             group=self.label,
-            installation=author.installation,
+            installation=state.author.installation,
             rivals=self.parent.rivals(marks),
             holds_data=resource.kind_key in DATA_KINDS,
-            is_referred_to=is_referred_to,
-            may_be_shared=may_be_shared,
+            may_be_shared=state.has_default_name and may_be_claimed and not state.was_synced(child),
+            is_only_operator=state.is_only_operator,
+            is_exempt=is_deleting(child) or self.is_listed(resource, child),
         )
-        return decide_prune(marks, context), marks
 
     async def prune(self, failures: Failures) -> None:
         """Delete the group's unlisted children, as far as that is certainly safe. Raises `ApiError`."""
@@ -99,14 +107,12 @@ class Pruner:
     async def _prune_cached(self, resource: Resource, cached: Raw) -> None:
         """Read and prune a child if the cache proposes that, and again if it changes between the two."""
         state = self.executor.state
-        if (
-            self.decide(resource, cached)[0] is PruneAction.IGNORE
-            or (names := self.parent.referenced(resource)) is None
-        ):
+        marks, context = self._evidence(resource, cached)
+        if decide_prune(marks, context) is PruneAction.IGNORE or (names := self.parent.referenced(resource)) is None:
             return
         is_referred_to = (metadata(cached).get("namespace"), metadata(cached)["name"]) in names
-        may_be_shared = self._may_be_shared(cached) and not state.is_only_operator
-        action, marks = self.decide(resource, cached, is_referred_to=is_referred_to, may_be_shared=may_be_shared)
+        context.is_referred_to = is_referred_to
+        action = decide_prune(marks, context)
         if not action.is_write or (action is PruneAction.RELABEL and state.has_name_conflict):
             state.reports.unlisted(action, cached, marks, self.parent.raw, state.author.installation)
             return
@@ -123,34 +129,26 @@ class Pruner:
 
     async def _prune_live(self, resource: Resource, live: Raw, is_referred_to: bool) -> None:
         state = self.executor.state
-        action, marks = self.decide(
-            resource, live, is_referred_to=is_referred_to, may_be_shared=self._may_be_shared(live)
-        )
-        action_if_alone, _ = self.decide(resource, live, is_referred_to=is_referred_to)
-        if action_if_alone.is_write:
+        marks, context = self._evidence(resource, live)
+        context.is_referred_to = is_referred_to
+        action = decide_prune(marks, context)
+        unshared_action = decide_unshared(marks, context)
+        if unshared_action.is_write:
             await self._check_owner()
-        if state.is_only_operator:
-            if action is PruneAction.REPORT_SHARED_NAME:
-                logger.warning(
-                    "This test prunes %s, which an operator with neither settings.name nor OPKIT_INSTALLATION keeps. "
-                    "To test that, pass production_pruning=True.",
-                    describe(live),
-                )
-            action = action_if_alone
-        elif action is PruneAction.RELABEL:
+        if is_pruned_only_in_tests(marks, context):
+            logger.warning(
+                "This test prunes %s, which an operator with neither settings.name nor OPKIT_INSTALLATION keeps. "
+                "To test that, pass production_pruning=True.",
+                describe(live),
+            )
+        if action is PruneAction.RELABEL:
             if await self._relabel(resource, live, marks) > 0:
                 return
-            action = action_if_alone
+            action = unshared_action
         await self.executor.prune(resource, live, self.parent.raw, action, marks)
         state.pop_relabeled(self.parent.raw, live)
         if action.is_write:
             state.synced.pop(hash(identity(live)), None)
-
-    def _may_be_shared(self, child: Raw) -> bool:
-        state = self.executor.state
-        # No operator reconciles a terminating object, or could claim its child.
-        may_be_claimed = state.has_name_conflict or not is_deleting(self.parent.raw)
-        return state.has_default_name and may_be_claimed and not state.was_synced(child)
 
     async def _check_owner(self) -> None:
         """Raise `_OwnerChanged` unless the handler saw the current object. An older one could lack a wanted child."""

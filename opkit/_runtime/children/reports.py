@@ -10,12 +10,12 @@ from collections.abc import Callable, Iterator
 from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.children import INSTALLATION_LABEL, KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
+from opkit._core.api.owner_references import AlreadyTaken, already_owned, controller_of
 from opkit._core.config.defaults import NEWEST, DefaultsInEffect
 from opkit._core.safe_text import escape_line
 from opkit._runtime.children.claims import Claim
 from opkit._runtime.children.decisions import PruneAction, WriteAction, decide_write
 from opkit._runtime.children.marks import RELEASED, Marks, Relation
-from opkit._runtime.children.owner_references import AlreadyTaken, already_owned, controller_of
 from opkit.errors import AlreadyOwned, ApiError
 
 logger = logging.getLogger("opkit.objects")
@@ -99,7 +99,7 @@ class Reports:
         self._warned: set[int] = set()
 
     @contextlib.contextmanager
-    def adoption(self, action: WriteAction, child: Raw, claim: Claim | None) -> Iterator[None]:
+    def adoption(self, child: Raw, claim: Claim, *, is_adoption: bool) -> Iterator[None]:
         """Log an adoption and post it as an Event about the owner, unless the write in the block is rejected."""
         is_rejected = False
         try:
@@ -108,7 +108,7 @@ class Reports:
             is_rejected = not has_unknown_outcome(error)
             raise
         finally:
-            if action is WriteAction.ADOPT and claim is not None and not is_rejected:
+            if is_adoption and not is_rejected:
                 owner = describe(claim.owner)
                 message = f"Adopting {describe(child)}, which already exists; it will be deleted with {owner}."
                 logger.info("%s", message)

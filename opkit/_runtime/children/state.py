@@ -2,24 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
 import dataclasses
 import time
 from collections.abc import Callable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.resource import Resource
 from opkit._core.config.defaults import DefaultsInEffect
+from opkit._runtime.apply.state import ApplyState, remember
 from opkit._runtime.children.claims import Author
-from opkit._runtime.children.manager_migration import ManagerMigration
 from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.reports import Reports
-
-K = TypeVar("K")
-V = TypeVar("V")
-
-_MAX_REMEMBERED = 100_000
 
 
 class Relabeled(NamedTuple):
@@ -32,19 +26,11 @@ class Relabeled(NamedTuple):
     owner_generation: int | None
 
 
-class Uncached(NamedTuple):
-    """Describe a child that no watch covers, as its last apply has returned it."""
-
-    precondition: Raw
-    owner_uid: str
-    has_origin: bool
-
-
 @dataclasses.dataclass(eq=False, slots=True)
 class ChildrenState:
     """Store the operator's identity, and what all of its handler calls share."""
 
-    migration: ManagerMigration
+    applies: ApplyState
     author: Author = dataclasses.field(default_factory=Author)
     defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
     now: Callable[[], float] = time.monotonic
@@ -57,17 +43,12 @@ class ChildrenState:
     has_name_conflict: bool = False
     """Whether such an operator has claimed a child."""
     reports: Reports = dataclasses.field(default_factory=Reports)
-    creating: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
     synced: dict[int, None] = dataclasses.field(default_factory=dict)
     """The hashed UIDs of the children that this process has listed, and that another operator may list too."""
     relabeled: dict[str, dict[str, Relabeled]] = dataclasses.field(default_factory=dict)
     """By the UIDs of owner and child: the children that are deleted unless another operator claims them."""
     postponed: dict[tuple[str, str], int] = dataclasses.field(default_factory=dict)
     """By owner UID, and group or child UID: the number of consecutive runs during which the owner has changed."""
-    uncached: dict[str, Uncached] = dataclasses.field(default_factory=dict)
-    """By URL path: each applied child that is not cached."""
-    forced: dict[int, int] = dataclasses.field(default_factory=dict)
-    """By the hash of URL path and field manager: the hashed UID of the child for which a forced apply has succeeded."""
 
     def author_for(self, child: Raw, marks: Marks) -> Author:
         """Return whom a child's marks should name. Another's are replaced only once, or the two would alternate."""
@@ -97,11 +78,3 @@ class ChildrenState:
         if not children:
             del self.relabeled[identity(owner)]
         return found
-
-
-def remember(entries: dict[K, V], key: K, value: V) -> None:
-    """Set an entry, and drop the oldest ones if there are too many."""
-    if len(entries) >= _MAX_REMEMBERED and key not in entries:
-        for oldest in list(entries)[: _MAX_REMEMBERED // 10]:
-            del entries[oldest]
-    entries[key] = value

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from opkit._core.api.body import Body, Raw, metadata, reference
 from opkit._core.api.children import (
+    DATA_KINDS,
     GROUP_LABEL,
     KEEP_ANNOTATION,
     CreateOnly,
@@ -21,13 +22,13 @@ from opkit._core.api.children import (
 )
 from opkit._core.api.resource import Resource
 from opkit._crd.library_objects import is_library_object
+from opkit._runtime.apply.field_record import record_key
 from opkit._runtime.children.claims import Claim, has_same_marks
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
-from opkit._runtime.children.decisions import DATA_KINDS, Intent, PruneAction, WriteAction, decide_write
+from opkit._runtime.children.decisions import Intent, WriteAction, decide_write
 from opkit._runtime.children.definitions import Definitions
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
-from opkit._runtime.children.field_record import record_key
 from opkit._runtime.children.manifests import add_owner, list_of, manifest_of, owner_reference
 from opkit._runtime.children.marks import Marks, Relation, is_cross_namespace
 from opkit._runtime.children.parent import Parent
@@ -232,7 +233,7 @@ class ChildSync:
     async def _reject_pruning(self, pruner: Pruner, children: Collection[_Child]) -> None:
         keys = {child.key for child in children}
         for resource, raw in await pruner.unlisted():
-            if _key_of(resource, raw) not in keys and pruner.decide(resource, raw)[0] is PruneAction.DELETE:
+            if _key_of(resource, raw) not in keys and pruner.would_delete(resource, raw):
                 raise ValueError(
                     f"cluster.sync() outside the reconcile handler would delete {resource.kind} {reference(raw)}; pass "
                     f"another group= to keep the reconcile handler's children, or group={self._parent.controller!r} to "
@@ -256,7 +257,7 @@ class ChildSync:
     def _check_not_taken(self, child: _Child, live: Raw) -> None:
         marks = child.claim.marks_of(live, self._state.author.operator)
         if decide_write(marks, child.claim.intent) is WriteAction.REJECT:
-            self._executor.report(WriteAction.REJECT, live, marks, child.claim)
+            self._executor.planner(child.claim).report(WriteAction.REJECT, live, marks)
         # Each controller would overwrite the label, and so trigger the other, forever.
         if marks.group not in (None, child.claim.intent.group) and (rivals := self._parent.rivals(marks)):
             raise ValueError(

@@ -16,7 +16,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from typing import Any, Literal, TypeVar, get_args, overload
 
 from opkit._core.api.body import Body, Raw, finalizers, identity, metadata
-from opkit._core.api.children import CreateOnly, Retained
+from opkit._core.api.children import DATA_KINDS, CreateOnly, Retained
+from opkit._core.api.owner_references import reference_to
 from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.protocol import LogOptions, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
@@ -24,15 +25,16 @@ from opkit._core.api.watch import Watch, WatchOptions, name_parts
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._crd.library_objects import KubernetesModel, LibraryObject
 from opkit._crd.objects import Object, ResourceClass, as_json, body_of, read_object, selector_of
+from opkit._runtime.apply.manager_migration import ManagerMigration
+from opkit._runtime.apply.no_op_applies import OwnedCache
+from opkit._runtime.apply.state import ApplyState
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.children.claims import Claim
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
-from opkit._runtime.children.decisions import DATA_KINDS, Intent
+from opkit._runtime.children.decisions import Intent
 from opkit._runtime.children.executor import Executor
-from opkit._runtime.children.manager_migration import ManagerMigration
 from opkit._runtime.children.manifests import add_owner, is_eviction, manifest_of, owner_reference
-from opkit._runtime.children.owner_references import reference_to
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.reports import describe
 from opkit._runtime.children.state import ChildrenState
@@ -43,7 +45,6 @@ from opkit._runtime.handlers.run import Calls
 from opkit._runtime.handlers.secondaries import Query, Secondaries
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.delivery import Delivery
-from opkit._runtime.writer.no_op_applies import OwnedCache
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import Conflict, NotFound
 
@@ -118,7 +119,7 @@ class Cluster:
         self._subject = subject  # polls and webhooks have one too, unlike `handled`
         self._synced = Synced()
         self._targets = Targets(server, writer, namespace, functools.partial(_note_missing, secondaries, handled))
-        children = children or ChildrenState(ManagerMigration(server))
+        children = children or ChildrenState(ApplyState(ManagerMigration(server)))
         self._executor = Executor(
             server, writer, self._targets, children, manager, origin, handled, owned_caches, may_skip
         )

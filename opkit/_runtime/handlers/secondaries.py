@@ -21,6 +21,7 @@ from opkit._core.config.settings import Role
 from opkit._crd.objects import read_object, selector_of
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
+from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Store, WrittenBy
 from opkit._runtime.handlers.runtime import Runtime
@@ -29,7 +30,6 @@ from opkit._runtime.observers.observer import Write
 from opkit._runtime.scheduling.follow_ups import FollowUps
 from opkit._runtime.scheduling.missing_kinds import MissingKinds
 from opkit._runtime.scheduling.scheduler import Scheduler
-from opkit._runtime.writer.no_op_applies import OwnedCache
 from opkit.errors import ApiError, NotSynced, PermanentError
 
 # The default of `name`. It is not `None`, which an unset field of a spec would turn into a request for a list.

@@ -13,6 +13,7 @@ from opkit._core.api.resource import ResourceSelector, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import ConflictStrategy, ReconcileStrategy
 from opkit._registry.plan.parts import Filters, Handler, Reference, Secondary
+from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
 from opkit._runtime.handlers.run import ObjectSource
@@ -28,7 +29,6 @@ from opkit._runtime.sources.reader import SecondaryReader
 from opkit._runtime.sources.references import ChainedIndex, Referenced, ReferenceIndex
 from opkit._runtime.sources.secondary import Dependents, Name, named, owners
 from opkit._runtime.sources.wait_reports import WaitReports
-from opkit._runtime.writer.no_op_applies import OwnedCache
 
 logger = logging.getLogger("opkit.objects")
 

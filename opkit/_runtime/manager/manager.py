@@ -35,8 +35,9 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import Handler
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
+from opkit._runtime.apply.manager_migration import ManagerMigration
+from opkit._runtime.apply.state import ApplyState
 from opkit._runtime.children.claims import Author
-from opkit._runtime.children.manager_migration import ManagerMigration
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.controller.current_state import LAST_PATCH
 from opkit._runtime.handlers.invoker import Invoker
@@ -568,7 +569,7 @@ class Manager:
         installation = group_label_value(self._installation) if self._installation and has_default_name else None
         defaults = DefaultsInEffect(self.plan.defaults)
         children = ChildrenState(
-            ManagerMigration(cluster, settings.name, names),
+            ApplyState(ManagerMigration(cluster, settings.name, names)),
             Author(settings.name, installation),
             defaults=defaults,
             now=self.clock.now,

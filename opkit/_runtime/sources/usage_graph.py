@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
 from opkit._core.api.children import CHILDREN_FINALIZER, KEEP_ANNOTATION, annotation_of, labeled_owner_of
+from opkit._core.api.owner_references import references_of
 from opkit._core.api.resource import Resource
-from opkit._runtime.children.owner_references import references_of
 
 _IN_USE = re.compile(r"[a-z0-9-]+\.in-use\.[^/]+/.+")
 

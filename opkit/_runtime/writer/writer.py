@@ -28,8 +28,6 @@ from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, WrittenBy
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.writer.field_managers import is_last_writer
-from opkit._runtime.writer.no_op_applies import CachedApply
-from opkit._runtime.writer.null_writes import NullWrites
 from opkit._runtime.writer.parse_errors import as_invalid
 from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null
 from opkit.errors import ApiError, Forbidden, NotFound, not_leading
@@ -137,6 +135,17 @@ class WatchedResource(Protocol):
         """
 
 
+class SkippedApply(Protocol):
+    """Define what `Writer` needs to know about an apply that was not sent."""
+
+    resource: Resource
+    manifest: Raw
+    manager: str
+
+    def holds_for(self, response: Raw) -> bool:
+        """Return whether the apply would also change nothing in the object as a later write has returned it."""
+
+
 class _PinnedPatch:
     """Send a patch to the object with a given UID, and never to a recreated object with the same name."""
 
@@ -175,7 +184,6 @@ class _SharedState:
         self.counts = counts
         self.pruned_status_fields: set[tuple[object, ...]] = set()
         self.unset = UnsetFields(cluster)
-        self.null_writes = NullWrites(self.unset)
         self.listeners: list[_Listener] = []
         self.skip_listeners: list[_SkipListener] = []
         self.in_flight: set[asyncio.Task[Any]] = set()
@@ -192,7 +200,7 @@ class Writer:
         self._shared = _SharedState(
             cluster, observer, leader_state, collections.Counter() if counts is None else counts
         )
-        self._skips: dict[tuple[Resource, str | None, str | None], dict[str, CachedApply]] = {}
+        self._skips: dict[tuple[Resource, str | None, str | None], dict[str, SkippedApply]] = {}
         """The applies that one handler call has skipped, by resource, namespace and name, and then by field manager."""
         self._epoch: int | None = None
 
@@ -202,9 +210,9 @@ class Writer:
         return self._shared.pruned_status_fields
 
     @property
-    def null_writes(self) -> NullWrites:
-        """Return the component that writes manifests with null values."""
-        return self._shared.null_writes
+    def unset(self) -> UnsetFields:
+        """Return what removes unset fields from manifests."""
+        return self._shared.unset
 
     @property
     def listeners(self) -> list[_Listener]:
@@ -429,7 +437,7 @@ class Writer:
             Write("apply", resource, name, namespace, None, body), send, watched, written_by, manager, created=created
         )
 
-    def skip_apply(self, comparison: CachedApply, child: Raw, written_by: WrittenBy | None) -> None:
+    def skip_apply(self, comparison: SkippedApply, child: Raw, written_by: WrittenBy | None) -> None:
         """Record an apply that is not sent, because it would not change a child."""
         self.check_leading()
         meta = comparison.manifest["metadata"]

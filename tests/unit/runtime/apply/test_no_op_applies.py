@@ -12,7 +12,7 @@ import opkit
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.writes.options import Options
 from opkit._client.injected.writes import parse_write
-from opkit._runtime.writer.apply_comparison import KindModel
+from opkit._runtime.apply.apply_comparison import KindModel
 from opkit.testing._connection import ProcessConnection
 
 APPS = ("example.com", "v1", "apps")

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from opkit._core.api.body import Raw
 from opkit._kubemodel import field_sets
 from opkit._kubemodel.field_sets import FieldPath
-from opkit._runtime.children.merge_preview import Extra, MergePreview, Place
+from opkit._runtime.apply.merge_preview import Extra, MergePreview, Place
 from opkit._runtime.writer.field_managers import applied_by, entries_of, with_applied
 from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import ApiError

@@ -30,7 +30,7 @@ from opkit._runtime.cache.store import Store
 from opkit.errors import ApiError
 
 if TYPE_CHECKING:
-    from opkit._runtime.writer.apply_comparison import KindModel
+    from opkit._runtime.apply.apply_comparison import KindModel
 
 logger = logging.getLogger("opkit.objects")
 
@@ -204,6 +204,6 @@ def _fields_named_in(manifest: Raw, child: Raw) -> Raw:
 def kind_model(resource: Resource, schema: Raw | None = None) -> KindModel:
     """Return the merge rules and defaults of a kind."""
     # Imported lazily, so that loading `_kubemodel` does not delay startup.
-    from opkit._runtime.writer.apply_comparison import KindModel
+    from opkit._runtime.apply.apply_comparison import KindModel
 
     return KindModel(resource, schema)

@@ -1,0 +1,157 @@
+"""Send the requests of one apply, and try again for as long as opkit can remove the cause of a rejection."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+from collections.abc import Awaitable, Sequence
+
+from opkit._client.transport.retries import is_version_on_create
+from opkit._core.api.body import Raw, identity, reference
+from opkit._core.api.protocol import ClusterApi
+from opkit._runtime.apply.recovery import Rejection, Step, next_step
+from opkit._runtime.apply.repair import repair_collisions
+from opkit._runtime.apply.request import IF_ABSENT, ApplyRequest, Attempt, Planner
+from opkit._runtime.apply.state import ApplyState, remember
+from opkit._runtime.apply.stored import read_stored
+from opkit.errors import ApiError, Conflict
+
+_ATTEMPTS = 8
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class AttemptLoop:
+    """Send the planner's attempts, and execute the steps that `next_step` chooses between them."""
+
+    server: ClusterApi
+    state: ApplyState
+    request: ApplyRequest
+    planner: Planner
+    cached: Sequence[Raw]
+    entries: list[Raw] | None
+    """The child's cached `managedFields`, if they show an earlier apply of this manager."""
+    _defers_force: bool = False
+    _has_adopted: bool = False
+
+    async def run(self, attempt: Attempt | None) -> Raw:
+        """Apply the manifest, and return the response. Raises `AlreadyOwned`, or another `ApiError`."""
+        meta = self.request.body["metadata"]
+        path = self.request.resource.path(meta.get("namespace"), meta["name"])
+        # After a failure, the next apply starts over, because the fields may not have been taken yet.
+        forced = self.state.forced.pop(hash((path, self.request.manager)), None)
+        is_first = forced is None or any(hash(identity(raw)) != forced for raw in self.cached)
+        # Force takes the conflicting fields from a former manager, and with them the evidence that it is ours.
+        self._defers_force = self.request.force and self.request.handled is not None and is_first
+        if attempt is None and not self._may_have_co_owner():
+            attempt = self.planner.plan_unread(self.request.body, self.cached, self.state.uncached.get(path))
+        attempt = await self._migrated(attempt or await self.plan())
+        for tries_left in reversed(range(_ATTEMPTS)):
+            try:
+                with self.planner.reporting(attempt):
+                    response = await self._send(attempt)
+            except ApiError as error:
+                attempt = await self._recover(Rejection(error, attempt, self._defers_force, is_last=not tries_left))
+                continue
+            self._has_adopted = self._has_adopted or attempt.is_adoption
+            if not await self._migrate(attempt.body, response) and not attempt.needs_second_apply:
+                self._remember(path, attempt.body, response)
+                return response
+            attempt = await self.planner.plan(self.request, response)  # the next apply removes the dropped fields
+        raise self._keeps_changing()
+
+    async def plan(self) -> Attempt:
+        """Read the child, and plan its apply."""
+        return await self.planner.plan(self.request, await self._read())
+
+    def _may_have_co_owner(self) -> bool:
+        """Return whether a creator or restorer may share fields. After the apply, nothing shows which were dropped."""
+        if self.entries is not None:
+            return self.state.migration.has_co_owner(self.request, self.entries)
+        return bool(self.cached) and self.request.is_complete and self._defers_force
+
+    async def _recover(self, rejection: Rejection) -> Attempt:
+        """Return the attempt that follows a rejected one, or raise its error if that would be rejected too."""
+        attempt = rejection.failed
+        while True:
+            match next_step(rejection):
+                case Step.RAISE:
+                    raise rejection.error
+                case Step.READ:
+                    try:
+                        live = await self._read()
+                    except ApiError as failure:
+                        raise failure if rejection.is_expected else rejection.error from None
+                    attempt = await self.planner.plan(self.request, live)
+                    rejection.current = attempt
+                case Step.MIGRATE:
+                    if (migrated := await self._migrated(attempt)) is not attempt:
+                        return migrated
+                    rejection.is_migrated = True
+                case Step.FORCE:
+                    self._defers_force = False
+                    return attempt
+                case Step.REPAIR:
+                    assert attempt.live is not None
+                    may_remove = self.request.force and attempt.is_ours
+                    await repair_collisions(
+                        self.server, self.request, attempt.live, rejection.error, may_remove=may_remove
+                    )
+                    return await self.plan()
+                case Step.RETRY:
+                    return attempt
+
+    async def _migrated(self, attempt: Attempt) -> Attempt:
+        """Take the fields that an attempt must be able to remove. Return a new attempt if that changes the child."""
+        for _ in range(_ATTEMPTS):
+            if attempt.live is None:
+                return attempt
+            is_changed = await self._migrate(attempt.body, attempt.live)
+            if not is_changed and attempt.obsolete:
+                is_changed = await self.state.migration.of_paths(self.request, attempt.live, attempt.obsolete)
+            if not is_changed:
+                return attempt
+            attempt = await self.plan()
+        raise self._keeps_changing()
+
+    def _migrate(self, body: Raw, live: Raw) -> Awaitable[bool]:
+        request = self.request if body is self.request.body else dataclasses.replace(self.request, body=body)
+        return self.state.migration.from_predecessors(request, live, has_adopted=self._has_adopted)
+
+    async def _send(self, attempt: Attempt) -> Raw:
+        """Send one server-side apply, with the attempt's precondition added to its metadata."""
+        body = attempt.body
+        meta = body["metadata"]
+        apply = functools.partial(
+            self.server.apply,
+            self.request.resource,
+            meta["name"],
+            meta.get("namespace"),
+            manager=self.request.manager,
+            force=self.request.force and not self._defers_force,
+        )
+        self.request.fence()
+        try:
+            return await apply({**body, "metadata": {**attempt.precondition, **meta}})
+        except ApiError as error:
+            if attempt.precondition is not IF_ABSENT or not is_version_on_create(error):
+                raise
+        # Kubernetes 1.20 rejects this precondition for Services. The lock replaces it within this process.
+        async with self.state.creating:
+            if await self._read() is not None:
+                raise Conflict(f"{body.get('kind')} {reference(body)} was created by another request")
+            self.request.fence()
+            return await apply(body)
+
+    def _read(self) -> Awaitable[Raw | None]:
+        return read_stored(self.server, self.request.resource, self.request.body, self.request.fence)
+
+    def _remember(self, path: str, sent: Raw, response: Raw) -> None:
+        self.state.uncached.pop(path, None)
+        if not self.cached and (known := self.planner.summarize(self.request.body, sent, response)):
+            remember(self.state.uncached, path, known)
+        if self.request.force and self.request.handled is not None:
+            remember(self.state.forced, hash((path, self.request.manager)), hash(identity(response)))
+
+    def _keeps_changing(self) -> Conflict:
+        body = self.request.body
+        return Conflict(f"{body.get('kind')} {reference(body)} keeps changing while it is applied")

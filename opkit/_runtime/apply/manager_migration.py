@@ -1,0 +1,148 @@
+"""
+Edit a child's `managedFields`, so that the next apply removes fields that it otherwise could not.
+
+These are the fields of a renamed controller, and of the client that created or restored the child. The apply then
+removes them and writes the manifest in one step, so the child is never invalid or incomplete (rules 7.16 and 7.32).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+import logging
+from collections.abc import Iterable
+
+from opkit._core.api.body import Raw, metadata, reference
+from opkit._core.api.children import DATA_KINDS
+from opkit._core.api.protocol import ClusterApi
+from opkit._kubemodel.field_sets import FieldPath
+from opkit._runtime.apply.creators import without_creators
+from opkit._runtime.apply.no_op_applies import kind_model
+from opkit._runtime.apply.request import ApplyRequest
+from opkit._runtime.apply.restorers import restorers_of, updaters_of, without_restorers
+from opkit._runtime.apply.stored import write_managed_fields
+from opkit._runtime.writer.field_managers import (
+    field_manager,
+    former_managers,
+    is_only_applied_by,
+    is_only_writer,
+    may_be_former,
+    transferred,
+    with_sole_owner,
+)
+from opkit.errors import Forbidden, NotFound
+
+logger = logging.getLogger("opkit.objects")
+
+# Seconds. A manager that returns after a takeover is still running, and must not be fought in a loop.
+_TAKEOVER_INTERVAL = 300.0
+
+
+class ManagerMigration:
+    """Move the fields of children from other field managers to the operator's."""
+
+    def __init__(self, cluster: ClusterApi, operator: str = "", controllers: Iterable[str] = ()) -> None:
+        self._cluster = cluster
+        self._operator = operator
+        self._current = {field_manager(operator, name) for name in controllers}
+        self._reported: set[str] = set()
+        self._taken: collections.OrderedDict[tuple[str, str], float] = collections.OrderedDict()
+        """By child UID and field manager: when the manager last took the child's fields from an earlier name."""
+
+    def note_manager(self, manager: str) -> None:
+        """Record that a field manager is in use, so that it is not mistaken for a former one."""
+        self._current.add(manager)
+
+    def has_former_manager(self, body: Raw, handled: str | None, entries: list[Raw]) -> bool:
+        """Return whether an apply would take over fields from a former field manager in these `managedFields`."""
+        live = {"metadata": {"managedFields": entries}}
+        return handled is not None and any(former_managers(live, body, handled, self._operator, self._current).values())
+
+    def has_co_owner(self, request: ApplyRequest, entries: list[Raw]) -> bool:
+        """Return whether a child's creator or restorer shares fields with the applier in these `managedFields`."""
+        live = {"metadata": {"managedFields": entries}}
+        if is_only_writer(live, request.manager):
+            return False
+        restorers = restorers_of(live, request.body, request.manager, self._operator)
+        return bool(restorers) or self._without_creators(request, live) is not None
+
+    async def of_paths(self, request: ApplyRequest, live: Raw, paths: Iterable[FieldPath]) -> bool:
+        """Take these fields from all other managers. Return whether the child has changed since it was read."""
+        shared = [path for path in paths if not is_only_applied_by(live, path, request.manager)]
+        if shared:
+            await write_managed_fields(self._cluster, request, live, with_sole_owner(live, shared, request.manager))
+        return bool(shared)
+
+    async def from_predecessors(self, request: ApplyRequest, live: Raw, *, has_adopted: bool) -> bool:
+        """Take a child's fields from those who wrote it before. Return whether it has changed since it was read."""
+        if is_only_writer(live, request.manager):
+            return False
+        if await self._from_former_managers(request, live) or await self._from_restorers(request, live, has_adopted):
+            return True
+        if (entries := self._without_creators(request, live)) is None:
+            return False
+        if await write_managed_fields(self._cluster, request, live, entries):
+            what = (live.get("kind"), reference(live), request.manager)
+            logger.info("%s %s: %s has taken over from the field manager that created it.", *what)
+        return True
+
+    async def _from_restorers(self, request: ApplyRequest, live: Raw, has_adopted: bool) -> bool:
+        restorers = restorers_of(live, request.body, request.manager, self._operator)
+        if has_adopted:  # it may be a restored child without marks, as from `cluster.apply`
+            restorers |= updaters_of(live) - self._current
+        if not restorers:
+            return False
+        model = kind_model(request.resource)
+        if model.needs_schema:
+            with contextlib.suppress(Forbidden, NotFound):
+                model = kind_model(request.resource, await self._cluster.schema(request.resource))
+        entries = without_restorers(live, request.body, request.manager, restorers, model.with_defaults)
+        if entries is not None:
+            await write_managed_fields(self._cluster, request, live, entries)
+        return entries is not None
+
+    def _without_creators(self, request: ApplyRequest, live: Raw) -> list[Raw] | None:
+        def is_ours(name: str) -> bool:
+            is_former = request.handled is not None and may_be_former(name, self._operator, self._current)
+            return is_former or name == request.manager
+
+        # In these kinds, a field that was never applied may be a generated password, or immutable.
+        has_data = request.resource.kind_key in DATA_KINDS or request.resource.kind_key == ("", "secrets")
+        inherits = request.is_complete and not has_data and request.controls(live)
+        return without_creators(live, request.body, request.manager, request.handled, is_ours, inherits=inherits)
+
+    async def _from_former_managers(self, request: ApplyRequest, live: Raw) -> bool:
+        """Take a child's fields from earlier names of the manager. Return whether it has changed since it was read."""
+        if request.handled is None or not request.controls(live):
+            return False
+        manager = request.manager
+        candidates = former_managers(live, request.body, request.handled, self._operator, self._current)
+        former = [name for name, is_ours in candidates.items() if is_ours]
+        for name in sorted(candidates.keys() - former - self._reported):
+            self._reported.add(name)
+            logger.warning(
+                "%s %s: the fields of the field manager %s are kept, because it may belong to another operator. If it "
+                "is a former name of %s, remove its obsolete fields with kubectl edit.",
+                live.get("kind"),
+                reference(live),
+                name,
+                manager,
+            )
+        if not former:
+            return False
+        meta, now = metadata(live), asyncio.get_running_loop().time()
+        what = (live.get("kind"), reference(live), ", ".join(former))
+        while self._taken and now - next(iter(self._taken.values())) > _TAKEOVER_INTERVAL:
+            self._taken.popitem(last=False)
+        if (meta["uid"], manager) in self._taken:
+            logger.warning(
+                "%s %s: the field manager %s is still in use. If it belongs to another operator, give each operator "
+                "its own settings.name.",
+                *what,
+            )
+            return False
+        if await write_managed_fields(self._cluster, request, live, transferred(live, former, manager)):
+            self._taken[meta["uid"], manager] = now
+            logger.info("%s %s: moved the fields of the former field manager %s to %s.", *what, manager)
+        return True

@@ -1,0 +1,106 @@
+"""
+Choose the form in which a manifest with `None` is applied or replaced (rule 7.24).
+
+Its unset fields are omitted. If the server rejects that, they are sent as nulls, which clear a field that a webhook
+objects to. A child that was created with nulls may need them too: in an immutable selector, each is an empty label.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from opkit._client.transport.retries import is_denied_by_admission, is_transient
+from opkit._core.api.body import Raw, reference
+from opkit._core.api.resource import Resource
+from opkit._runtime.apply.no_op_applies import CachedApply
+from opkit._runtime.apply.state import ApplyState, remember
+from opkit._runtime.writer.field_managers import applied_by
+from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
+from opkit._runtime.writer.unset_fields import UnsetFields, keep_emptied_structs
+from opkit.errors import ApiError
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class NullForms:
+    """Provide the first body for one manifest, and at most one other after a rejection."""
+
+    unset: UnsetFields
+    state: ApplyState
+    resource: Resource
+    manifest: Raw
+    read: Callable[[], Awaitable[Raw | None]]
+    _is_final: bool = False
+    _rejection: ApiError | None = None
+    """The error because of which all nulls are sent."""
+
+    async def first(self, comparison: CachedApply | None = None, *, is_cached: bool = False) -> Raw:
+        """Return the body to send first. With a comparison, prefer one that would not change the cached child."""
+        if comparison is None:
+            return await self.unset.omit(self.resource, self.manifest)
+
+        async def owned() -> Raw:
+            fields = comparison.applied_fields()
+            if fields is None and is_cached:  # as when the watch has yet to show our last write
+                fields = applied_by(await self.read() or {}, comparison.manager)
+            return fields or {}
+
+        child = (self.resource, reference(self.manifest))
+        if child in self.state.needs_nulls and await _is_no_op(self.manifest, comparison):
+            self._is_final = True
+            return self.manifest
+        self.state.needs_nulls.pop(child, None)
+        body = await self.unset.omit(self.resource, self.manifest, refresh=False)
+        if self.unset.is_expired(self.resource) and not await _is_no_op(body, comparison):
+            body = await self.unset.omit(self.resource, self.manifest)
+        await keep_emptied_structs(self.resource, body, self.manifest, owned)
+        return body
+
+    async def after(self, error: ApiError, body: Raw) -> Raw:
+        """Return a rejected body with fewer nulls, or with all. If neither can help, raise the more useful error."""
+        if self._rejection is not None and not _replaces(error, self._rejection):
+            raise self._rejection from None
+        if self._is_final or not _is_about_content(error):
+            raise error
+        self._is_final = True
+        if (reduced := self.unset.omit_rejected(self.resource, body, error)) != body:
+            return reduced
+        try:
+            if body != self.manifest and _has_value_at_null(await self.read(), self.manifest):
+                self._rejection = error
+                return self.manifest
+        except ApiError as failure:
+            if _replaces(failure, error):
+                raise
+        raise error
+
+    def note_accepted(self) -> None:
+        """Record that the server has accepted the last body."""
+        if self._rejection is not None:
+            remember(self.state.needs_nulls, (self.resource, reference(self.manifest)), None)
+
+
+async def _is_no_op(body: Raw, comparison: CachedApply) -> bool:
+    return await dataclasses.replace(comparison, manifest=body).unchanged_child() is not None
+
+
+def _is_about_content(error: ApiError) -> bool:
+    """Return whether validation, a webhook or an admission policy has rejected an object that the server parsed."""
+    return is_denied_by_admission(error) or (error.status == 422 and not is_parse_error(error))
+
+
+def _has_value_at_null(stored: Any, wanted: Any) -> bool:
+    """Return whether a stored object may have a value where a manifest has a null. Any two list items may match."""
+    if isinstance(stored, dict) and isinstance(wanted, dict):
+        return any(_has_value_at_null(stored[name], field) for name, field in wanted.items() if name in stored)
+    if isinstance(stored, list) and isinstance(wanted, list):
+        return any(_has_value_at_null(old, new) for old in stored for new in wanted)
+    return wanted is None
+
+
+def _replaces(error: ApiError, rejection: ApiError) -> bool:
+    """Return whether the error of a write with nulls says more than the rejection of the write without them."""
+    if error.status == 409:  # only if it is about a colliding field
+        return any(str(cause.get("field")) in rejection.message for cause in causes_of(error))
+    return is_transient(error)

@@ -1,0 +1,163 @@
+"""
+Plan the write of a child for its owner, on the condition that the child is still as it was when opkit decided on it.
+
+All objects of a controller share one field manager, so the server would let an apply replace a child's owner reference.
+Each apply with an owner therefore carries a precondition, and the child is read only if that fails (rule 7.15).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Sequence
+
+from opkit._core.api.body import Raw, identity, is_deleting, metadata
+from opkit._core.api.children import KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION, annotation_of
+from opkit._core.api.owner_references import has_same_name, reference_to, references_of
+from opkit._core.api.protocol import ClusterApi, is_optional_request
+from opkit._kubemodel.field_sets import FieldPath, path_of
+from opkit._runtime.apply.field_record import with_record
+from opkit._runtime.apply.request import IF_ABSENT, ApplyRequest, Attempt, Planner, Uncached
+from opkit._runtime.apply.restorers import PROVENANCE_PATH
+from opkit._runtime.apply.state import remember
+from opkit._runtime.cache.progress import version_number
+from opkit._runtime.children.claims import Claim
+from opkit._runtime.children.decisions import WriteAction, decide_write, is_origin_evidence
+from opkit._runtime.children.marks import Marks
+from opkit._runtime.children.owner_changes import has_changed
+from opkit._runtime.children.reports import advise, describe, rejection
+from opkit._runtime.children.state import ChildrenState
+from opkit._runtime.children.targets import HandledObject, selector_of_kind
+from opkit._runtime.writer.field_managers import owner_path
+from opkit._runtime.writer.writer import Writer
+from opkit.errors import Conflict, Forbidden
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class ChildPlanner(Planner):
+    """Gather the evidence for `decide_write`, and turn its action into an attempt."""
+
+    server: ClusterApi
+    writer: Writer
+    state: ChildrenState
+    handled: HandledObject | None
+    claim: Claim
+
+    def is_settled(self, manifest: Raw, cached: Raw) -> bool:
+        return self.claim.is_settled(manifest, cached, self.state.author.operator)
+
+    def may_stay_unowned(self, manifest: Raw, cached: Raw) -> bool:
+        is_kept = annotation_of(cached, KEEP_ANNOTATION) is not None
+        return (self.claim.intent.is_guarded or is_kept) and not self.is_settled(manifest, cached)
+
+    def plan_unread(self, manifest: Raw, cached: Sequence[Raw], known: Uncached | None) -> Attempt | None:
+        if cached:
+            newest = max(cached, key=lambda raw: version_number(raw) or 0)
+            return Attempt(manifest, _pinned(newest)) if self.is_settled(manifest, newest) else None
+        if "resourceVersion" in manifest["metadata"]:
+            return None  # it would replace our precondition
+        if known is None:
+            return Attempt(self.claim.with_origin(manifest), IF_ABSENT)
+        if known.owner_uid != self.claim.reference["uid"] or self.claim.intent.is_retained:
+            return None
+        return Attempt(self.claim.with_origin(manifest) if known.has_origin else manifest, known.precondition)
+
+    async def plan(self, request: ApplyRequest, live: Raw | None) -> Attempt:
+        claim = self.claim
+        if live is None:
+            return Attempt(claim.with_origin(request.body), IF_ABSENT)
+        action, marks = await self.decide(live)
+        body = claim.with_origin(claim.marked(request.body, action, marks.keep), action, marks)
+        if action is WriteAction.USE:
+            body = with_record(body, request.manager, is_wanted=False) if request.is_complete else body
+            return Attempt(body, _pinned(live), live)
+        return Attempt(
+            body,
+            _pinned(live),
+            live,
+            is_ours=True,
+            is_adoption=action is WriteAction.ADOPT,
+            obsolete=_obsolete_marks(live, body, claim),
+            needs_second_apply=claim.may_record_origin and is_origin_evidence(marks, action),
+        )
+
+    def reporting(self, attempt: Attempt) -> contextlib.AbstractContextManager[None]:
+        return self.state.reports.adoption(attempt.body, self.claim, is_adoption=attempt.is_adoption)
+
+    def summarize(self, manifest: Raw, sent: Raw, response: Raw) -> Uncached | None:
+        if not metadata(response).get("uid"):
+            return None
+        # Without an owner, the next apply begins with a read.
+        is_owned = not self.claim.intent.is_retained and self.is_settled(manifest, response)
+        has_origin = annotation_of(sent, PROVENANCE_ANNOTATION) is not None
+        return Uncached(_pinned(response), self.claim.reference["uid"] if is_owned else "", has_origin)
+
+    async def decide(self, live: Raw) -> tuple[WriteAction, Marks]:
+        """Decide on an object that was just read, and report the result. Raises `AlreadyOwned` or `ApiError`."""
+        marks = self.claim.marks_of(live, self.state.author.operator)
+        action = decide_write(marks, self.claim.intent)
+        if action is WriteAction.READ_OWNER:
+            owner = await self._read_owner(self.claim.owner)
+            action = decide_write(marks, self.claim.intent, is_deleting(owner))
+            if action is WriteAction.ADOPT and marks.keep is not None:
+                self._check_owner_unchanged(self.claim.owner, owner, live)
+        self.report(action, live, marks)
+        return action, marks
+
+    def report(self, action: WriteAction, live: Raw, marks: Marks) -> None:
+        """Tell the user about the decision on an existing object. Raises `AlreadyOwned` if it is rejected."""
+        advice = advise(self.state.defaults, action, live, self.claim, self.state.author.operator)
+        self.state.reports.listed(action, live, marks, self.claim, advice)
+        if action is WriteAction.REJECT:
+            raise rejection(live, marks, self.claim)
+
+    def _check_owner_unchanged(self, received: Raw, live: Raw, child: Raw) -> None:
+        """Raise `Conflict` unless the handler saw the current owner. A newer one may still keep the child."""
+        key = (identity(live), identity(child))
+        count = self.state.postponed.pop(key, 0)
+        own_writes = self.handled.own_writes if self.handled is not None else ()
+        if has_changed(received, own_writes, live, postponements=count):
+            remember(self.state.postponed, key, count + 1)
+            raise Conflict(f"{describe(received)} has changed during the run, and may still keep {describe(child)}")
+
+    async def _read_owner(self, owner: Raw) -> Raw:
+        """Read an owner. Raises `ApiError` if it is gone, or its deletion began after the handler received it."""
+        handled = self.handled
+        if handled is not None and identity(owner) == handled.uid:
+            live = await self.writer.refresh(handled.resource, handled.raw)
+            if is_deleting(live) and not is_deleting(handled.raw):
+                raise Conflict(f"{describe(owner)} is being deleted, so it can't adopt a child")
+            return live
+        token = is_optional_request.set(True)
+        try:
+            resource = await self.server.resolve(selector_of_kind(owner["apiVersion"], owner["kind"]))
+            return await self.writer.get_live(resource, owner)
+        except Forbidden:
+            return owner  # an apply must work with the patch permission alone
+        finally:
+            is_optional_request.reset(token)
+
+
+def _obsolete_marks(live: Raw, body: Raw, claim: Claim) -> list[FieldPath]:
+    """Return the owner references and marks of a child that contradict a manifest's."""
+    paths = [
+        owner_path(found["uid"])
+        for found in (() if claim.intent.is_cross_namespace else references_of(live))
+        if has_same_name(found, claim.reference) and reference_to(body, found["uid"]) is None
+    ]
+    for part, key in (("labels", OWNER_LABEL), ("annotations", KEEP_ANNOTATION)) if claim.intent.group else ():
+        if key in (metadata(live).get(part) or ()) and key not in metadata(body)[part]:
+            paths.append(path_of("metadata", part, key))
+    if claim.may_record_origin and (origin := annotation_of(body, PROVENANCE_ANNOTATION)):
+        is_outdated = annotation_of(live, PROVENANCE_ANNOTATION) not in (None, origin)
+        paths += [PROVENANCE_PATH] if is_outdated else []  # an apply without force would conflict on it
+    return paths
+
+
+def _pinned(raw: Raw) -> Raw:
+    """
+    Return the precondition that an object is exactly as known.
+
+    The UID alone would let an apply restore an owner reference that was just removed, as in an orphan deletion.
+    """
+    return {field: value for field in ("uid", "resourceVersion") if (value := metadata(raw).get(field))}
