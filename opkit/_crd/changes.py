@@ -7,6 +7,8 @@ import contextlib
 from collections.abc import Hashable
 from typing import Any
 
+import pydantic
+
 from opkit._core.api.body import clone
 from opkit._core.api.patches import combined
 from opkit._crd import models
@@ -57,6 +59,29 @@ def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any
     given = {key: value for key, value in given.items() if key not in _conditions(type_) or key not in stored}
     patch: dict[str, Any] = combined(cleanup, _object_patch(before, after, stored, given, schema_of(type_)))
     return patch
+
+
+def filled_defaults(stored: Any, wanted: Any) -> dict[str, Any]:
+    """Return the defaults that `changes` fills in, unless a handler has set those fields or edited their values."""
+    type_: Any = type(wanted)
+    stored = stored if isinstance(stored, dict) else {}
+    try:
+        defaults = changes(stored, models.read(type_, stored, ""))
+    except ValueError:
+        # A required field is missing. An unset field still has its default, unless that is mutable.
+        fields = models.written(type_, wanted) if isinstance(wanted, pydantic.BaseModel) else {}
+        defaults = {
+            key: value for key, value in fields.items() if key not in stored and not isinstance(value, dict | list)
+        }
+    return _without_set(defaults, models.given(type_, wanted))
+
+
+def _without_set(defaults: Schema, assigned: Schema) -> Schema:
+    remaining = {key: value for key, value in defaults.items() if key not in assigned}
+    for key in defaults.keys() & assigned.keys():
+        if isinstance(defaults[key], dict) and isinstance(assigned[key], dict):
+            remaining[key] = _without_set(defaults[key], assigned[key])
+    return remaining
 
 
 def _removals(stored: Schema, cleaned: Schema) -> dict[str, Any]:

@@ -149,7 +149,7 @@ class Report:
     saw_conditions: bool = False
     """Whether the conditions that the handler set may depend on the stored ones."""
     is_unsaved: bool = False
-    """Whether the handler failed, and the API server was unavailable for its patch or the error condition."""
+    """Whether the handler failed, and its patch or the error condition met a conflict or an unavailable server."""
     throttled_for: float = 0.0
     """The seconds until a throttled handler may be called."""
 

@@ -9,6 +9,7 @@ undo the work of the next reconcile. An object that may still exist is never rep
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import logging
 import random
@@ -26,6 +27,7 @@ from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.reporter import Reporter
 from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.run_spans import traced
+from opkit._runtime.writer.baseline import StalePatch
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import Added, InMemoryQueue
@@ -48,6 +50,8 @@ class _PendingCall:
 
     reason: DeleteReason
     failed_checks: int = 0
+    live: Raw | None = None
+    """The object that left the selector. Its watch event has the new resource version, but the old content."""
 
 
 class DeleteQueue:
@@ -161,8 +165,12 @@ class DeleteQueue:
         report = await self._calls.delete(request, call.reason)
         if not self._leader_state.is_held_since(epoch):
             raise asyncio.CancelledError
-        await self._results.send_last_patch(report, lives=call.reason is DeleteReason.LEFT_SELECTOR)
+        await self._results.send_last_patch(report, lives=call.reason is DeleteReason.LEFT_SELECTOR, live=call.live)
         again = policy.after_delete(request, report, self._now(), self._random)
+        if again is not None and again.body is not None and isinstance(report.error, StalePatch):
+            with contextlib.suppress(ApiError):  # with the old body, the retry only conflicts again
+                again.body = await self._writer.get_or_list(self._resource.current, again.body)
+                call.live = None
         self._reporter.on_run(request, report, again, self._now())
         return again
 
@@ -178,7 +186,7 @@ class DeleteQueue:
         if call.reason is DeleteReason.LEFT_SELECTOR or not self._checks_existence:
             return True
         try:
-            await self._writer.get_live(self._resource.current, body)
+            call.live = await self._writer.get_live(self._resource.current, body)
         except ObjectGone:
             return True
         except ApiError as error:

@@ -21,6 +21,7 @@ from opkit._runtime.controller.error_condition import (
 from opkit._runtime.controller.error_tracker import ErrorTracker
 from opkit._runtime.controller.failure_events import REASON, failure_key, normalize_message
 from opkit._runtime.scheduling.retry_policy import is_free_retry, rerun
+from opkit._runtime.writer.baseline import Baseline
 from opkit._workqueue.requests import Request
 from opkit.errors import is_permanent, is_temporary, shortened
 
@@ -80,6 +81,7 @@ class ErrorEdit:
         self._failed_elsewhere = request.attempt > 1 and not saw_failure and not report.finalizing
         self._changes: Conditions | None = None
         self._listed: list[Raw] | None = None
+        self._baseline = Baseline(subject.body)
         self._has_removed = False
         self.has_error = False
         """Whether the conditions that the last call returned report this controller's failure."""
@@ -91,9 +93,10 @@ class ErrorEdit:
             return False
         return not is_false(find_condition(stored(self._tracker.body_of(self._uid) or {}) or [], self._tracker.type))
 
-    def take(self, patch: Raw, changes: Conditions | None) -> tuple[Raw, Raw]:
+    def take(self, patch: Raw, changes: Conditions | None, baseline: Baseline) -> tuple[Raw, Raw]:
         """Take over a handler's condition changes. Return the rest of its patch: the other parts, and the status."""
         self._changes = changes
+        self._baseline = baseline
         rest = dict(patch)
         status = rest.get("status")
         if not isinstance(status, dict):
@@ -113,7 +116,10 @@ class ErrorEdit:
         return had_changes
 
     def __call__(self, before: list[Raw]) -> list[Raw]:
-        after = before if self._listed is None else self._listed
+        after = before
+        if self._listed is not None:
+            self._baseline.check({"status": {"conditions": self._listed}}, {"status": {"conditions": before}})
+            after = self._listed
         if self._changes is not None:
             after = applied(self._changes, after)
         for type_ in self._tracker.group.by_type:

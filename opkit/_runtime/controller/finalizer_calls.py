@@ -97,6 +97,7 @@ class FinalizerCalls:
             if finalizer.is_builtin and previous.outcome is Outcome.SUCCESS:
                 report = previous  # the log and `opkit explain` name the last handler, which should be the user's
             if not (self._auto_detach or finalizer.is_builtin):
+                raw = self._selector.store.get(request.key) or raw  # the next finalizer sees this one's patch
                 continue
             try:
                 left = await self._finalizers.detach(raw, finalizer.name, self._selector.field_manager)

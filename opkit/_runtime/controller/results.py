@@ -11,17 +11,19 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from opkit._core.api.body import identity
+from opkit._core.api.body import Raw, identity
 from opkit._core.api.conditions import applied, are_changed
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._runtime.controller.error_edit import ErrorEdit, edit_for
 from opkit._runtime.controller.error_tracker import ErrorTracker
 from opkit._runtime.controller.failure_events import FailureEvents
+from opkit._runtime.handlers.patch import Patch
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, is_free_retry
 from opkit._runtime.scheduling.throttle import Throttle
-from opkit._runtime.writer.delivery import UNSENDABLE, ConditionsEdit, Delivery
+from opkit._runtime.writer.baseline import Baseline, StalePatch
+from opkit._runtime.writer.patch_sender import UNSENDABLE, ConditionsEdit, PatchSender
 from opkit._runtime.writer.rejected_status import is_about_values
 from opkit._runtime.writer.unsent import UnsentPatch, UnsentPatches
 from opkit._runtime.writer.writer import ObjectGone, Writer
@@ -76,9 +78,13 @@ class Results:
 
     def complete_patch(self, run: Run) -> None:
         """Add the edits of models to the patch of a finished handler call. Raises `ValueError` for a bad value."""
-        if run.patch._edit is not None:
-            run.patch._finish_edit(self._writer.newest(run.resource, run.raw))
-        run.patch._follow_models()
+        try:
+            if run.patch._edit is not None:
+                run.patch._finish_edit(self._writer.newest(run.resource, run.raw))
+            run.patch._follow_models()
+        except ValueError:
+            run.patch._lacks_edits = True
+            raise
 
     def keep(self, run: Run, subject: Subject) -> None:
         """Keep the patch and the conditions of a handler call that has just ended, until they are delivered."""
@@ -87,7 +93,12 @@ class Results:
         if made.get("patch") or conditions is not None:
             written_by = (self._controller, identity(run.raw))
             patch = made.get("patch", {})
-            self._unsent.add(UnsentPatch(subject, run.own_writes, patch, conditions, written_by, self._manager))
+            baseline = _new_baseline(subject, patch) if "patch" in made else Baseline(subject.body, run.own_writes)
+            self._unsent.add(
+                UnsentPatch(
+                    subject, baseline, patch, conditions, written_by, self._manager, is_incomplete=baseline.is_partial
+                )
+            )
 
     async def settle(self, request: Request, report: Report) -> Request | None:
         """
@@ -136,22 +147,23 @@ class Results:
         report.patch = report.conditions = None
         status: dict[str, Any] = {}
         is_rejected = False
+        baseline = self._baseline(subject, patch)
 
         async def send_rest() -> None:
             nonlocal status
             if conditions is not None:
                 _check_status(patch)
-            rest, status = edit.take(patch, conditions)
+            rest, status = edit.take(patch, conditions, baseline)
             if rest:
-                self._warn_of_drop(subject, await self._send(subject, rest, None))
+                self._warn_of_drop(subject, await self._send(subject, baseline, rest, None))
 
         async def send_status(fields: dict[str, Any]) -> None:
             nonlocal is_rejected
             assert self._errors is not None
             try:
-                lost = await self._send(subject, {"status": fields}, edit, reads_live=edit.needs_read)
+                lost = await self._send(subject, baseline, {"status": fields}, edit, reads_live=edit.needs_read)
             except ApiError as error:
-                is_rejected = is_about_values(error)
+                is_rejected = is_about_values(error) or isinstance(error, StalePatch)
                 if isinstance(error, Invalid) and edit.has_error and not fields:
                     self._errors.note_rejected(subject, error)
                 raise
@@ -167,7 +179,8 @@ class Results:
         if is_rejected and status and await self._write(report, send_status({})):
             return
         # The handler's conditions may be what the server rejects, so send the error alone.
-        if edit.drop_changes() or status or report.outcome is not outcome:
+        if edit.drop_changes() or status or report.outcome is not outcome or baseline.version is not None:
+            baseline = Baseline(baseline.newest(), is_partial=True)  # without the handler's resource version
             await self._write(report, send_status({}))
 
     async def _write(self, report: Report, sending: Awaitable[None]) -> bool:
@@ -182,8 +195,11 @@ class Results:
             if is_not_leading(error):
                 raise asyncio.CancelledError from error  # the next leader repeats this reconcile
             if report.outcome is Outcome.FAILURE:
-                self.warn(report, "The patch of the failed reconcile also failed: %s", error)
-                report.is_unsaved |= not report.by_runtime and (error.status in (0, 429) or error.status >= 500)
+                is_stale = isinstance(error, StalePatch)
+                if not (is_stale and isinstance(report.error, StalePatch)):
+                    self.warn(report, "The patch of the failed reconcile also failed: %s", error)
+                may_succeed_later = is_stale or error.status in (0, 429) or error.status >= 500
+                report.is_unsaved |= may_succeed_later and not report.by_runtime
             else:
                 report.by_runtime = True
                 report.fail(f"the patch failed: {error}", error)
@@ -195,19 +211,30 @@ class Results:
         return True
 
     async def send_now(self, report: Report) -> None:
-        """Send a finalizer's patch. A failure is only logged, because it must not block the deletion."""
+        """Send a finalizer's patch. A failure must not block the deletion, so only a conflict fails the call."""
+        if (subject := report.subject) is None:
+            return
+        baseline = self._unsent.baseline_of(subject)
+        has_written = baseline is not None and bool(baseline.own_writes)
+        failure: Exception | None = None
         try:
             await self.deliver(report)
         except (ApiError, *UNSENDABLE) as error:
-            self.warn(report, "The patch of %s failed: %s", report.handler, error)
-        self._unsent.release(report.subject)
+            failure = error
+        self._unsent.release(subject)
+        conflict = baseline.conflict if baseline is not None and identity(subject.body) not in self._unsent else None
+        # A handler's own write outdates the resource version that it has received in every call.
+        if conflict is not None and (conflict.paths or not has_written) and report.outcome is Outcome.SUCCESS:
+            report.fail(f"the patch failed: {conflict}", conflict)
+        elif failure is not None:
+            self.warn(report, "The patch of %s failed: %s", report.handler, failure)
 
-    async def deliver(self, report: Report) -> None:
+    async def deliver(self, report: Report, live: Raw | None = None) -> None:
         """
         Send a handler's patch: the status to the status subresource if there is one, and the rest to the object.
 
         Each part is a separate API request, and is sent even if the other fails. Raises `ApiError`, or `ValueError` if
-        the handler has set conditions through both `patch` and `conditions`.
+        the handler has set conditions through both `patch` and `conditions`. For `live`, see `Baseline`.
         """
         patch, conditions, subject = report.patch or {}, report.conditions, report.subject
         report.patch = report.conditions = None
@@ -216,7 +243,12 @@ class Results:
         if conditions is not None:
             _check_status(patch)
         edit = functools.partial(applied, conditions) if conditions is not None else None
-        self._warn_of_drop(subject, await self._send(subject, patch, edit))
+        baseline = self._baseline(subject, patch)
+        baseline.live = live
+        self._warn_of_drop(subject, await self._send(subject, baseline, patch, edit))
+
+    def _baseline(self, subject: Subject, patch: dict[str, Any]) -> Baseline:
+        return self._unsent.baseline_of(subject) or _new_baseline(subject, patch)
 
     def _warn_of_drop(self, subject: Subject, lost: list[str]) -> None:
         if lost and not self._has_warned_of_drop:
@@ -229,42 +261,45 @@ class Results:
             )
 
     async def _send(
-        self, subject: Subject, patch: dict[str, Any], conditions: ConditionsEdit | None, *, reads_live: bool = False
+        self,
+        subject: Subject,
+        baseline: Baseline,
+        patch: dict[str, Any],
+        conditions: ConditionsEdit | None,
+        *,
+        reads_live: bool = False,
     ) -> list[str]:
         """Send a patch to the API version that it was made for, and return the fields that the server dropped."""
         served = self._resource.current
         if subject.resource.namespaced != served.namespaced:
             # A CRD's scope is immutable, so the CRD was recreated and its old objects were deleted.
             raise ObjectGone.was(subject.body)
+
+        def send(resource: Resource) -> Awaitable[list[str]]:
+            sender = PatchSender(
+                self._writer,
+                resource,
+                baseline,
+                written_by=(self._controller, identity(subject.body)),
+                manager=self._manager,
+                on_error=functools.partial(self._unsent.note_failure, subject),
+                defers_conditions=isinstance(conditions, ErrorEdit),
+            )
+            return sender.send(patch, conditions, reads_live=reads_live)
+
         if subject.resource == served:
-            return await self._delivery(served, subject, conditions).send(patch, conditions, reads_live=reads_live)
+            return await send(served)
+        was_partial = baseline.is_partial
         try:
             # Prefer the reconcile's API version. If that is no longer served, fall back to the current one.
-            return await self._delivery(subject.resource, subject, conditions).send(
-                patch, conditions, reads_live=reads_live
-            )
+            return await send(subject.resource)
         except NotFound as error:
             if error.is_about_an_object:
                 raise
-            return await self._delivery(self._resource.current, subject, conditions).send(
-                patch, conditions, reads_live=reads_live
-            )
+            baseline.is_partial = was_partial
+            return await send(self._resource.current)
 
-    def _delivery(self, resource: Resource, subject: Subject, conditions: ConditionsEdit | None) -> Delivery:
-        meta = subject.body["metadata"]
-        return Delivery(
-            self._writer,
-            resource,
-            meta["name"],
-            meta.get("namespace"),
-            written_by=(self._controller, identity(subject.body)),
-            manager=self._manager,
-            target=subject.body,
-            on_error=functools.partial(self._unsent.note_failure, subject),
-            defers_conditions=isinstance(conditions, ErrorEdit),
-        )
-
-    async def send_last_patch(self, report: Report, *, lives: bool) -> None:
+    async def send_last_patch(self, report: Report, *, lives: bool, live: Raw | None = None) -> None:
         """
         Send a delete handler's patch if the object still exists and only stopped matching the selector. Otherwise,
         warn.
@@ -272,7 +307,7 @@ class Results:
         if report.patch is None and report.conditions is None:
             return
         if lives:
-            await self._write(report, self.deliver(report))
+            await self._write(report, self.deliver(report, live))
         else:
             self.warn(
                 report,
@@ -329,6 +364,12 @@ class Results:
                 exc_info=None if expected else report.error,
                 extra=report.log_fields(),
             )
+
+
+def _new_baseline(subject: Subject, patch: dict[str, Any]) -> Baseline:
+    if isinstance(patch, Patch):
+        return Baseline(subject.body, patch._own_writes, patch._default_fields, is_partial=patch._lacks_edits)
+    return Baseline(subject.body)
 
 
 def _check_status(patch: dict[str, Any]) -> None:

@@ -688,13 +688,13 @@ class Cluster:
                 "target": None if has_own_precondition else self._handled_body_if_named(target, name, where),
                 "seen": self._targets.seen.get((target.kind_name, where, name), 0),
             }
+            send_patch = functools.partial(self._writer.patch, target, name, where, **options)
             if subresource is not None:
-                request = functools.partial(
-                    self._writer.patch, target, name, where, wanted, type=type, subresource=subresource, **options
-                )
+                request = functools.partial(send_patch, wanted, type=type, subresource=subresource)
                 return await self._subresource(target, name, where, subresource, request)
-            delivery = Delivery(self._writer, target, name, where, **options)
-            return Body.of(await (delivery.patch_status if is_status else delivery.patch)(wanted, type))
+            if is_status:
+                return Body.of(await Delivery(self._writer, target, send_patch).patch_status(wanted, type))
+            return Body.of(await send_patch(wanted, type=type))
 
         with unmask_own_conflict(wanted):
             return await self._request(resource, send)

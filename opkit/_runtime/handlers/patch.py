@@ -14,6 +14,7 @@ from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json, is_model
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
+from opkit._runtime.writer.patch_fields import Path, fields_of, value_at
 
 if TYPE_CHECKING:
     from opkit._crd.status_edit import StatusEdit
@@ -83,6 +84,9 @@ class Patch(dict[str, Any]):
         self._external_fields = _NO_EXTERNAL_FIELDS
         self._used_external_fields: Collection[str] = ()
         self._edit: StatusEdit | None = None
+        self._edit_defaults: Raw = {}
+        self._lacks_edits = False
+        """Whether an edit of a model is missing, because it can't be serialized."""
         self._models: dict[str, tuple[Any, dict[str, Any], dict[str, Any]]] = {}
         """
         For `spec` and `status`: the model assigned to it, the model's changes at that time, and its dict in the patch.
@@ -173,8 +177,20 @@ class Patch(dict[str, Any]):
         self._take_edits()
         written = as_known(dict(self._stored), self._own_writes)
         defaults = self._edit.missing_defaults(*(body.get("status") for body in (self, written, newest)))
+        self._edit_defaults = combined(self._edit_defaults, defaults)
         self._add_to_status({key: value for key, value in defaults.items() if not self._is_external(key)})
         self._edit.check()
+
+    def _default_fields(self) -> set[Path]:
+        """Return the status fields that are in the patch only as a model's defaults."""
+        defaults = dict(fields_of(self._edit_defaults, ("status",)))
+        if "status" in self._models and not self._lacks_edits:
+            from opkit._crd.changes import filled_defaults  # loads pydantic
+
+            defaults.update(
+                fields_of(filled_defaults(self._stored.get("status"), self._models["status"][0]), ("status",))
+            )
+        return {path for path, value in defaults.items() if path[1] != "conditions" and value_at(self, path) == value}
 
     def _add_to_status(self, changes: Raw) -> None:
         if changes and isinstance(branch := self._branch("status"), dict):

@@ -114,6 +114,8 @@ class RetryPolicy:
             return self._give_up(request, report, now, rng)
         if delay is None:
             delay = self.retry.delay(failures, rng.random())
+        elif report.result is not None and report.result.ok and report.result.requeue_after is not None:
+            delay = min(delay, self.retry.delay(failures, rng.random()))  # the handler assumed that its patch is stored
         again = _request(request, now + delay, Trigger.RETRY)
         again.attempt = failures if is_throttled(report) else failures + 1
         # Only one event may cut a backoff short. A requested delay does not renew that allowance.

@@ -6,20 +6,18 @@ One of them may be the only record of something that the handler has done, such 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from opkit._client.transport.retries import is_denied_by_admission, is_transient
 from opkit._core.api.body import Raw, serialize
 from opkit._core.api.patches import would_change
 from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
+from opkit._runtime.writer.patch_fields import Fields, Path, fields_of, patch_of
 from opkit.errors import ApiError
 
 # Enough to find one invalid field among a thousand if the error does not name it.
 _MAX_REQUESTS = 20
-
-Path = tuple[str, ...]
-Fields = dict[Path, Any]
 
 
 def is_about_values(error: ApiError) -> bool:
@@ -29,7 +27,7 @@ def is_about_values(error: ApiError) -> bool:
 
 
 async def store_valid_fields(
-    status: Any, known: Raw, error: ApiError | None, send: Callable[[Raw], Awaitable[object]]
+    patch: Raw, known: Raw, error: ApiError | None, send: Callable[[Raw], Awaitable[object]]
 ) -> None:
     """
     Send the fields of a rejected status that would change the object `known`, without those that the server rejects.
@@ -37,8 +35,10 @@ async def store_valid_fields(
     `error` is the rejection of exactly these fields, if there was one.
     Raises `ApiError` if a request fails for another reason than its values.
     """
-    leaves = _leaves(status, ("status",))
-    changed = {path: value for path, value in leaves if _is_json(value) and would_change(known, _patch({path: value}))}
+    candidates = fields_of(patch)
+    changed = {
+        path: value for path, value in candidates if _is_json(value) and would_change(known, patch_of({path: value}))
+    }
     if not changed:
         return
     waiting = [changed] if error is None else _next_attempts(changed, error)
@@ -47,7 +47,7 @@ async def store_valid_fields(
             return
         fields = waiting.pop(0)
         try:
-            await send(_patch(fields))
+            await send(patch_of(fields))
         except ApiError as rejection:
             if not is_about_values(rejection):
                 raise
@@ -81,22 +81,3 @@ def _causes(error: ApiError) -> list[str]:
 
 def _is_within(cause: str, path: Path) -> bool:
     return f"{cause}.".startswith(".".join((*path, "")))
-
-
-def _leaves(value: Any, path: Path) -> Iterator[tuple[Path, Any]]:
-    """Yield the smallest parts that a merge patch can write on their own. A list is one part."""
-    if isinstance(value, dict) and value:
-        for key, inner in value.items():
-            yield from _leaves(inner, (*path, key))
-    else:
-        yield path, value
-
-
-def _patch(fields: Fields) -> Raw:
-    patch: Raw = {}
-    for (*parents, name), value in fields.items():
-        parent = patch
-        for key in parents:
-            parent = parent.setdefault(key, {})
-        parent[name] = value
-    return patch

@@ -9,24 +9,25 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any
 
 from opkit._client.transport.retries import is_transient
-from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.body import Raw, identity
 from opkit._core.api.conditions import Conditions, applied, stored
 from opkit._core.api.patches import merged, same, would_change
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Subject
-from opkit._crd.objects import as_json
 from opkit._runtime.cache.store import WrittenBy
-from opkit._runtime.writer.delivery import UNSENDABLE, Delivery
-from opkit._runtime.writer.own_writes import OwnWrite, as_known
-from opkit._runtime.writer.rejected_status import is_about_values, store_valid_fields
-from opkit._runtime.writer.writer import Writer
+from opkit._runtime.writer.baseline import Baseline, StalePatch, without_stale
+from opkit._runtime.writer.patch_fields import Path, dotted, without
+from opkit._runtime.writer.patch_sender import UNSENDABLE, PatchSender
+from opkit._runtime.writer.writer import Writer, version_of
 from opkit.errors import ApiError
 
 logger = logging.getLogger("opkit.objects")
+
+_INDEPENDENT = (("metadata", "labels"), ("metadata", "annotations"))
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -34,25 +35,32 @@ class UnsentPatch:
     """Hold what one handler call wants to store in its object."""
 
     subject: Subject
-    own_writes: Sequence[OwnWrite]
+    baseline: Baseline
     patch: dict[str, Any]
     conditions: Conditions | None
     written_by: WrittenBy
     manager: str
+    is_incomplete: bool = False
+    """Whether it lacks one of the handler's edits."""
     has_failed: bool = False
     """Whether sending it has failed for a transient reason."""
 
     def remainder(self, current: Raw) -> tuple[Raw, list[str]]:
         """Return the part of the patch that is missing and overwrites nothing newer, and the paths that would."""
-        known = as_known(self.subject.body, self.own_writes)
-        patch = {key: value for key, value in as_json(self.patch, nulls=True).items() if value != {}}
-        if metadata(patch).pop("resourceVersion", None) not in (None, metadata(current).get("resourceVersion")):
-            patch = {key: patch[key] for key in patch.keys() & {"status"}}  # the handler's own precondition failed
-        missing, newer = _split(patch, known, current, "")
+        baseline = self.baseline
+        patch = baseline.prepare(self.patch)
+        if baseline.version not in (None, version_of(current)):
+            return {}, ["the object"]
+        known = baseline.known() if baseline.version is None else current
+        missing, newer = _split(patch, known, current)
+        defaults = baseline.defaults() if newer else ()
+        newer = [path for path in newer if path not in defaults]
+        # A label or an annotation stands alone, but the fields of a spec belong together.
+        missing = without_stale(missing, [path for path in newer if path[:2] not in _INDEPENDENT])
         conditions = self._conditions(stored(known) or [], stored(current) or [])
         if conditions is not None and isinstance(status := missing.setdefault("status", {}), dict):
             status.setdefault("conditions", conditions)
-        return missing, newer
+        return missing, [dotted(path) for path in newer]
 
     def _conditions(self, known: list[Raw], current: list[Raw]) -> list[Raw] | None:
         """Return the current conditions with the handler's changes to the types that are as it saw them, if any."""
@@ -67,10 +75,10 @@ class UnsentPatch:
         return result if result != list(now.values()) else None
 
 
-def _split(patch: Raw, known: Raw, current: Raw, prefix: str) -> tuple[Raw, list[str]]:
+def _split(patch: Raw, known: Raw, current: Raw, prefix: Path = ()) -> tuple[Raw, list[Path]]:
     """Return the fields of a merge patch that are still as `known` has them, and the paths of those that are not."""
     missing: Raw = {}
-    newer: list[str] = []
+    newer: list[Path] = []
     for key, value in patch.items():
         before, now = known.get(key), current.get(key)
         if not would_change(current, {key: value}) or not would_change(known, {key: value}):
@@ -78,11 +86,11 @@ def _split(patch: Raw, known: Raw, current: Raw, prefix: str) -> tuple[Raw, list
         if same(before, now):
             missing[key] = value
         elif isinstance(value, dict) and isinstance(now, dict):
-            inner, paths = _split(value, before if isinstance(before, dict) else {}, now, f"{prefix}{key}.")
+            inner, paths = _split(value, before if isinstance(before, dict) else {}, now, (*prefix, key))
             missing |= {key: inner} if inner else {}
             newer += paths
         else:
-            newer.append(f"{prefix}{key}")
+            newer.append((*prefix, key))
     return missing, newer
 
 
@@ -109,8 +117,15 @@ class UnsentPatches:
 
     def note_failure(self, subject: Subject, error: ApiError) -> None:
         """Record that a request with the patch of a handler call has failed."""
-        if is_transient(error) and (patch := self._of(subject)) is not None:
-            patch.has_failed = True
+        if not is_transient(error) or (patch := self._of(subject)) is None:
+            return
+        # A finalizer's body includes the earlier unsent patches, so its own is not stale once those are stored.
+        follows_another = self._patches[identity(subject.body)][0] is not patch
+        patch.has_failed |= follows_another or not isinstance(error, StalePatch)
+
+    def baseline_of(self, subject: Subject) -> Baseline | None:
+        """Return the baseline of a handler call's patch, if that is kept."""
+        return patch.baseline if (patch := self._of(subject)) is not None else None
 
     def release(self, subject: Subject | None) -> None:
         """Forget the patch of a handler call after its run has sent it, unless that failed for a transient reason."""
@@ -144,42 +159,28 @@ class UnsentPatches:
         return current
 
     async def _deliver(self, patch: UnsentPatch, resource: Resource, current: Raw) -> Raw:
-        meta, (missing, newer) = metadata(current), patch.remainder(current)
-        delivery = Delivery(
-            self._writer,
-            resource,
-            meta["name"],
-            meta.get("namespace"),
-            written_by=patch.written_by,
-            manager=patch.manager,
+        missing, newer = patch.remainder(current)
+        is_partial = bool(patch.is_incomplete or newer or patch.baseline.conflict)
+        # The resource version covers a change between the read and the requests.
+        baseline = Baseline(current, version=version_of(current), is_partial=is_partial)
+        errors: list[ApiError] = []
+        sender = PatchSender(
+            self._writer, resource, baseline, written_by=patch.written_by, manager=patch.manager, on_error=errors.append
         )
-        status = {"status": missing.pop("status")} if "status" in missing else {}
-
-        async def send(part: Raw) -> None:
-            nonlocal current
-            # The precondition covers a change between the read and this request.
-            fence = {**metadata(part), "resourceVersion": metadata(current).get("resourceVersion")}
-            current = await (delivery.patch_status if "status" in part else delivery.patch)({**part, "metadata": fence})
-
-        for part in filter(None, (status, missing)):
-            try:
-                await send(part)
-            except TypeError as error:  # a value is not JSON
-                if part is not status:
-                    raise
-                await store_valid_fields(status["status"], current, None, send)
-                _warn(patch, "is stored only in part, because it can't be sent: %s", error)
-            except ApiError as error:
-                if is_transient(error):
-                    raise
-                if part is status and is_about_values(error):
-                    await store_valid_fields(status["status"], current, error, send)
-                    _warn(patch, "is stored only in part, because the API server rejects it: %s", error)
-                else:
-                    _warn(patch, "is dropped, because the API server rejects it: %s", error)
+        try:
+            await sender.send(missing)
+        except (ApiError, TypeError) as error:
+            if (transient := next(filter(is_transient, errors), None)) is not None:
+                raise transient from None
+            result = "is stored only in part" if baseline.own_writes else "is dropped"
+            cause = "the API server rejects it" if isinstance(error, ApiError) else "it can't be sent"
+            _warn(patch, f"{result}, because {cause}: %s", error)
+        finally:
+            for part, response in baseline.own_writes:
+                patch.baseline.note_stored(without(part, [("status", "conditions")]), response)
         if newer:
             _warn(patch, "is not sent for %s, which changed in the meantime.", ", ".join(newer))
-        return current
+        return baseline.newest()
 
     def applied_to(self, current: Raw) -> Raw:
         """Return an object as it will be once its patches are delivered."""

@@ -41,21 +41,32 @@ def version_of(raw: Raw) -> str | None:
     return version
 
 
-def with_precondition(patch: Raw | Sequence[Raw], known: Raw, subresource: str | None) -> Raw | Sequence[Raw]:
+def newest_of(first: Raw, second: Raw) -> Raw:
+    """Return the later of two states of an object, or the first if their resource versions don't tell."""
+    return second if first is not second and (version_number(second) or 0) > (version_number(first) or 0) else first
+
+
+def with_precondition(
+    patch: Raw | Sequence[Raw], known: Raw, subresource: str | None, *, is_exact: bool = False
+) -> Raw | Sequence[Raw]:
     """
     Add a precondition to a patch, so that it applies to the object `known` and never to a recreated one.
 
     The server rejects a patch with another UID. Subresources may ignore the UID, so there the precondition is the
-    resource version.
+    resource version, as it is with `is_exact`. A resource version in the patch stays.
     """
     meta = known.get("metadata") or {}
     if not isinstance(patch, dict):
         uid = meta.get("uid")
         return [{"op": "test", "path": "/metadata/uid", "value": uid}, *patch] if uid else patch
-    field = "uid" if subresource is None else "resourceVersion"
-    if meta.get(field) is None:
+    field = "uid" if subresource is None and not is_exact else "resourceVersion"
+    if meta.get(field) is None or _has_version(patch):
         return patch
     return {**patch, "metadata": {**(patch.get("metadata") or {}), field: meta[field]}}
+
+
+def _has_version(patch: object) -> bool:
+    return isinstance(patch, dict) and bool(version_of(patch))
 
 
 def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], response: Raw) -> bool:
@@ -83,6 +94,9 @@ _TRIES = 10
 _CACHED = (None, "status")
 
 T = TypeVar("T")
+
+# Raises if a patch must not be applied to this state of its object.
+_Check = Callable[[Raw], None]
 
 # Sends a patch unmodified to an object that is already chosen.
 _Send = Callable[[Raw | Sequence[Raw]], Awaitable[Raw]]
@@ -149,8 +163,12 @@ class SkippedApply(Protocol):
 class _PinnedPatch:
     """Send a patch to the object with a given UID, and never to a recreated object with the same name."""
 
-    def __init__(self, writer: Writer, write: Write, known: Raw, send: _Send) -> None:
-        self._writer, self._write, self._known, self._send = writer, write, known, send
+    def __init__(self, writer: Writer, write: Write, known: Raw, send: _Send, check: _Check | None = None) -> None:
+        self._writer = writer
+        self._write = write
+        self._known = known
+        self._send = send
+        self._check = check
         self.patch: Raw | Sequence[Raw] = write.body
         """The patch as it was last sent, including its UID or resource version precondition."""
 
@@ -159,16 +177,20 @@ class _PinnedPatch:
         Send the patch with its UID or resource version precondition, and retry if only the resource version was stale.
         """
         write, known = self._write, self._known
+        is_checked = self._check is not None
         for tries_left in reversed(range(_TRIES)):
-            self.patch = with_precondition(write.body, known, write.subresource)
+            self.patch = with_precondition(write.body, known, write.subresource, is_exact=is_checked)
             try:
                 return await self._send(self.patch)
             except ApiError as error:
                 if error.status not in (409, 422) or own_conflict(error, write.body) or is_unparsable(error):
                     raise
-                found = await self._writer.read_after_rejection(error, write.resource, known)
-                if not tries_left or version_of(found) == version_of(known):
+                # The check must not need a permission that the patch alone does not.
+                found = await self._writer.read_after_rejection(error, write.resource, known, may_list=is_checked)
+                if not tries_left or version_of(found) == version_of(known) or _has_version(write.body):
                     raise  # the patch itself was rejected
+                if self._check is not None:
+                    self._check(found)
                 known = found
         raise AssertionError("unreachable: the last attempt to send the patch returns or raises")
 
@@ -291,6 +313,7 @@ class Writer:
         manager: str | None = None,
         target: Raw | None = None,
         seen: float = 0,
+        check: _Check | None = None,
     ) -> Raw:
         """
         Patch an object and return the response, or the cached body if the patch would change nothing in it.
@@ -298,11 +321,13 @@ class Writer:
         `target` is the body of the intended object: if that was recreated with the same name, `ObjectGone` is raised.
         `seen` is a resource version that the caller has read; the patch is never skipped because of an older cached
         body. A patch of a subresource other than the status is never skipped, and its response is not cached.
+        With `check`, the patch is applied only to a state of the target for which that function does not raise.
         """
         watched = self._shared.watched(resource)
         bodies = watched.bodies(name, namespace) if watched is not None else ()
         if target is not None and watched is not None and bodies:
-            target, bodies = await self._cached_target(resource, target, watched, bodies)
+            cached, bodies = await self._cached_target(resource, target, watched, bodies)
+            target = newest_of(cached, target)
         write = Write("patch", resource, name, namespace, subresource, patch)
         is_cached = subresource in _CACHED
         if type == "merge" and bodies and is_cached:
@@ -322,7 +347,9 @@ class Writer:
             return response
         if target is None:
             return await self._send(write, functools.partial(send, patch), watched, written_by, manager)
-        pinned = _PinnedPatch(self, write, target, send)
+        if check is not None:
+            check(target)
+        pinned = _PinnedPatch(self, write, target, send, check)
         return await self._send(write, pinned.send, watched, written_by, manager, pinned=pinned)
 
     async def _cached_target(
@@ -364,31 +391,45 @@ class Writer:
             raise ObjectGone.was(raw)
         return found
 
+    async def get_or_list(self, resource: Resource, raw: Raw) -> Raw:
+        """Read an object as `get_live` does. If the operator's role lacks `get`, list it if its kind is watched."""
+        try:
+            return await self.get_live(resource, raw)
+        except Forbidden:
+            if not self.watches(resource):
+                raise
+        meta = metadata(raw)
+        request = functools.partial(
+            self._shared.cluster.list, resource, meta.get("namespace"), None, f"metadata.name={meta['name']}"
+        )
+        for found in await self.cancellable(request):
+            if identity(found) == identity(raw):
+                return found
+        raise ObjectGone.was(raw)
+
     async def refresh(self, resource: Resource, raw: Raw) -> Raw:
-        """Read an object as `get_live` does, and cache the result like the response to a write."""
+        """Read an object as `get_or_list` does, and cache the result like the response to a write."""
         name, namespace, found = metadata(raw)["name"], metadata(raw).get("namespace"), None
         if (watched := self._shared.watched(resource)) is None:
             return await self.get_live(resource, raw)
         watched.begin_write(name, namespace)
         try:
-            try:
-                found = await self.get_live(resource, raw)
-            except Forbidden:
-                # A watched kind can be listed, even if the operator's role lacks `get`.
-                request = functools.partial(
-                    self._shared.cluster.list, resource, namespace, None, f"metadata.name={name}"
-                )
-                found = next((one for one in await self.cancellable(request) if identity(one) == identity(raw)), None)
+            found = await self.get_or_list(resource, raw)
         finally:
             watched.end_write(name, namespace, found, written_by=None, created=False)
-        if found is None:
-            raise ObjectGone.was(raw)
         return found
 
-    async def read_after_rejection(self, error: ApiError, resource: Resource, raw: Raw) -> Raw:
+    def require_read(self, resource: Resource, raw: Raw) -> None:
+        """Have an object read before its next run, unless the response to a write shows its state first."""
+        if (watched := self._shared.watched(resource)) is not None:
+            watched.mark_stale(metadata(raw)["name"], metadata(raw).get("namespace"))
+
+    async def read_after_rejection(
+        self, error: ApiError, resource: Resource, raw: Raw, *, may_list: bool = False
+    ) -> Raw:
         """Read an object after a rejected write. If the read fails, raise the write's error instead."""
         try:
-            return await self.get_live(resource, raw)
+            return await (self.get_or_list if may_list else self.get_live)(resource, raw)
         except ObjectGone:
             raise
         except ApiError:

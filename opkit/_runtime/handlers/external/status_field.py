@@ -30,6 +30,7 @@ from opkit._runtime.handlers.external.caller import KEPT, Caller
 from opkit._runtime.handlers.external.messages import Messages, shown
 from opkit._runtime.handlers.external.ownership import Absence
 from opkit._runtime.handlers.external_peers import Peer
+from opkit._runtime.writer.baseline import Baseline
 from opkit._runtime.writer.own_writes import as_known
 from opkit._runtime.writer.unsent import UnsentPatch
 from opkit._runtime.writer.writer import version_of
@@ -297,7 +298,8 @@ class StatusField:
             self._attempts.of(self._key, intent).value = value
         # If this run can't deliver it, it is sent before the next one, or before another process takes over.
         subject, patch = dataclasses.replace(caller.subject), {"status": {self.name: value}}
-        caller.unsent.add(UnsentPatch(subject, caller.own_writes, patch, None, caller.written_by, caller.manager))
+        baseline = Baseline(subject.body, caller.own_writes)
+        caller.unsent.add(UnsentPatch(subject, baseline, patch, None, caller.written_by, caller.manager))
         try:
             stored = await self._store(value)
         except Exception as error:

@@ -1,11 +1,14 @@
 """Test where a status patch is sent when the CRD differs from its last discovery."""
 
+import functools
 from collections.abc import Iterator
 
 import pytest
 
 from opkit._core.api.resource import Resource
+from opkit._runtime.writer.baseline import Baseline
 from opkit._runtime.writer.delivery import Delivery
+from opkit._runtime.writer.patch_sender import PatchSender
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, NotFound
 
@@ -23,9 +26,7 @@ class Writer:
         self.sent = []
         self.pruned_status_fields = set()
 
-    async def patch(
-        self, resource, name, namespace, patch, *, type, written_by, manager, target, seen, subresource=None
-    ):
+    async def patch(self, resource, name, namespace, patch, *, target, subresource=None, **_):
         assert target == OBJECT
         self.sent.append((subresource or "object", patch))
         answer = self.answers[subresource or "object"]
@@ -53,7 +54,11 @@ def deliver(loop):
 
 def send(loop, writes, resource, patch, by="send"):
     """Send a patch in virtual time and return how many seconds it took."""
-    delivery, began = Delivery(writes, resource, "a", "default", written_by=None, target=OBJECT), loop.time()
+    began = loop.time()
+    if by == "send":
+        delivery = PatchSender(writes, resource, Baseline(OBJECT), written_by=None)
+    else:
+        delivery = Delivery(writes, resource, functools.partial(writes.patch, resource, "a", "default", target=OBJECT))
 
     async def sending():
         await getattr(delivery, by)(patch)

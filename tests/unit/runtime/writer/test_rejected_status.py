@@ -97,7 +97,7 @@ def test_the_other_fields_are_stored_and_each_run_fails(operator, fields, kept, 
 @pytest.mark.parametrize(
     ("fields", "reason", "error_condition", "expected"),
     [
-        ({"phase": "Queued"}, "Done", None, {"Ready": "True", "BackedUp": "True"}),
+        ({"phase": "Queued"}, "Done", None, {}),
         ({"phase": "Queued"}, "Done", "Ready", {"Ready": "False", "BackedUp": "True"}),
         ({}, "Long" * 10, None, {}),
         ({}, "Long" * 10, "Ready", {"Ready": "False"}),
