@@ -19,6 +19,7 @@ from tests.support.client import Api, eventually
 
 from .audit import Audit, refused
 from .installation import SAMPLES, Installed, Site, at_work, generate
+from .migration import migrate_objects
 
 pytestmark = pytest.mark.full
 
@@ -203,17 +204,12 @@ def test_steps_in_the_guide_remove_a_conversion_webhook(site, api, tmp_path, mod
     name = f"removal{len(mode)}"
     crd, shops = f"shops.{name}.test", f"/apis/{name}.test/%s/namespaces/default/shops"
     guide = (ROOT / "docs/reference/manifests.md").read_text().partition("### Removing a conversion webhook")[2]
-    migrate, forget, remove = re.findall(r"`kubectl ((?:get|patch) [^`]*)`", guide.partition("\n## ")[0])
+    forget, remove = re.findall(r"`kubectl (patch [^`]*)`", guide.partition("\n## ")[0])
     (project := tmp_path / "project").mkdir()
 
     def manifests(handlers):
         (project / "handlers.py").write_text(handlers.replace("GROUP", f"{name}.test"))
         return on_loopback(generate(project, "--name", name))
-
-    def run(command):
-        text = None
-        for step in command.replace("CRD", crd).split(" | kubectl "):
-            text = site.kubectl(*shlex.split(step), text=text)
 
     site.kubectl("apply", *mode, "-f", "-", text=manifests(SHOP.replace('"v1"', '"v1alpha1"')))
     body = {"apiVersion": f"{name}.test/v1alpha1", "kind": "Shop", "metadata": {"name": "a"}, "spec": {"size": 3}}
@@ -225,8 +221,9 @@ def test_steps_in_the_guide_remove_a_conversion_webhook(site, api, tmp_path, mod
         eventually(lambda: api.get(f"{shops % 'v1'}/a").status == 200, 60)
         text = manifests(SHOP)
         site.kubectl("apply", *mode, "--dry-run=server", "-f", "-", text=text, status=1)
-        for command in (migrate, forget, remove):
-            run(command)
+        assert migrate_objects(site, f"{name}.test") == ""
+        for command in (forget, remove):
+            site.kubectl(*shlex.split(command.replace("CRD", crd)))
         site.kubectl("apply", *mode, "-f", "-", text=text)
     eventually(lambda: (api.get(shops % "v1alpha1").status, api.get(shops % "v1").status) == (404, 200))
     assert [one["spec"] for one in api.get(shops % "v1").ok(200)["items"]] == [{"replicas": 3}]
