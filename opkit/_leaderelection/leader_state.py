@@ -9,9 +9,11 @@ process that was suspended rejects its next write even before the election has n
 from __future__ import annotations
 
 import asyncio
+import contextvars
+import enum
 import math
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from opkit._core.counters import LeaseCounters
 from opkit.errors import not_leading
@@ -24,6 +26,38 @@ _ALWAYS = math.inf
 # Seconds between checks while leadership has expired by the clock, but the election has not reported it yet.
 _MOMENT = 0.1
 
+# Handlers share the injected clients, so only the context tells which call sends a write.
+_period_of_call: contextvars.ContextVar[int | None] = contextvars.ContextVar("opkit_period", default=None)
+
+
+def in_callers_period(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Return a function that keeps the calling handler's period of leadership in a thread without its context."""
+    period = _period_of_call.get()
+
+    def call(*arguments: Any) -> Any:
+        token = _period_of_call.set(period)
+        try:
+            return function(*arguments)
+        finally:
+            _period_of_call.reset(token)
+
+    return call
+
+
+class LeaderPhase(enum.Enum):
+    """Name the states of this process's leadership."""
+
+    STANDBY = enum.auto()
+    """Another process may be the leader. Only watches and caches run."""
+    LEADING = enum.auto()
+    OVERDUE = enum.auto()
+    """The Lease renewal is late. Work is queued, and continues in the same period if the renewal succeeds."""
+    RETIRED = enum.auto()
+    """The operator has stopped and releases its Lease, so election results no longer apply."""
+
+
+_OPEN = (LeaderPhase.LEADING, LeaderPhase.OVERDUE)
+
 
 class LeaderState:
     """
@@ -35,8 +69,9 @@ class LeaderState:
     def __init__(self, now: Callable[[], float] = lambda: 0.0, stats: LeaseCounters | None = None) -> None:
         """Start in the leader state. `now` returns the current time on the clock that measures leadership expiry."""
         self._stats = stats or LeaseCounters()
-        self.is_open = True
-        """Whether this process is the leader, or can resume as soon as its Lease is renewed."""
+        self.phase = LeaderPhase.LEADING
+        self.period = 0
+        """The number of the period of leadership. Every loss ends a period, with or without an election."""
         self.is_elected = False
         """Whether permission to reconcile can be lost at any time, as with leader election or a shared queue."""
         self.shares: ShardOwnership | None = None
@@ -49,7 +84,7 @@ class LeaderState:
         """Whether shutdown has begun, so running reconciles may finish but no new ones start. Any thread may set it."""
         self.now = now
         self.epoch = 0
-        """The number of times that this process has become the leader. Another replica may have led in between."""
+        """The election's count of this process's wins, which ties an expiry time to one of them."""
         self._limit = _ALWAYS
         # One tuple, so that no thread sees one epoch's number with another epoch's expiry.
         self._valid = (0, _ALWAYS)
@@ -58,26 +93,40 @@ class LeaderState:
         self._works.set()
 
     @property
+    def is_open(self) -> bool:
+        """Return whether this process is the leader, or can resume as soon as its Lease is renewed."""
+        return self.phase in _OPEN
+
+    @property
     def is_held(self) -> bool:
         """Return whether this process may start a reconcile or send an API write right now."""
         epoch, until = self._valid
-        if not self.is_open or epoch != self.epoch:
+        if self.phase not in _OPEN or epoch != self.epoch:
             return False
         return (until == _ALWAYS or self.now() < until) and (self._limit == _ALWAYS or self.now() < self._limit)
 
-    def is_held_since(self, epoch: int) -> bool:
+    def is_held_since(self, period: int) -> bool:
         """
-        Return whether this process has been the leader without interruption since leadership period `epoch` began.
+        Return whether this process may work now, and has not lost leadership since `period` began.
 
-        A handler thread can keep running after leadership was lost and regained.
+        A handler can keep running after leadership was lost and regained.
         """
-        return epoch == self.epoch and self.is_held
+        return self.is_held and period == self.period
 
-    def check(self, epoch: int | None = None) -> None:
-        """Raise `ApiError` if this process may not write now, or if leadership period number `epoch` has ended."""
-        if not (self.is_held if epoch is None else self.is_held_since(epoch)):
+    def check(self, period: int | None = None) -> None:
+        """Raise `ApiError` if this process may not write now, or if `period` has ended."""
+        if not (self.is_held if period is None else self.is_held_since(period)):
             self._stats.fenced += 1
-            raise not_leading(in_doubt=self.is_open and epoch in (None, self.epoch))
+            raise not_leading(in_doubt=self.is_open and period in (None, self.period))
+
+    def begin_call(self) -> int:
+        """Tie the current task, and all that inherits its context, to the current period, and return that period."""
+        _period_of_call.set(self.period)
+        return self.period
+
+    def check_call(self) -> None:
+        """Raise `ApiError` if this process may not write now, or if the calling handler began in an earlier period."""
+        self.check(_period_of_call.get())
 
     async def wait(self) -> None:
         """Wait until this process is the leader."""
@@ -89,9 +138,9 @@ class LeaderState:
 
     def extend(self, epoch: int, until: float) -> None:
         """
-        Set the time at which leadership period number `epoch` expires. This is thread-safe.
+        Set the time at which the leadership of `epoch` expires. This is thread-safe.
 
-        If `epoch` is not the current period, the current period ends immediately.
+        If `epoch` is not the current one, the current leadership expires immediately.
         """
         self._valid = (epoch, until)
 
@@ -100,23 +149,42 @@ class LeaderState:
         self._limit = until
 
     def lose(self) -> None:
-        """Record the loss of leadership."""
-        self.is_open = False
-        self._works.clear()
+        """Record the loss of leadership, which ends the period."""
+        self._enter(LeaderPhase.STANDBY)
+        self.period += 1
 
     def gain(self, epoch: int = 0, term: int | None = None) -> None:
-        """
-        Record that this process became the leader. `epoch` numbers the leadership period; `term` is its fencing token.
-        """
-        self.is_open, self.epoch, self.term = True, epoch, term
+        """Record that this process became the leader in an election's `epoch`, with the fencing token `term`."""
+        self.epoch = epoch
+        self.term = term
         self._stats.transitions += 1
-        self._works.set()
+        self._enter(LeaderPhase.LEADING)
+
+    def note_overdue(self) -> None:
+        """Record that the Lease was not renewed in time."""
+        self._enter(LeaderPhase.OVERDUE)
+
+    def note_renewed(self) -> None:
+        """Record that an overdue Lease was renewed before another replica took it."""
+        self._enter(LeaderPhase.LEADING)
+
+    def retire(self) -> None:
+        """Record that the operator has stopped, and never leads again."""
+        self._enter(LeaderPhase.RETIRED)
+
+    def _enter(self, phase: LeaderPhase) -> None:
+        if self.phase is not LeaderPhase.RETIRED:
+            self.phase = phase
+        if self.phase is LeaderPhase.LEADING:
+            self._works.set()
+        else:
+            self._works.clear()
 
     def interrupt(self) -> None:
-        """Record that the Lease renewal is overdue. Reconciles and polls pause, but the work queue is kept."""
+        """Make `wait` block, because the renewal of the Lease or of a shared queue's claims is overdue."""
         self._works.clear()
         self._stats.overdue_renewals += 1
 
     def resume(self) -> None:
-        """Record that the Lease was renewed, so that paused work can continue."""
+        """Wake the callers of `wait` after `interrupt`."""
         self._works.set()

@@ -96,7 +96,7 @@ class Connections:
             if libraries:
                 live = cluster.credentials()
                 self._clients = {
-                    library: make_client(library, live, fence, self._on_write, cluster.warnings)
+                    library: make_client(library, live, leader_state.check_call, self._on_write, cluster.warnings)
                     for library in libraries
                 }
                 for library, client in self._clients.items():
@@ -578,6 +578,8 @@ class Operator:
         """
         Stop working as the leader: cancel the active reconciles, and reject new ones and all writes. Watches continue.
 
+        A handler call that began earlier can't write again, even after `gain_lead`.
+
         This is for applications that run their own election. Call it in the event loop's thread.
         """
         if self._manager is not None:
@@ -586,7 +588,7 @@ class Operator:
     def gain_lead(self) -> None:
         """Start working as the leader, and reconcile every cached object. Call it in the event loop's thread."""
         if self._manager is not None:
-            self._manager.leading.gain()
+            self._manager.leading.regain()
 
     def stuck(self) -> list[str]:
         """Return the handlers whose threads are still running after shutdown. Only exiting the process stops them."""

@@ -18,6 +18,8 @@ from collections.abc import Callable, Collection, Hashable
 from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import Any, NamedTuple
 
+from opkit._leaderelection.leader_state import in_callers_period
+
 # Threads for each webhook handler.
 _WEBHOOKS = 32
 
@@ -192,15 +194,17 @@ class _Interceptor:
 
     def run_in_executor(self, executor: Executor | None, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
         calls, loop = _current.get(), self._loop
-        if calls is None or calls._is_closed or not isinstance(executor, ThreadPoolExecutor | None):
+        if calls is None or not isinstance(executor, ThreadPoolExecutor | None):
             return type(loop).run_in_executor(loop, executor, func, *args)
+        if calls._is_closed:
+            return type(loop).run_in_executor(loop, executor, in_callers_period(func), *args)
         is_lookup = func in _LOOKUPS
         chosen = executor or self._users_executor or calls._default_executor(is_lookup=is_lookup)
         if is_lookup:
             return type(loop).run_in_executor(loop, chosen, func, *args)
         # A virtual-time loop runs functions in its own threads, because it stops the clock for them.
         submit = getattr(loop, "submit_to_thread", chosen.submit)
-        return calls._track(submit(func, *args), is_default=executor is None)
+        return calls._track(submit(in_callers_period(func), *args), is_default=executor is None)
 
 
 def intercept_executor_calls() -> None:

@@ -64,7 +64,9 @@ class ClientCredentials:
         """Do the same as `refresh` without blocking the event loop, in which a login handler may have to run."""
         return self.refresh(self.source.cached() or await in_daemon_thread(self.source.current))
 
-    def send(self, method: str, send: Callable[[ConnectionInfo], Any], is_rejected: Callable[[Any], bool]) -> Any:
+    def send(
+        self, method: str, url: str, send: Callable[[ConnectionInfo], Any], is_rejected: Callable[[Any], bool]
+    ) -> Any:
         """
         Send a request, and resend it once after a 401 if there are new credentials.
 
@@ -72,7 +74,7 @@ class ClientCredentials:
         """
 
         def checked(info: ConnectionInfo) -> Any:
-            if self.fence is not None and is_write(method):
+            if self.fence is not None and is_write(method, url):
                 self.fence()
             return send(info)
 

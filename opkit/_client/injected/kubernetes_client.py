@@ -56,7 +56,7 @@ def new_client(credentials: ClientCredentials, on_write: OnWrite) -> Any:
         response = send_and_report_write(
             write,
             on_write,
-            lambda: credentials.send(method, send, lambda response: response.status == 401),
+            lambda: credentials.send(method, url, send, lambda response: response.status == 401),
             lambda response: response.status or 0,
             _content,
         )

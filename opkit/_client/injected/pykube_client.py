@@ -46,7 +46,9 @@ def new_client(credentials: ClientCredentials, on_write: OnWrite) -> Any:
             response = send_and_report_write(
                 parse_write(info.server, request.method, request.url, request.body),
                 on_write,
-                lambda: credentials.send(request.method, send, lambda response: response.status_code == 401),
+                lambda: credentials.send(
+                    request.method, request.url, send, lambda response: response.status_code == 401
+                ),
                 lambda response: response.status_code,
                 lambda response: response.content,
             )

@@ -128,7 +128,7 @@ class HandlerCalls:
 
     def _make_run(self, raw: Raw, request: Request, reason: DeleteReason | None = None) -> Run:
         """Create the `Run`, which holds one call's arguments. Raises `CancelledError` if leadership was lost."""
-        if self._leader_state.is_elected and not self._leader_state.is_held:
+        if not self._leader_state.is_held:
             raise asyncio.CancelledError  # the process was suspended while this request awaited a response
         # The `resource` argument must have the same API version as the body.
         resource, before = self._resource.current, self._resource.before
@@ -162,6 +162,7 @@ class HandlerCalls:
         return await self._call(handler, run, uid)
 
     async def _call(self, handler: Handler, run: Run, uid: str) -> Report:
+        period = self._leader_state.begin_call()
         subject = _subject(run)
         failure = await self._hide_foreign_ids(handler, run) if self._tools.external_fields.is_used else None
         if wait := self._throttle.pause(subject.body):  # the requests that prepare a call take time
@@ -206,6 +207,8 @@ class HandlerCalls:
             self._throttle.note_accepted(run.raw, started)
         report.subject = subject
         self._complete(report, handler, run, call, started)
+        if period != self._leader_state.period:
+            raise asyncio.CancelledError  # the handler ignored its cancellation, and its result is outdated
         return report
 
     async def _hide_foreign_ids(self, handler: Handler, run: Run) -> Exception | None:

@@ -161,9 +161,9 @@ class DeleteQueue:
             return policy.after_failed_check(request, call.failed_checks, self._now(), self._random)
         if self.pending.get(request.key) is not call:
             return None
-        epoch = self._leader_state.epoch
+        period = self._leader_state.period
         report = await self._calls.delete(request, call.reason)
-        if not self._leader_state.is_held_since(epoch):
+        if not self._leader_state.is_held_since(period):
             raise asyncio.CancelledError
         await self._results.send_last_patch(report, lives=call.reason is DeleteReason.LEFT_SELECTOR, live=call.live)
         again = policy.after_delete(request, report, self._now(), self._random)

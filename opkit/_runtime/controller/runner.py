@@ -70,12 +70,12 @@ class Runner:
         if self._selection.is_sharded and (raw := store.get(uid)) is not None and not self._selection.is_ours(raw):
             return None
         self._scheduler.note_start(request)
-        epoch = leader.epoch
+        period = leader.period
         try:
             report = await self._reconciler.reconcile(request)
         except RecursionError:
             report = undecodable("it is nested too deeply")
-        if leader.is_elected and not leader.is_held_since(epoch):
+        if not leader.is_held_since(period):
             raise asyncio.CancelledError  # the failure would only reflect the lost leadership
         self._flush_client_writes()  # so that the history lists them before this reconcile's result
         again = await self._results.settle(request, report)

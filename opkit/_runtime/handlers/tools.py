@@ -191,6 +191,7 @@ class HandlerTools:
 
     def event(self, run: Run) -> Event:
         """Return a handler's `event` argument: a function that posts a Kubernetes Event."""
+        writer = self._runtime.writer.for_run()
 
         def event(
             reason: str,
@@ -210,7 +211,7 @@ class HandlerTools:
                 related=body_of(related) if related is not None else None,
             )
             # Handlers may run in threads, and the recorder is not thread-safe.
-            self._runtime.in_loop(self._runtime.events.take, made)
+            self._runtime.in_loop(self._runtime.events.take, made, writer)
 
         return event
 

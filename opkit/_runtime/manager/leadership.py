@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from opkit._core.api.body import Raw
 from opkit._core.config.settings import LeaderElectionMode, OnStuck
-from opkit._leaderelection.leader_state import LeaderState
+from opkit._leaderelection.leader_state import LeaderPhase, LeaderState
 from opkit._leaderelection.leadership import Leadership
 from opkit._leaderelection.state import ElectionState
 from opkit._runtime.handlers.runtime import Runtime
@@ -60,10 +60,8 @@ class LeadershipManager:
         A future that fails with `LeadershipLost` if a reconcile is still active when another replica may take over.
         """
         self._latest_status: ElectionStatus | None = None
-        self._is_in_doubt = False
         self.sharing: ShardHandover | None = None
         """The component that moves shards of objects to and from other replicas, or `None` without sharding."""
-        self._is_over = False
         self._runtime: Runtime | None = None
         self._watches: Watches | None = None
 
@@ -97,14 +95,14 @@ class LeadershipManager:
         before, self._status = self._status, status
         if before is None or before.state is not status.state:
             self._since = self.leader_state.now()
-        if self._is_over:
+        if self.leader_state.phase is LeaderPhase.RETIRED:
             return
         if self.leader_state.is_open and not (is_ours and before is not None and status.epoch == before.epoch):
             self._log(logging.WARNING, "Lost leadership; cancelling all reconciles.")
             self.lose()
         if status.state is ElectionState.LEADING:
             self._on_leading(status)
-        elif status.state is ElectionState.SUSPECT and self.leader_state.is_open and not self._is_in_doubt:
+        elif status.state is ElectionState.SUSPECT and self.leader_state.phase is LeaderPhase.LEADING:
             self._on_suspect(status)
         elif status.state is ElectionState.STANDBY and status.holder:
             if self.sharing is None:
@@ -117,7 +115,7 @@ class LeadershipManager:
 
     def _on_leading(self, status: ElectionStatus) -> None:
         """Start work, or resume it after a late renewal."""
-        if not self.leader_state.is_open:
+        if self.leader_state.phase is LeaderPhase.STANDBY:
             if not status.identity:
                 self._log(logging.INFO, "Acquired leadership from the custom elector.")
             elif self.sharing is None:
@@ -125,9 +123,10 @@ class LeadershipManager:
             else:
                 self._log(logging.INFO, "Joined the sharded replicas as %s.", status.identity)
             self.gain(status.epoch, status.term)
-        elif self._is_in_doubt:
+        elif self.leader_state.phase is LeaderPhase.OVERDUE:
             self._log(logging.INFO, "Renewed the Lease; resuming work.")
-            self._resume()
+            self.leader_state.note_renewed()
+            self.unpause()
 
     def _on_suspect(self, status: ElectionStatus) -> None:
         """Pause work, because the Lease was not renewed in time."""
@@ -137,7 +136,8 @@ class LeadershipManager:
             else "Failed to renew the Lease"
         )
         self._log(logging.WARNING, "%s; pausing reconciles and writes until it is renewed.", cause)
-        self._interrupt()
+        self.leader_state.note_overdue()
+        self.pause()
 
     def _check_holder(self, status: ElectionStatus) -> None:
         """Warn if the Lease stays with a holder that is not an opkit replica, or that has this replica's name."""
@@ -164,10 +164,6 @@ class LeadershipManager:
     def _log(self, level: int, message: str, *args: object) -> None:
         if not self.leader_state.is_leaving:  # losing leadership is expected during shutdown
             logger.log(level, message, *args)
-
-    def retire(self) -> None:
-        """Ignore further election changes, because the operator has stopped and is releasing its Lease."""
-        self._is_over = True
 
     def leadership(self, mode: LeaderElectionMode) -> Leadership:
         """Return a snapshot of this replica's leadership."""
@@ -246,7 +242,6 @@ class LeadershipManager:
         Writes are blocked first, so that a handler that is being cancelled can't send one.
         """
         self.leader_state.lose()
-        self._is_in_doubt = False
         self._stop_work()
         for served in self._watches or ():
             takeover.suspend(served)
@@ -261,15 +256,13 @@ class LeadershipManager:
                 self._watches.relist(served)
             takeover.resume(served)
 
-    def _interrupt(self) -> None:
-        """Pause reconciles and writes, because the Lease can't be renewed."""
-        self._is_in_doubt = True
-        self.pause()
-
-    def _resume(self) -> None:
-        """Resume reconciles and writes, because the Lease was renewed before another replica took it."""
-        self._is_in_doubt = False
-        self.unpause()
+    def regain(self) -> None:
+        """Start working as the leader at the application's request. The expiry of a Lease still applies."""
+        status = self._status
+        if status is not None and status.state is ElectionState.LEADING:
+            self.gain(status.epoch, self.leader_state.term)
+        else:
+            self.gain()
 
     def pause(self) -> None:
         """Block writes, and cancel and requeue the active reconciles. None starts until `unpause` is called."""

@@ -458,7 +458,7 @@ class Manager:
     async def _release_lease(self) -> None:
         """Release the Lease, unless a reconcile or a handler thread is still active."""
         if self._election is not None:
-            self.leading.retire()
+            self._leader_state.retire()
             await self._election.end(is_at_rest=not (self.leading.active_runs() or self._pool.handlers.working()))
 
     async def _shut_down(self, writes: asyncio.Future[None]) -> None:

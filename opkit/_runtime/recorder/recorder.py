@@ -445,10 +445,11 @@ class EventRecorder:
         """Build an Event and queue it. Raises `ValueError` if it is invalid."""
         self.take(event(raw, reason, message, type, action=action or reason, is_ours=is_ours, on_loss=on_loss))
 
-    def take(self, event: EventOccurrence) -> None:
-        """Queue an already built Event for posting, or count it as a repeat of an identical one."""
+    def take(self, event: EventOccurrence, sender: Writer | None = None) -> None:
+        """Queue an Event, or count it as a repeat. `sender` is the writer of the handler call that has built it."""
         now = self._clock.now()
-        series = self._index.enter(event, now, self._clock.wall())
+        has_expired = sender is not None and sender.has_expired
+        series = None if has_expired else self._index.enter(event, now, self._clock.wall())
         if series is None:
             self.outcomes["dropped"] += 1
             _lose(event)

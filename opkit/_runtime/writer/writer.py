@@ -13,7 +13,7 @@ import collections
 import functools
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from opkit._client.transport.retries import has_unknown_outcome, is_unparsable, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
@@ -28,9 +28,10 @@ from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, WrittenBy
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.writer.field_managers import is_last_writer
+from opkit._runtime.writer.in_flight import InFlight
 from opkit._runtime.writer.parse_errors import as_invalid
 from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null
-from opkit.errors import ApiError, Forbidden, NotFound, not_leading
+from opkit.errors import ApiError, Forbidden, NotFound
 
 if TYPE_CHECKING:
     from opkit._client.injected.writes import ClientWrite
@@ -208,7 +209,7 @@ class _SharedState:
         self.unset = UnsetFields(cluster)
         self.listeners: list[_Listener] = []
         self.skip_listeners: list[_SkipListener] = []
-        self.in_flight: set[asyncio.Task[Any]] = set()
+        self.in_flight = InFlight(leader_state)
         self.watched: Callable[[Resource], WatchedResource | None] = lambda resource: None
 
 
@@ -224,7 +225,7 @@ class Writer:
         )
         self._skips: dict[tuple[Resource, str | None, str | None], dict[str, SkippedApply]] = {}
         """The applies that one handler call has skipped, by resource, namespace and name, and then by field manager."""
-        self._epoch: int | None = None
+        self._period: int | None = None
 
     @property
     def pruned_status_fields(self) -> set[tuple[object, ...]]:
@@ -271,9 +272,14 @@ class Writer:
         """
         return _RunWriter(self._shared)
 
+    @property
+    def has_expired(self) -> bool:
+        """Return whether this writer belongs to a handler call from an earlier period of leadership."""
+        return self._period not in (None, self._shared.leader_state.period)
+
     def check_leading(self) -> None:
         """Raise `ApiError` if this replica may no longer write."""
-        self._shared.leader_state.check(self._epoch)
+        self._shared.leader_state.check(self._period)
 
     def abandon(self) -> None:
         """
@@ -281,8 +287,7 @@ class Writer:
 
         They raise `ApiError`, and the outcome of the writes is unknown.
         """
-        for request in self._shared.in_flight:
-            request.cancel()
+        self._shared.in_flight.abandon()
 
     def newest(self, resource: Resource, raw: Raw) -> Raw:
         """Return the newest cached body with the same UID, or `raw` if there is none."""
@@ -645,7 +650,7 @@ class Writer:
         """Send a write, count its result and notify the listeners."""
         result, response, is_rejected = "failed", None, False
         try:
-            response = await self.cancellable(request)
+            response = await self._shared.in_flight.send(request)
             result = "sent"
         except ApiError as error:
             is_rejected = not has_unknown_outcome(error)
@@ -669,21 +674,7 @@ class Writer:
         """
         Send an API request in a way that lets opkit cancel it when leadership is lost, even for a handler in a thread.
         """
-        return self._cancellable(request) if self._shared.leader_state.is_elected else request()
-
-    async def _cancellable(self, request: Callable[[], Awaitable[T]]) -> T:
-        async def send() -> T:
-            return await request()
-
-        sending = asyncio.get_running_loop().create_task(send(), name="request")
-        self._shared.in_flight.add(sending)
-        sending.add_done_callback(self._shared.in_flight.discard)
-        try:
-            return await sending
-        except asyncio.CancelledError:
-            if (task := asyncio.current_task()) is not None and task.cancelling():
-                raise
-            raise not_leading(in_doubt=self._shared.leader_state.is_open) from None
+        return self._shared.in_flight.send(request) if self._shared.leader_state.is_elected else request()
 
     def _skipped(self, watched: WatchedResource | None, write: Write, cached: Raw) -> None:
         self._settled(watched, write, cached, sent=False, why="would change nothing")
@@ -704,7 +695,7 @@ class _RunWriter(Writer):
     def __init__(self, shared: _SharedState) -> None:
         self._shared = shared
         self._skips = {}
-        self._epoch = shared.leader_state.epoch if shared.leader_state.is_elected else None
+        self._period = shared.leader_state.period
 
 
 def _now() -> float:

@@ -36,8 +36,8 @@ def simulated_client(library: str, operator: Operator) -> Any:
     if library == "kubernetes_asyncio":  # in production, it has a transport of its own
         from opkit.testing._libraries.asynchronous import injected_client
 
-        client = injected_client(manager._leader_state.check, operator._on_client_write)
+        client = injected_client(manager._leader_state.check_call, operator._on_client_write)
     else:
-        client = make_client(library, _Credentials(), manager._leader_state.check, operator._on_client_write)
+        client = make_client(library, _Credentials(), manager._leader_state.check_call, operator._on_client_write)
     add_timeouts(library, client, operator.plan.defaults, operator.settings)
     return client

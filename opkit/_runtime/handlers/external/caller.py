@@ -60,7 +60,8 @@ class Caller:
         """Log a message, and post it as an Event."""
         level = logging.WARNING if type == "Warning" else logging.INFO
         logger.log(level, "%s", message, extra=self.subject.log_fields())
-        self.runtime.events.post(self.subject.body, reason, message, type, action="Reconcile", is_ours=True)
+        if not self.writer.has_expired:
+            self.runtime.events.post(self.subject.body, reason, message, type, action="Reconcile", is_ours=True)
 
     async def current_intent(self, raw: Raw, field: str) -> Intent:
         """Return the annotation that describes an object with an ID, whether or not it is stored yet."""

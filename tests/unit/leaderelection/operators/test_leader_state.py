@@ -243,7 +243,6 @@ def test_no_handler_is_called_after_the_leadership_deadline(event_injector, regi
     before = list(called)
     assert before == (["reconcile", "finalizer"] if is_deleted else [])
     lead = op._process.operator._internals.manager.runtime.leader_state
-    lead.is_elected = True
     lead.extend(lead.epoch, lead.now())
     op.advance(10)
     assert called == before
