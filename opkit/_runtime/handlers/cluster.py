@@ -44,7 +44,7 @@ from opkit._runtime.handlers import subresources
 from opkit._runtime.handlers.run import Calls
 from opkit._runtime.handlers.secondaries import Query, Secondaries
 from opkit._runtime.writer import finalizer_list
-from opkit._runtime.writer.delivery import Delivery
+from opkit._runtime.writer.delivery import Delivery, Send
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import Conflict, NotFound
 
@@ -688,7 +688,7 @@ class Cluster:
                 "target": None if has_own_precondition else self._handled_body_if_named(target, name, where),
                 "seen": self._targets.seen.get((target.kind_name, where, name), 0),
             }
-            send_patch = functools.partial(self._writer.patch, target, name, where, **options)
+            send_patch: Send = functools.partial(self._writer.patch, target, name, where, **options)
             if subresource is not None:
                 request = functools.partial(send_patch, wanted, type=type, subresource=subresource)
                 return await self._subresource(target, name, where, subresource, request)

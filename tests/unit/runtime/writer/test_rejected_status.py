@@ -5,6 +5,7 @@ import datetime
 import itertools
 import json
 
+import pydantic
 import pytest
 
 import opkit
@@ -21,6 +22,7 @@ STATUS = {
     "properties": {
         "snapshot": TEXT,
         "note": TEXT,
+        "observedGeneration": {"type": "integer"},
         "phase": PHASE,
         "backup": {"type": "object", "required": ["id"], "properties": {"id": TEXT, "phase": PHASE}},
         "members": {"type": "object", "additionalProperties": PHASE},
@@ -143,3 +145,62 @@ def test_a_value_that_is_not_json_is_left_out(operator, is_late):
     op.advance(60)
     assert op.get(db).status == {"snapshot": "snap-1"}
     assert {type(call.error) for call in op.calls() if call.error} == {TypeError}
+
+
+@pytest.mark.rule("7.35")
+@pytest.mark.parametrize("way", ["argument", "list", "late", "no subresource", "other error condition"])
+@pytest.mark.parametrize("invalid", [{"phase": "Queued"}, {"note": {1}}], ids=["rejected", "not json"])
+def test_a_partly_stored_status_announces_no_success(operator, way, invalid):
+    listed = {"conditions": [{"type": "Ready", "status": "True"}]} if way == "list" else {}
+    op = operator(
+        {**invalid, **listed, "observedGeneration": 1},
+        reason=None if listed else "Done",
+        has_subresource=way != "no subresource",
+        error_condition="Synced" if way == "other error condition" else None,
+    )
+    if way == "late":
+        op.fail("patch_status", "dbs").once(status=503)
+    db = op.add("dbs", "a")
+    op.advance(20)
+    status = dict(op.get(db).status)
+    assert "True" not in [condition["status"] for condition in status.pop("conditions", [])]
+    assert status == {"snapshot": "snap-1"}
+
+
+@pytest.mark.rule("7.35")
+@pytest.mark.parametrize(
+    ("wanted", "expected"),
+    [
+        ({"Ready": "False", "BackedUp": "True"}, {"Ready": "False", "BackedUp": "True"}),
+        ({"Available": "False", "BackedUp": "True"}, {"Available": "False"}),
+        ({"Stalled": "True", "Reconciling": "False"}, {"Stalled": "True"}),
+    ],
+)
+def test_a_partly_stored_patch_still_reports_problems(webapps, wanted, expected):
+    async def reconcile(patch, conditions):
+        patch.metadata.labels["seen"] = "not a label value"
+        for type_, value in wanted.items():
+            conditions.set(type_, value, "Checked")
+
+    op = webapps(reconcile)
+    shop = op.add("webapps", "shop")
+    op.drain()
+    assert {condition["type"]: condition["status"] for condition in op.get(shop).status["conditions"]} == expected
+
+
+@pytest.mark.rule("7.35")
+def test_an_edit_that_cannot_be_serialized_withholds_success(webapps):
+    class Status(pydantic.BaseModel):
+        snapshot: str | None = None
+        taken: datetime.datetime | None = None
+
+    async def reconcile(patch, conditions):
+        status = patch.edit_status(Status)
+        status.snapshot = "snap-1"
+        status.taken = datetime.datetime(2026, 1, 1)  # without a time zone
+        conditions.set("Ready", True, "Done")
+
+    op = webapps(reconcile)
+    shop = op.add("webapps", "shop")
+    op.drain()
+    assert op.get(shop).status == {"snapshot": "snap-1"}
