@@ -79,6 +79,11 @@ class CurrentState:
             or (is_deleting(cached) and bool(self._finalizers.pending(cached)))
         )
 
+    def has_only_patches_left(self, uid: str) -> bool:
+        """Return whether a terminating object has unsent patches, but no handler whose run would deliver them."""
+        raw = self._store.get(uid)
+        return uid in self.unsent and raw is not None and is_deleting(raw) and not self._finalizers.pending(raw)
+
     def _may_run_elsewhere(self, uid: str) -> bool:
         return (raw := self._store.get(uid)) is None or not self._selection.is_ours(raw)
 

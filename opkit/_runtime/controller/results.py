@@ -210,24 +210,27 @@ class Results:
             return False
         return True
 
-    async def send_now(self, report: Report) -> None:
-        """Send a finalizer's patch. A failure must not block the deletion, so only a conflict fails the call."""
-        if (subject := report.subject) is None:
-            return
-        baseline = self._unsent.baseline_of(subject)
-        has_written = baseline is not None and bool(baseline.own_writes)
-        failure: Exception | None = None
+    async def send_now(self, report: Report, on_late_conflict: Callable[[], None] | None = None) -> None:
+        """
+        Send a finalizer's patch. A failure must not block the deletion, so only a conflict fails the call.
+
+        `on_late_conflict` is called if the patch is kept, and its later delivery meets a conflict.
+        """
+        kept = self._unsent.of(report.subject) if report.subject is not None else None
+        has_written = kept is not None and bool(kept.baseline.own_writes)
         try:
             await self.deliver(report)
         except (ApiError, *UNSENDABLE) as error:
-            failure = error
-        self._unsent.release(subject)
-        conflict = baseline.conflict if baseline is not None and identity(subject.body) not in self._unsent else None
-        # A handler's own write outdates the resource version that it has received in every call.
-        if conflict is not None and (conflict.paths or not has_written) and report.outcome is Outcome.SUCCESS:
-            report.fail(f"the patch failed: {conflict}", conflict)
-        elif failure is not None:
-            self.warn(report, "The patch of %s failed: %s", report.handler, failure)
+            conflict = None
+            # A handler's own write outdates the resource version that it has received, in every call.
+            if kept is not None and not (has_written and kept.baseline.version is not None):
+                kept.on_conflict = on_late_conflict
+                conflict = None if self._unsent.follows_another(kept) else kept.baseline.conflict
+            if conflict is not None and report.outcome is Outcome.SUCCESS:
+                report.fail(f"the patch failed: {conflict}", conflict)
+            else:
+                self.warn(report, "The patch of %s failed: %s", report.handler, error)
+        self._unsent.release(report.subject)
 
     async def deliver(self, report: Report, live: Raw | None = None) -> None:
         """
@@ -248,7 +251,8 @@ class Results:
         self._warn_of_drop(subject, await self._send(subject, baseline, patch, edit))
 
     def _baseline(self, subject: Subject, patch: dict[str, Any]) -> Baseline:
-        return self._unsent.baseline_of(subject) or _new_baseline(subject, patch)
+        kept = self._unsent.of(subject)
+        return _new_baseline(subject, patch) if kept is None else kept.baseline
 
     def _warn_of_drop(self, subject: Subject, lost: list[str]) -> None:
         if lost and not self._has_warned_of_drop:

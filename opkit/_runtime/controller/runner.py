@@ -17,6 +17,9 @@ from opkit._runtime.scheduling.scheduler import Scheduler
 from opkit._runtime.sources.polling import Poller
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 
+# Seconds between attempts to deliver a patch to an object that only others' finalizers keep.
+_PATCH_RETRY = 10.0
+
 
 class Runner:
     """Run the reconciles that the coordinator starts for one controller."""
@@ -61,6 +64,8 @@ class Runner:
             raise
         if request.key in self._current.unsent:
             await self._current.flush_if_leaving(request.key)
+            if again is None and self._current.has_only_patches_left(request.key):
+                return Request(request.key, self._now() + _PATCH_RETRY, RESYNC_ONLY, low_priority=True)
         return again
 
     async def _run(self, request: Request) -> Request | None:

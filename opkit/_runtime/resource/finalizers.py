@@ -179,6 +179,10 @@ class Finalizers:
         """Return whether a finalizer's handler has already succeeded for an object, so that it need not run again."""
         return self._cleanups.is_done(raw, name)
 
+    def forget_success(self, raw: Raw, name: str) -> None:
+        """Have a finalizer's handler called again, unless the finalizer is already removed."""
+        self._cleanups.succeeded.discard((identity(raw), name))
+
     async def strip(self, raw: Raw, manager: str, only: Collection[str] | None = None) -> None:
         """
         Remove this operator's finalizers (or those in `only`) from an object without calling their handlers.

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from opkit._client.transport.retries import is_transient
@@ -19,7 +19,7 @@ from opkit._core.api.patches import merged, same, would_change
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Subject
 from opkit._runtime.cache.store import WrittenBy
-from opkit._runtime.writer.baseline import Baseline, StalePatch, without_stale
+from opkit._runtime.writer.baseline import Baseline, StalePatch, replaces_list, without_stale
 from opkit._runtime.writer.patch_fields import Path, dotted, without
 from opkit._runtime.writer.patch_sender import UNSENDABLE, PatchSender
 from opkit._runtime.writer.writer import Writer, version_of
@@ -27,6 +27,7 @@ from opkit.errors import ApiError
 
 logger = logging.getLogger("opkit.objects")
 
+_VERSION = ("metadata", "resourceVersion")
 _INDEPENDENT = (("metadata", "labels"), ("metadata", "annotations"))
 
 
@@ -44,13 +45,15 @@ class UnsentPatch:
     """Whether it lacks one of the handler's edits."""
     has_failed: bool = False
     """Whether sending it has failed for a transient reason."""
+    on_conflict: Callable[[], None] | None = None
+    """The function to call if a later delivery finds a list or the resource version outdated."""
 
-    def remainder(self, current: Raw) -> tuple[Raw, list[str]]:
+    def remainder(self, current: Raw) -> tuple[Raw, list[Path]]:
         """Return the part of the patch that is missing and overwrites nothing newer, and the paths that would."""
         baseline = self.baseline
         patch = baseline.prepare(self.patch)
         if baseline.version not in (None, version_of(current)):
-            return {}, ["the object"]
+            return {}, [_VERSION]
         known = baseline.known() if baseline.version is None else current
         missing, newer = _split(patch, known, current)
         defaults = baseline.defaults() if newer else ()
@@ -60,7 +63,12 @@ class UnsentPatch:
         conditions = self._conditions(stored(known) or [], stored(current) or [])
         if conditions is not None and isinstance(status := missing.setdefault("status", {}), dict):
             status.setdefault("conditions", conditions)
-        return missing, [dotted(path) for path in newer]
+        return missing, newer
+
+    def is_conflict(self, newer: list[Path], current: Raw) -> bool:
+        """Return whether the fields that `remainder` has left out require another call of the handler."""
+        patch = self.baseline.prepare(self.patch)
+        return any(path == _VERSION or replaces_list(path, patch, current) for path in newer)
 
     def _conditions(self, known: list[Raw], current: list[Raw]) -> list[Raw] | None:
         """Return the current conditions with the handler's changes to the types that are as it saw them, if any."""
@@ -117,26 +125,24 @@ class UnsentPatches:
 
     def note_failure(self, subject: Subject, error: ApiError) -> None:
         """Record that a request with the patch of a handler call has failed."""
-        if not is_transient(error) or (patch := self._of(subject)) is None:
-            return
-        # A finalizer's body includes the earlier unsent patches, so its own is not stale once those are stored.
-        follows_another = self._patches[identity(subject.body)][0] is not patch
-        patch.has_failed |= follows_another or not isinstance(error, StalePatch)
+        if is_transient(error) and (patch := self.of(subject)) is not None:
+            patch.has_failed |= self.follows_another(patch) or not isinstance(error, StalePatch)
 
-    def baseline_of(self, subject: Subject) -> Baseline | None:
-        """Return the baseline of a handler call's patch, if that is kept."""
-        return patch.baseline if (patch := self._of(subject)) is not None else None
+    def follows_another(self, patch: UnsentPatch) -> bool:
+        """Return whether a finalizer made a patch from a body with an earlier unsent patch, so that it looks stale."""
+        return self._patches.get(identity(patch.subject.body), [patch])[0] is not patch
 
     def release(self, subject: Subject | None) -> None:
         """Forget the patch of a handler call after its run has sent it, unless that failed for a transient reason."""
-        if subject is not None and (patch := self._of(subject)) is not None and not patch.has_failed:
+        if subject is not None and (patch := self.of(subject)) is not None and not patch.has_failed:
             self._remove(patch)
 
     def forget(self, uid: str) -> None:
         """Forget the patches of a deleted object."""
         self._patches.pop(uid, None)
 
-    def _of(self, subject: Subject) -> UnsentPatch | None:
+    def of(self, subject: Subject) -> UnsentPatch | None:
+        """Return the patch of a handler call, if it is kept."""
         return next((one for one in self._patches.get(identity(subject.body), ()) if one.subject is subject), None)
 
     def _remove(self, patch: UnsentPatch) -> None:
@@ -178,8 +184,12 @@ class UnsentPatches:
         finally:
             for part, response in baseline.own_writes:
                 patch.baseline.note_stored(without(part, [("status", "conditions")]), response)
-        if newer:
-            _warn(patch, "is not sent for %s, which changed in the meantime.", ", ".join(newer))
+        if _VERSION in newer:
+            _warn(patch, "is dropped, because %s.", StalePatch.of_version().message)
+        elif newer:
+            _warn(patch, "is not sent for %s, which changed in the meantime.", ", ".join(map(dotted, newer)))
+        if patch.on_conflict is not None and patch.is_conflict(newer, current):
+            patch.on_conflict()
         return baseline.newest()
 
     def applied_to(self, current: Raw) -> Raw:

@@ -208,7 +208,8 @@ def test_a_resource_version_guards_the_status(start, has_labels, is_kept):
 
     op, db = start(reconcile, status={"count": 0})
     if is_kept:
-        op.fail("patch", "dbs").unreachable(0.6)
+        op.fail("patch", "dbs").unreachable(0.52)
+        op.fail("patch_status", "dbs").unreachable(0.52)
         op.advance(0.55)
     op.modify_status(db, {"count": 10})
     op.advance(20)
@@ -240,14 +241,19 @@ async def detach(status, patch):
 
 
 @pytest.mark.rule("8.9")
-def test_a_finalizer_is_called_again(webapps):
+@pytest.mark.parametrize("is_kept", [False, True])
+def test_a_finalizer_is_called_again(webapps, is_kept):
     op = webapps(finalizers=[detach])
     shop = op.add("webapps", "shop", status={"parents": ["ours"]})
     op.modify(shop, {"metadata": {"finalizers": ["example.com/detach", "example.org/theirs"]}})
     op.delete(shop)
     op.advance(0.5)
+    if is_kept:
+        op.fail("patch_status", "webapps").once(status=503)
+        op.fail("patch", "webapps").once(status=503)
+        op.advance(0.55)
     op.modify_status(shop, {"parents": ["ours", "theirs"]})
-    op.advance(5)
+    op.advance(20)
     assert op.get(shop).status == {"parents": ["theirs"]}
     assert op.get(shop).metadata["finalizers"] == ["example.org/theirs"]
 
@@ -266,6 +272,18 @@ def test_a_finalizer_that_outdates_its_own_resource_version_blocks_no_deletion(w
     assert not op.exists(shop)
 
 
+@pytest.mark.rule("7.28")
+def test_a_kept_patch_is_sent_after_the_last_finalizer_of_ours(webapps):
+    op = webapps(finalizers=[detach])
+    shop = op.add("webapps", "shop", status={"parents": ["ours", "theirs"]})
+    op.modify(shop, {"metadata": {"finalizers": ["example.com/detach", "example.org/theirs"]}})
+    op.fail("patch_status", "webapps").times(3, status=503)
+    op.delete(shop)
+    op.advance(60)
+    assert op.get(shop).status == {"parents": ["theirs"]}
+    assert len(op.calls("detach")) == 1
+
+
 @pytest.mark.rule("9.2")
 def test_a_delete_handler_keeps_the_edit_with_which_an_object_left_its_selector(webapps):
     async def leave(spec, patch):
@@ -273,6 +291,7 @@ def test_a_delete_handler_keeps_the_edit_with_which_an_object_left_its_selector(
 
     op = webapps(delete=leave, label_selector="on=yes")
     shop = op.add("webapps", "shop", labels={"on": "yes"}, spec={"parents": ["ours"]})
+    op.drain()
     op.modify(shop, {"metadata": {"labels": {"on": "no"}}, "spec": {"parents": ["ours", "theirs"]}})
     op.settle()
     assert op.get(shop).spec == {"parents": ["theirs"]}
