@@ -9,6 +9,7 @@ from tests.unit.leaderelection.operators import test_randomized as election
 from tests.unit.runtime.invariants import test_features as features
 from tests.unit.runtime.invariants import test_invariants as invariants
 from tests.unit.runtime.invariants import test_restores as restores
+from tests.unit.runtime.invariants import test_second_client as second_client
 from tests.unit.runtime.invariants.world import DEFAULTS
 from tests.unit.testing import test_invariants as runtime
 from tests.unit.testing import test_random_faults as one_replica
@@ -81,3 +82,9 @@ def test_restores(seed, caplog):
 @pytest.mark.parametrize("seed", range(150))
 def test_restores_and_clones(seed, caplog):
     restores.test_ownership_survives_restores_and_reinstallations(seed, "0.4", caplog)
+
+
+@pytest.mark.parametrize("seed", range(240))
+@pytest.mark.parametrize("defaults", DEFAULTS)
+def test_second_client(seed, defaults, caplog):
+    second_client.test_no_write_undoes_another_clients_change(seed, defaults, caplog)

@@ -1,0 +1,124 @@
+"""Check each stored write of the operator against invariant 7. The second client's entries all start with "user"."""
+
+import copy
+import dataclasses
+
+from tests.unit.runtime.invariants.oracle import Oracle, is_going, version
+from tests.unit.runtime.invariants.second_client_handlers import CLEANUP, FINALIZER, value_at
+
+SHARED_PATHS = {
+    "spec": ["spec.entries", "spec.nested.entries", "spec.options"],
+    "metadata": ["metadata.ownerReferences", "metadata.labels"],
+    "status": ["status.entries", "status.nested.entries", "status.options"],
+}
+"""The lists and maps to which the handlers add their entry, by part of the object."""
+
+PATHS = [path for paths in SHARED_PATHS.values() for path in paths]
+PATHS += ["metadata.annotations", "metadata.finalizers", "status.conditions"]
+
+
+@dataclasses.dataclass
+class Run:
+    """Describe a handler call that has something to write."""
+
+    body: dict
+    name: str
+    entry: str
+    parts: list
+    result: str
+    """The key in `status.results` that only this call sets."""
+    is_rejected: bool
+    """Whether the call sets a status field to an invalid value."""
+
+
+def name_of(item):
+    return item if isinstance(item, str) else item.get("name") or item["type"]
+
+
+def entries(body, path, prefix):
+    """Return the names and values in a list or a map that start with a prefix. A list keeps its order."""
+    value = value_at(body, path) or {}
+    pairs = sorted(value.items()) if isinstance(value, dict) else [(name_of(item), item) for item in value]
+    return [(name, item) for name, item in pairs if name.startswith(prefix)]
+
+
+def paths_without(body, entry, parts):
+    return [path for part in parts for path in SHARED_PATHS[part] if entry not in dict(entries(body, path, entry))]
+
+
+def ready_message(body):
+    """Return the message of a condition Ready=True, or `None` without one."""
+    ready = dict(entries(body, "status.conditions", "Ready")).get("Ready", {})
+    return ready.get("message", "") if ready.get("status") == "True" else None
+
+
+class SecondClientOracle(Oracle):
+    """Follow a scenario in which two clients edit the same widgets."""
+
+    def __init__(self, world):
+        super().__init__(world)
+        self.runs = []
+
+    def begin_run(self, body, entry):
+        """Record a handler call, and return it unless its task is done."""
+        body = copy.deepcopy(dict(body))
+        name = body["metadata"]["name"]
+        parts = body["spec"]["parts"]
+        if not paths_without(body, entry, parts):
+            self.log(f"a handler finds {entry} in {name} v{version(body)}")
+            return None
+        is_first = entry != CLEANUP and all(run.entry != entry for run in self.runs)
+        run = Run(body, name, entry, parts, f"run-{len(self.runs)}", is_first and body["spec"]["isRejectedOnce"])
+        self.runs.append(run)
+        self.log(f"{run.result} adds {entry} to {parts} of {name} v{version(body)}; rejected: {run.is_rejected}")
+        return run
+
+    def _describe(self, body):
+        return f"generation {body['metadata']['generation']}, Ready=True from {ready_message(body)}"
+
+    def _on_widget(self, pod, name, old, new):
+        changed = [path for path in [*PATHS, "status.results"] if value_at(old, path) != value_at(new, path)]
+        self.log(f"    changed: {', '.join(changed)}")
+        if pod is not None:
+            self._check_nothing_undone(old, new)
+            self._check_whole_spec(new)
+            self._check_announcement(name, old, new)
+
+    def _check_nothing_undone(self, old, new):
+        for path in PATHS:
+            before = entries(old, path, "user")
+            after = entries(new, path, "user")
+            self.check(before == after, "7 (undone)", f"{path} changes from {before} to {after}")
+            lost = dict(entries(old, path, "operator")).keys() - dict(entries(new, path, "operator")).keys()
+            self.check(not lost, "7 (own entry)", f"{path} loses {sorted(lost)}")
+        self.check(old["spec"]["task"] == new["spec"]["task"], "7 (undone)", "spec.task changes")
+
+    def _check_whole_spec(self, body):
+        names = {tuple(sorted(name for name, _ in entries(body, path, "operator"))) for path in SHARED_PATHS["spec"]}
+        self.check(len(names) == 1, "7 (half a spec)", f"the spec's lists and maps differ: {sorted(names)}")
+
+    def _check_announcement(self, name, old, new):
+        runs = [run for run in self.runs if run.name == name and run.entry != CLEANUP]
+        if ready_message(new) != ready_message(old):
+            self._check_whole_status(new, "Ready=True", [run for run in runs if run.result == ready_message(new)])
+        generation = value_at(new, "status.observedGeneration")
+        if generation != value_at(old, "status.observedGeneration"):
+            authors = [run for run in runs if run.body["metadata"]["generation"] == generation]
+            self._check_whole_status(new, "observedGeneration", authors[-1:])
+
+    def _check_whole_status(self, body, announcement, authors):
+        for run in authors:
+            missing = paths_without(body, run.entry, {"status"} & set(run.parts)) + ["status.size"] * run.is_rejected
+            self.check(not missing, "7 (announced)", f"{announcement} of {run.result} is stored without {missing}")
+
+    def check_settled(self):
+        """Check that each widget has the entries of its last task, and the result of every run."""
+        for name, body in self.objects.items():
+            entry = CLEANUP if is_going(body) else body["spec"]["task"]
+            missing = paths_without(body, entry, body["spec"]["parts"])
+            self.check(not missing, "7 (never arrives)", f"{name} lacks {entry} in {missing}")
+            results = value_at(body, "status.results") or {}
+            lost = [run.result for run in self.runs if run.name == name and run.result not in results]
+            self.check(not lost, "3 (result)", f"{name} lacks the results of {lost}")
+            is_stuck = is_going(body) and FINALIZER in body["metadata"]["finalizers"]
+            self.check(not is_stuck, "5 (finalizer)", f"{name} keeps its finalizer")

@@ -1,0 +1,21 @@
+"""Check invariant 7 of docs/specification.md in random scenarios with a second client, in virtual time."""
+
+import contextlib
+import logging
+
+import pytest
+
+from tests.support.sizes import seeds
+from tests.unit.runtime.invariants.second_client_scenario import SecondClientScenario, SecondClientWorld
+from tests.unit.runtime.invariants.world import DEFAULTS
+
+
+@pytest.mark.rule("7.3", "7.28", "18.5", "18.8")
+@pytest.mark.parametrize("seed", seeds(48))
+@pytest.mark.parametrize("defaults", DEFAULTS)
+def test_no_write_undoes_another_clients_change(seed, defaults, caplog):
+    caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
+    with contextlib.closing(SecondClientWorld(seed, defaults)) as world:
+        SecondClientScenario(world).play()
+        if violations := world.oracle.violations:
+            pytest.fail("\n".join([f"seed {seed} violates {violations[0]}", *world.oracle.trace]), pytrace=False)
