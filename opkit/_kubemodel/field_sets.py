@@ -7,7 +7,7 @@ In a tree, `f:name` is a field, `k:{...}` an item of a keyed list, `v:...` a val
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Hashable, Iterable, Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw
@@ -68,12 +68,45 @@ def value_of(step: str) -> Any:
     return json.loads(step[2:])
 
 
-def leads_to(step: str, item: Any) -> bool:
-    """Return whether a step leads to a list item of a manifest."""
-    if (keys := keys_of(step)) and isinstance(item, dict):
-        # The server adds defaults to keys. Only that of a port's protocol is known.
-        return keys.items() <= (keys | {"protocol": "TCP"} | item).items()
-    return step.startswith("v:") and bool(value_of(step) == item)
+class ItemIndex:
+    """Find the steps that lead to a list item of a manifest, in constant time."""
+
+    def __init__(self, steps: Iterable[str]) -> None:
+        self._keys: dict[str, Raw] = {}
+        self._values: dict[Hashable, str] = {}
+        for step in steps:
+            if keys := keys_of(step):
+                self._keys[step] = keys
+            elif step.startswith("v:"):
+                self._values[_hashable(value_of(step))] = step
+        self._key_names = dict.fromkeys(map(tuple, self._keys.values()))
+        self._tables: dict[Hashable, dict[Hashable, list[str]]] = {}
+
+    def steps_to(self, item: Any) -> Iterator[str]:
+        """Yield the steps that lead to an item. A key that the item lacks matches any value."""
+        if self._values and (step := self._values.get(_hashable(item))):
+            yield step
+        if isinstance(item, dict):
+            # The server adds defaults to keys. Only that of a port's protocol is known.
+            completed = {"protocol": "TCP", **item}
+            for names in self._key_names:
+                given = tuple(name for name in names if name in completed)
+                yield from self._table(names, given).get(_hashable([completed[name] for name in given]), ())
+
+    def _table(self, names: tuple[str, ...], given: tuple[str, ...]) -> dict[Hashable, list[str]]:
+        """Return the steps with these key names, by the values of the given ones."""
+        if (names, given) not in self._tables:
+            table = self._tables.setdefault((names, given), {})
+            for step, keys in self._keys.items():
+                if tuple(keys) == names:
+                    table.setdefault(_hashable([keys[name] for name in given]), []).append(step)
+        return self._tables[names, given]
+
+
+def _hashable(value: Any) -> Hashable:
+    if isinstance(value, dict):
+        return frozenset(zip(value, map(_hashable, value.values()), strict=True))
+    return tuple(map(_hashable, value)) if isinstance(value, list) else value
 
 
 def show(path: FieldPath) -> str:
@@ -119,11 +152,11 @@ def with_leaves_of_items(part: Raw, tree: Raw) -> Raw:
 
 def _common_steps(tree: Raw, value: Any) -> Iterator[tuple[str, Any]]:
     """Yield each top-level step of a tree that a value also has, with the value's part there."""
-    for step in tree:
-        if isinstance(value, dict) and is_field(step) and name_of(step) in value:
-            yield step, value[name_of(step)]
-        elif isinstance(value, list):
-            yield from ((step, item) for item in value if leads_to(step, item))
+    if isinstance(value, dict):
+        yield from ((step, value[name_of(step)]) for step in tree if is_field(step) and name_of(step) in value)
+    elif isinstance(value, list):
+        index = ItemIndex(tree)
+        yield from ((step, item) for item in value for step in index.steps_to(item))
 
 
 def union(one: Raw, other: Raw) -> Raw:

@@ -89,20 +89,13 @@ def restore_owned(kept: Any, given: Any, go_type: str, owned: Raw, is_optional: 
     template, each would start a rollout. `kept` is the result of `omit_by_type`, and is changed in place.
     """
     if isinstance(kept, list) and types.struct_fields(go_type.removeprefix("[]")) and go_type not in _FREE_FORM:
+        index = field_sets.ItemIndex(owned)
         for item, original in zip(kept, (item for item in given if item is not None), strict=True):
-            if isinstance(item, dict):
-                restore_owned(item, original, go_type.removeprefix("[]"), _owned_in_item(item, owned))
+            if isinstance(item, dict) and (step := next(index.steps_to(item), None)):
+                restore_owned(item, original, go_type.removeprefix("[]"), owned[step])
     elif isinstance(kept, dict) and (fields := types.struct_fields(go_type)):
         if is_optional and not kept:
             kept.update({name: None for name in given if field_sets.field(name) in owned})
         for name, value in kept.items():
             if name in fields and (below := owned.get(field_sets.field(name))):
                 restore_owned(value, given[name], fields[name].type, below, fields[name].pointer)
-
-
-def _owned_in_item(item: Raw, owned: Raw) -> Raw:
-    """Return the FieldsV1 tree of a list item. A key that the item lacks has a default."""
-    for step, below in owned.items():
-        if field_sets.leads_to(step, item):
-            return dict(below)
-    return {}

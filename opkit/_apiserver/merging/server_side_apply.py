@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from opkit._apiserver import errors
@@ -14,6 +15,7 @@ from opkit._apiserver.merging.fieldsets import Fields, Path
 from opkit._apiserver.merging.managers import APPLY, ManagerEntry
 from opkit._core.api.body import Raw, clone
 from opkit._kubemodel.field_rules import MergeRules
+from opkit._kubemodel.field_sets import ItemIndex, keys_of
 
 _METADATA = ("f:metadata",)
 
@@ -53,10 +55,9 @@ def merge(
     if before is not None:
         if dropped := _fields_in(endpoint, before, body) - mine.fields:
             _remove(body, dropped, mine.fields.union(*(_fields_in(endpoint, entry, body) for entry in others)))
-        for path, value in fieldsets.values(config, rules).items():
-            # Unlike an empty map or a null, an empty list removes the field.
-            if value == [] and _at(body, path) is None:
-                _remove_at(body, path)
+        # Unlike an empty map or a null, an empty list removes the field.
+        emptied = [path for path, value in fieldsets.values(config, rules).items() if value == []]
+        _remove_at(body, [path for path, value in _values_at(body, emptied) if value is None])
         # Keep the old time, so that a repeated apply is a no-op.
         if before.fields == mine.fields and before.api_version == mine.api_version:
             mine = dataclasses.replace(mine, time=before.time)
@@ -66,9 +67,8 @@ def merge(
 def _overwritten_fields(live: Raw, merged: Raw, rules: MergeRules) -> Fields:
     """Return the fields whose values an apply changes, including scalars and lists that become maps."""
     changed, gone = fieldsets.changed(live, merged, rules)
-    return changed | {
-        path for path in gone if _at(live, path) not in (None, {}, []) and isinstance(_at(merged, path), dict)
-    }
+    maps = [path for path, value in _values_at(merged, gone) if isinstance(value, dict)]
+    return changed | {path for path, value in _values_at(live, maps) if value not in (None, {}, [])}
 
 
 def _contested_in(endpoint: Endpoint, entry: ManagerEntry, live: Raw, merged: Raw, contested: Fields) -> Fields:
@@ -125,15 +125,17 @@ def _merged(live: Any, config: Any, rules: MergeRules) -> Any:
 
 def _merged_items(live: list[Any], config: list[Any], rules: MergeRules) -> list[Any]:
     """Merge two lists. Configured items follow the configuration's order, and the others stay near their position."""
-    steps, wanted = [_step(item, rules) for item in live], [_step(item, rules) for item in config]
+    steps = [_step(item, rules) for item in live]
+    first_index = {step: index for index, step in reversed(list(enumerate(steps)))}
+    configured = [_step(item, rules) for item in config]
+    wanted = set(configured)
     merged: list[Any] = []
     added: list[Any] = []
     position = 0
-    for step, item in zip(wanted, config, strict=True):
-        if step not in steps:
+    for step, item in zip(configured, config, strict=True):
+        if (known := first_index.get(step)) is None:
             added.append(item)
             continue
-        known = steps.index(step)
         end = known if known >= position else len(live)
         merged += [
             other for other, name in zip(live[position:end], steps[position:end], strict=True) if name not in wanted
@@ -157,14 +159,16 @@ def _remove(body: Raw, fields: Fields, owned: Fields) -> None:
     A field is removed together with the defaults inside it, which have no owner.
     """
     places = {path[:length] for path in owned for length in range(1, len(path) + 1)}
-    for path in sorted(fields - owned):
+    removed = set()
+    for path in fields - owned:
         steps = path[:-1] if path[-1] == "." else path
         gone = next((steps[:length] for length in range(1, len(steps) + 1) if steps[:length] not in places), None)
         # Never remove all of the metadata, or the keys of a remaining item.
         if gone == _METADATA:
             gone = steps[:2]
         if gone is not None and not _is_key(gone):
-            _remove_at(body, gone)
+            removed.add(gone)
+    _remove_at(body, removed)
 
 
 def _is_key(path: Path) -> bool:
@@ -173,34 +177,42 @@ def _is_key(path: Path) -> bool:
     return is_below_item and path[-1][2:] in json.loads(path[-2][2:])
 
 
-def _remove_at(node: Any, path: Path) -> None:
-    """Remove the value at a path. As in kube-apiserver, a container that becomes empty becomes null."""
-    place = _key_or_index(node, path[0])
-    if place is None:
-        return
-    if len(path) == 1:
+def _remove_at(node: Any, paths: Iterable[Path]) -> None:
+    """Remove the values at some paths. As in kube-apiserver, a container that becomes empty becomes null."""
+    removed = set()
+    for step, place, rests in _branches(node, paths):
+        if () in rests:
+            removed.add(place)
+            continue
+        _remove_at(node[place], rests)
+        if not node[place] and step != _METADATA[0] and any(len(rest) == 1 for rest in rests):
+            node[place] = None
+    for place in sorted(removed, reverse=True):
         del node[place]
-        return
-    _remove_at(node[place], path[1:])
-    if len(path) == 2 and not node[place] and path[0] != _METADATA[0]:
-        node[place] = None
 
 
-def _at(node: Any, path: Path) -> Any:
-    """Return the value at a path, or `None`."""
-    for step in path:
-        node = None if (place := _key_or_index(node, step)) is None else node[place]
-    return node
+def _values_at(node: Any, paths: Iterable[Path]) -> Iterator[tuple[Path, Any]]:
+    """Yield each of the paths that exists, with its value."""
+    for step, place, rests in _branches(node, paths):
+        if () in rests:
+            yield (step,), node[place]
+        for rest, value in _values_at(node[place], filter(None, rests)):
+            yield (step, *rest), value
 
 
-def _key_or_index(node: Any, step: str) -> Any:
-    """Return the dict key or list index in `node` that one `managedFields` path segment refers to, or `None`."""
-    if step.startswith("f:"):
-        return step[2:] if isinstance(node, dict) and step[2:] in node else None
-    if not isinstance(node, list):
-        return None
-    value = json.loads(step[2:])
-    for index, item in enumerate(node):
-        if item == value if step.startswith("v:") else isinstance(item, dict) and value.items() <= item.items():
-            return index
-    return None
+def _branches(node: Any, paths: Iterable[Path]) -> list[tuple[str, Any, list[Path]]]:
+    """Return each first step of the paths that a node has, with its key or index and the rests of its paths."""
+    rests: dict[str, list[Path]] = {}
+    for path in paths:
+        rests.setdefault(path[0], []).append(path[1:])
+    if isinstance(node, dict):
+        return [(step, step[2:], rests[step]) for step in rests if step.startswith("f:") and step[2:] in node]
+    if not isinstance(node, list) or not rests:
+        return []
+    index = ItemIndex(rests)
+    return [
+        (step, place, rests[step])
+        for place, item in enumerate(node)
+        for step in index.steps_to(item)
+        if all(name in item for name in keys_of(step))
+    ]

@@ -7,10 +7,11 @@ An apply only adds to what others have written: port 80 to an edited port 81 of 
 
 from __future__ import annotations
 
+import collections
 import functools
 import json
 import re
-from collections.abc import Awaitable, Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from typing import Any, NamedTuple
 
 from opkit._core.api.body import Raw
@@ -21,8 +22,12 @@ from opkit._runtime.writer.field_managers import applied_by, entries_of, with_ap
 from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import ApiError
 
-# The most fields to try to remove, beyond one for each cause of the error, and the most to name in a message.
-_MAX_TRIED, _MAX_NAMED = 30, 5
+# The most fields to try without eliminating a cause of the error, and the most to name in a message.
+_MAX_TRIED = 30
+_MAX_NAMED = 5
+
+# After this many futile tries, one dry run checks whether any removal can help.
+_TRIES_BEFORE_CHECK = 2
 
 _IMMUTABLE = field_sets.path_of("immutable")
 
@@ -61,7 +66,7 @@ class Collisions:
 
     def preview(self, removed: Collection[FieldPath] = ()) -> MergePreview:
         """Return the result of the apply without some fields."""
-        return MergePreview(self._live, self._manifest, self._own, self._theirs, removed)
+        return MergePreview(self._live, self._manifest, self._own, self._theirs, set(removed))
 
     async def find(self, rejection: ApiError, dry_run: DryRun) -> Culprits:
         """Return fields whose removal makes the apply valid, of which none is needless. Raises `ApiError`."""
@@ -76,17 +81,26 @@ class Collisions:
         if (error := await error_without(removed)) is not None and not _places(error):
             # A webhook with side effects forbids dry runs, so only guess.
             return Culprits([one.path for one in self.preview().extras if one.changes and self._managers(one.path)])
-        limit = _MAX_TRIED + len(_places(rejection))
+        futile = 0
+        is_checked = False
         while error is not None:
-            suspects = [one for one in self._suspects(error, removed) if one.path not in tried]
-            if len(tried) == limit or not suspects:
+            causes = _Causes(error)
+            suspects = [extra for extra in self._suspects(causes, removed) if extra.path not in tried]
+            if futile > _MAX_TRIED or not suspects:
                 return Culprits([])
+            if futile == _TRIES_BEFORE_CHECK and not is_checked and len(suspects) > 1:
+                is_checked = True
+                if _persists(error, await error_without([*removed, *(extra.path for extra in suspects)])):
+                    return Culprits([])
             suspect = suspects[0]
-            tried[suspect.path] = _is_removable(suspect, error)
+            tried[suspect.path] = causes.allow_removal(suspect)
             # One error may have several culprits, so a removal that changes nothing stays for now.
             after = await error_without([*removed, suspect.path])
-            if after is None or 0 < len(_places(after)) <= len(_places(error)) or after.status < error.status == 500:
-                removed[suspect.path], error = suspect.value, after
+            remaining = 0 if after is None else len(_places(after))
+            futile += not 0 < remaining < len(causes.places)
+            if after is None or 0 < remaining <= len(causes.places) or after.status < error.status == 500:
+                removed[suspect.path] = suspect.value
+                error = after
         paths, are_removable = list(removed), True
         for path in reversed(removed):
             rest = [one for one in paths if one != path]
@@ -153,21 +167,23 @@ class Collisions:
         owners = (one for one in self._others if field_sets.node(field_sets.tree_of(one), path) is not None)
         return sorted({json.dumps(one.get("manager")) for one in owners})
 
-    def _suspects(self, error: ApiError, removed: Collection[FieldPath]) -> list[Extra]:
+    def _suspects(self, causes: _Causes, removed: Collection[FieldPath]) -> list[Extra]:
         """Return the extra fields and items that may cause an error: removable ones first, then the nearest."""
-        places = _places(error)
-        scopes = [_without_index(_without_index(place)[:-1]) for place in places]
+        scopes = {_without_index(_without_index(place)[:-1]) for place in causes.places}
+        parts = {place[:2] for place in causes.places}
         ranked = []
-        for one in self.preview(removed).extras:
-            is_near, is_default = _is_within_any(one.place, scopes), not self._managers(one.path)
-            if one.place[0] == "metadata":
-                is_suspect = is_near = any(place[:2] == one.place[:2] for place in places)
+        for extra in self.preview(removed).extras:
+            is_default = not self.is_theirs(extra.path)
+            if extra.place[0] == "metadata":
+                is_near = extra.place[:2] in parts
+                is_suspect = is_near
             else:
-                is_suspect = is_near or not is_default or _is_item(one.path)
+                is_near = any(extra.place[:depth] in scopes for depth in range(len(extra.place) + 1))
+                is_suspect = is_near or not is_default or _is_item(extra.path)
             if is_suspect:
-                rank = (not _is_removable(one, error), not is_near, not one.changes, is_default, -len(one.path))
-                ranked.append((rank, one))
-        return [one for _, one in sorted(ranked, key=lambda pair: pair[0])]
+                rank = (not causes.allow_removal(extra), not is_near, not extra.changes, is_default, -len(extra.path))
+                ranked.append((rank, extra))
+        return [extra for _, extra in sorted(ranked, key=lambda pair: pair[0])]
 
 
 async def _needed(
@@ -190,29 +206,64 @@ async def _needed(
     return [path] if paths == list(parts) else paths
 
 
-def _is_removable(extra: Extra, error: ApiError) -> bool:
-    """Return whether a field may be removed for an error. A list item must have taken the place of one of ours."""
-    if any(cause.get("reason") in ("FieldValueTooLong", "FieldValueTooMany") for cause in causes_of(error)):
-        return False  # never delete other managers' data to meet a size limit
-    if not _is_item(extra.path):
-        return True
-    items, depth = extra.place[:-1], len(extra.place)
-    # The error is about an item or one of its own fields, such as a duplicate name, but not about a sidecar's mount.
-    reasons = [
-        cause.get("reason")
-        for place, cause in zip(_places(error), causes_of(error) or [{}], strict=False)
-        if place[: depth - 1] == items and depth <= len(place) <= depth + 1
-    ]
-    if reasons:
-        return bool(extra.changes) or "FieldValueDuplicate" in reasons
-    keys = field_sets.keys_of(extra.path[-1])
-    return any(_is_renamed(item, extra.value, keys) for item in extra.changes if isinstance(item, dict))
+def _persists(error: ApiError, later: ApiError | None) -> bool:
+    """Return whether a later error has all causes of an earlier one."""
+    causes = set(map(repr, causes_of(error)))
+    return later is not None and bool(causes) and causes.issubset(map(repr, causes_of(later)))
 
 
-def _is_renamed(item: Raw, stored: Raw, keys: Collection[str]) -> bool:
-    """Return whether a stored item has several fields of the manifest's, all with the same values, but another key."""
-    fields = {name: value for name, value in item.items() if name not in keys}
-    return len(fields) > 1 and _contains(stored, fields)
+class _Causes:
+    """Index the causes of a validation error, of which there may be one for each item of a long list."""
+
+    def __init__(self, error: ApiError) -> None:
+        self.places = _places(error)
+        reasons = [cause.get("reason") for cause in causes_of(error)]
+        self._is_about_size = "FieldValueTooLong" in reasons or "FieldValueTooMany" in reasons
+        self._reasons: dict[Place, set[str | None]] = {}
+        """By list: the reasons about an item or its own fields, such as a duplicate name, but not a sidecar's mount."""
+        for place, reason in zip(self.places, reasons or [None], strict=False):
+            for items in (place[:-1], place[:-2]):
+                self._reasons.setdefault(items, set()).add(reason)
+        self._added: dict[Place, _AddedItems] = {}
+
+    def allow_removal(self, extra: Extra) -> bool:
+        """Return whether a field may be removed. A list item must have taken the place of one of ours."""
+        if self._is_about_size:
+            return False  # never delete other managers' data to meet a size limit
+        if not _is_item(extra.path):
+            return True
+        items = extra.place[:-1]
+        if reasons := self._reasons.get(items):
+            return bool(extra.changes) or "FieldValueDuplicate" in reasons
+        if items not in self._added:
+            self._added[items] = _AddedItems(extra.changes, field_sets.keys_of(extra.path[-1]))
+        return self._added[items].has_renamed(extra.value)
+
+
+class _AddedItems:
+    """Index the items that an apply adds to a list by their rarest value, to avoid comparing all pairs."""
+
+    def __init__(self, items: list[Any], keys: Collection[str]) -> None:
+        contents = [{name: item[name] for name in item if name not in keys} for item in items if isinstance(item, dict)]
+        distinct = {repr(content): content for content in contents if len(content) > 1}.values()
+        counts = collections.Counter(value for content in distinct for value in _scalars(content))
+        self._contents: dict[object, list[Raw]] = {}
+        for content in distinct:
+            rarest = min(_scalars(content), key=counts.__getitem__, default=None)
+            self._contents.setdefault(rarest, []).append(content)
+
+    def has_renamed(self, stored: Any) -> bool:
+        """Return whether a stored item has several fields of an added one, all with the same values."""
+        candidates = (content for value in {None, *_scalars(stored)} for content in self._contents.get(value, ()))
+        return any(_contains(stored, content) for content in candidates)
+
+
+def _scalars(value: Any) -> Iterator[object]:
+    if isinstance(value, dict | list):
+        for part in value.values() if isinstance(value, dict) else value:
+            yield from _scalars(part)
+    else:
+        yield value
 
 
 def _contains(stored: Any, wanted: Any) -> bool:
@@ -247,7 +298,3 @@ def _pointer(place: Place) -> str:
 
 def _without_index(place: Place) -> Place:
     return place[:-1] if place and place[-1].isdigit() else place
-
-
-def _is_within_any(place: Place, scopes: Iterable[Place]) -> bool:
-    return any(place[: len(scope)] == scope for scope in scopes)

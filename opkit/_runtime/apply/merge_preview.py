@@ -86,8 +86,9 @@ class MergePreview:
         if not (isinstance(live, list) and isinstance(wanted, list)) or (names := self._key_names(path)) is None:
             return None
         parts = {field_sets.item_step(item, names): (item, _MISSING) for item in live}
+        index = field_sets.ItemIndex(parts)
         for item in wanted:
-            step = next((step for step in parts if field_sets.leads_to(step, item)), field_sets.item_step(item, names))
+            step = next(index.steps_to(item), None) or field_sets.item_step(item, names)
             parts[step] = (parts.get(step, [_MISSING])[0], item)
         return parts
 

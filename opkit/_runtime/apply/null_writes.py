@@ -8,7 +8,7 @@ objects to. A child that was created with nulls may need them too: in an immutab
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
 from opkit._client.transport.retries import is_denied_by_admission, is_transient
@@ -92,11 +92,19 @@ def _is_about_content(error: ApiError) -> bool:
 
 def _has_value_at_null(stored: Any, wanted: Any) -> bool:
     """Return whether a stored object may have a value where a manifest has a null. Any two list items may match."""
-    if isinstance(stored, dict) and isinstance(wanted, dict):
-        return any(_has_value_at_null(stored[name], field) for name, field in wanted.items() if name in stored)
-    if isinstance(stored, list) and isinstance(wanted, list):
-        return any(_has_value_at_null(old, new) for old in stored for new in wanted)
-    return wanted is None
+    nulls = {path for path, value in _walk(wanted) if value is None}
+    return any(path in nulls for path, _ in _walk(stored))
+
+
+def _walk(value: Any, path: tuple[str | None, ...] = ()) -> Iterator[tuple[tuple[str | None, ...], Any]]:
+    """Yield each nested value with its path, in which `None` stands for any list index."""
+    yield path, value
+    if isinstance(value, dict):
+        for name, field in value.items():
+            yield from _walk(field, (*path, name))
+    elif isinstance(value, list):
+        for item in value:
+            yield from _walk(item, (*path, None))
 
 
 def _replaces(error: ApiError, rejection: ApiError) -> bool:

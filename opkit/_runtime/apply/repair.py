@@ -53,7 +53,7 @@ async def repair_collisions(
         return
     paths, are_removable = await collisions.find(error, dry_run)
     # `None` asks for the removal, so a default needs no force.
-    are_unset = all(path in unset for path in paths)
+    are_unset = set(paths).issubset(unset)
     may_remove = may_remove or (are_unset and not any(map(collisions.is_theirs, paths)))
     if not (may_remove and are_removable):
         raise collisions.explained(error, paths) from None
