@@ -67,7 +67,7 @@ def create_only(body: object) -> CreateOnly | None:
     """
     Mark a child for `cluster.sync` to create if it is absent, and never to overwrite.
 
-    Use it for generated passwords and for immutable objects such as Jobs. `sync` returns the stored object, so read
+    Use it for generated passwords and immutable objects, like Pods and Jobs. `sync` returns the stored object, so read
     generated values from that. Like any child, it is created again after a deletion, and pruned when you omit it.
     An existing object that someone else provided is neither changed nor adopted. `None` is returned unchanged.
 

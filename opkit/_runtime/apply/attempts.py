@@ -4,19 +4,25 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import logging
 from collections.abc import Awaitable, Sequence
 
 from opkit._client.transport.retries import is_version_on_create
 from opkit._core.api.body import Raw, identity, reference
 from opkit._core.api.protocol import ClusterApi
+from opkit._core.safe_text import escape_line
 from opkit._runtime.apply.recovery import Rejection, Step, next_step
+from opkit._runtime.apply.remedies import CREATE_ONCE, changed_by_admission
 from opkit._runtime.apply.repair import repair_collisions
 from opkit._runtime.apply.request import IF_ABSENT, ApplyRequest, Attempt, Planner
 from opkit._runtime.apply.state import ApplyState, remember
 from opkit._runtime.apply.stored import read_stored
 from opkit.errors import ApiError, Conflict
 
+logger = logging.getLogger("opkit.objects")
+
 _ATTEMPTS = 8
+_MAX_NAMED = 5
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -52,6 +58,7 @@ class AttemptLoop:
             except ApiError as error:
                 attempt = await self._recover(Rejection(error, attempt, self._defers_force, is_last=not tries_left))
                 continue
+            self._warn_of_admission(attempt.body, response)
             self._has_adopted = self._has_adopted or attempt.is_adoption
             if not await self._migrate(attempt.body, response) and not attempt.needs_second_apply:
                 self._remember(path, attempt.body, response)
@@ -72,15 +79,19 @@ class AttemptLoop:
     async def _recover(self, rejection: Rejection) -> Attempt:
         """Return the attempt that follows a rejected one, or raise its error if that would be rejected too."""
         attempt = rejection.failed
+        error = rejection.error
         while True:
             match next_step(rejection):
                 case Step.RAISE:
-                    raise rejection.error
+                    raise error
+                case Step.EXPLAIN:
+                    message = f"{error.message.rstrip()}. {rejection.remedy}"
+                    raise ApiError.of(error.status, error.reason, message, details=error.details) from None
                 case Step.READ:
                     try:
                         live = await self._read()
                     except ApiError as failure:
-                        raise failure if rejection.is_expected else rejection.error from None
+                        raise failure if rejection.is_expected else error from None
                     attempt = await self.planner.plan(self.request, live)
                     rejection.current = attempt
                 case Step.MIGRATE:
@@ -93,9 +104,7 @@ class AttemptLoop:
                 case Step.REPAIR:
                     assert attempt.live is not None
                     may_remove = self.request.force and attempt.is_ours
-                    await repair_collisions(
-                        self.server, self.request, attempt.live, rejection.error, may_remove=may_remove
-                    )
+                    await repair_collisions(self.server, self.request, attempt.live, error, may_remove=may_remove)
                     return await self.plan()
                 case Step.RETRY:
                     return attempt
@@ -144,6 +153,21 @@ class AttemptLoop:
 
     def _read(self) -> Awaitable[Raw | None]:
         return read_stored(self.server, self.request.resource, self.request.body, self.request.fence)
+
+    def _warn_of_admission(self, sent: Raw, response: Raw) -> None:
+        """Warn now, because the apply that reverts a change by admission looks like any edit of the manifest."""
+        resource = self.request.resource
+        key = (resource.kind, self.request.manager)
+        if key not in self.state.warned_of_admission and (paths := changed_by_admission(resource, sent, response)):
+            remember(self.state.warned_of_admission, key, None)
+            logger.warning(
+                "%s %s: admission has changed %s. Unless it does so on updates too, the next apply reverts that or "
+                "fails. To prevent both, %s.",
+                resource.kind,
+                reference(response),
+                escape_line(", ".join(paths[:_MAX_NAMED])),
+                CREATE_ONCE,
+            )
 
     def _remember(self, path: str, sent: Raw, response: Raw) -> None:
         self.state.uncached.pop(path, None)

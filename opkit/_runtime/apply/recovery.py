@@ -7,6 +7,7 @@ import enum
 
 from opkit._client.transport.retries import is_unparsable, own_conflict
 from opkit._runtime.apply.collisions import is_validation_error
+from opkit._runtime.apply.remedies import remedy_for
 from opkit._runtime.apply.request import IF_ABSENT, Attempt
 from opkit._runtime.writer.parse_errors import causes_of
 from opkit.errors import ApiError
@@ -16,6 +17,8 @@ class Step(enum.Enum):
     """Name the next step after a rejection."""
 
     RAISE = enum.auto()
+    EXPLAIN = enum.auto()
+    """Raise the error with its remedy."""
     READ = enum.auto()
     """Read the object, and decide again."""
     MIGRATE = enum.auto()
@@ -46,6 +49,11 @@ class Rejection:
         return self.defers_force and _is_field_conflict(self.error)
 
     @property
+    def remedy(self) -> str | None:
+        """Return what the user can do about an error that opkit can't resolve."""
+        return remedy_for(self.error, self.failed.body, self.current.live if self.current else None)
+
+    @property
     def is_expected(self) -> bool:
         """Return whether opkit has provoked the error, which would therefore mislead the handler."""
         return self.needs_force or (self.failed.precondition is IF_ABSENT and self.error.status == 409)
@@ -58,7 +66,7 @@ def next_step(rejection: Rejection) -> Step:
     # Fields of a former manager can cause either: a conflict, or an invalid mix of old and new values.
     may_recover = error.status in (409, 422) or is_validation_error(error)
     if not may_recover or is_unparsable(error) or own_conflict(error, rejection.failed.body):
-        return Step.RAISE
+        return Step.EXPLAIN if rejection.remedy else Step.RAISE
     if current is None:
         return Step.READ
     if rejection.is_last and (error.status != 409 or _is_field_conflict(error)):
@@ -68,7 +76,7 @@ def next_step(rejection: Rejection) -> Step:
     if rejection.needs_force:
         return Step.FORCE
     if current.live is not None and is_validation_error(error):
-        return Step.REPAIR
+        return Step.EXPLAIN if rejection.remedy else Step.REPAIR
     return Step.RAISE if current.precondition == rejection.failed.precondition else Step.RETRY
 
 

@@ -28,6 +28,8 @@ class ApplyState:
     """By the hash of URL path and field manager: the hashed UID of the child for which a forced apply has succeeded."""
     needs_nulls: dict[tuple[Resource, str], None] = dataclasses.field(default_factory=dict)
     """The objects whose last write succeeded only with nulls."""
+    warned_of_admission: dict[tuple[str, str], None] = dataclasses.field(default_factory=dict)
+    """The kinds and field managers for which a change by admission has been logged."""
 
 
 def remember(entries: dict[K, V], key: K, value: V) -> None:

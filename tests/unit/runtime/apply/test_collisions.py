@@ -168,6 +168,14 @@ def test_an_invalid_manifest_costs_no_foreign_field(scene, wrong):
     assert scene.stored() == before
 
 
+def test_the_search_ends_once_no_removal_can_help(scene, mocker):
+    ports = [{"containerPort": number} for number in range(1, 50)]
+    op = scene.start(deployment(ports=ports))
+    dry_runs = mocker.spy(op.store, "patch")
+    scene.change(deployment({"replicas": -1}, ports=ports))
+    assert sum(call.args[1] == "web" for call in dry_runs.call_args_list) == 4
+
+
 def test_the_data_of_others_is_not_removed_to_make_room(scene):
     op = scene.start(manifest("v1", "ConfigMap", data={"ours": "1"}))
     scene.edit([put("/data/theirs", "x" * 600_000)])

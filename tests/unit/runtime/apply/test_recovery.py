@@ -9,7 +9,7 @@ from opkit.errors import ApiError
 pytestmark = pytest.mark.rule("7.15", "7.16", "7.33")
 
 
-def error(status, message="rejected", **cause):
+def error(status, message="rejected", /, **cause):
     return ApiError.of(status, "", message, details={"causes": [cause] if cause else []})
 
 
@@ -20,10 +20,13 @@ ERRORS = {
     "invalid": error(422, field="spec.ports[1].name"),
     "node-port": error(500, "duplicate nodePort"),
     "unparsable": error(500, "failed to create typed patch object: .spec: expected map"),
+    "immutable": error(422, field="spec.template", message="field is immutable"),
+    "old-entry": error(500, "request to convert CR to an invalid group/version: example.com/v1alpha1"),
+    "old-storage": error(500, "request to convert CR from an invalid group/version: example.com/v1alpha1"),
     "forbidden": error(403),
     "unavailable": error(503),
 }
-BODY = {"metadata": {"name": "a"}}
+BODY = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "a"}}
 SENT = Attempt(BODY, {"resourceVersion": "2"}, BODY)
 STATES = {
     "unread": {},
@@ -35,15 +38,18 @@ STATES = {
     "last": {"current": SENT, "is_last": True},
 }
 STEPS = """
-                unread  read     same    changed  gone   unforced  last
-outdated        READ    MIGRATE  RAISE   RETRY    RETRY  RAISE     MIGRATE
-field-conflict  READ    MIGRATE  RAISE   RETRY    RETRY  FORCE     RAISE
-other-uid       READ    MIGRATE  RAISE   RETRY    RETRY  RAISE     RAISE
-invalid         READ    MIGRATE  REPAIR  REPAIR   RETRY  REPAIR    RAISE
-node-port       READ    MIGRATE  REPAIR  REPAIR   RETRY  REPAIR    RAISE
-unparsable      RAISE   RAISE    RAISE   RAISE    RAISE  RAISE     RAISE
-forbidden       RAISE   RAISE    RAISE   RAISE    RAISE  RAISE     RAISE
-unavailable     RAISE   RAISE    RAISE   RAISE    RAISE  RAISE     RAISE
+                unread    read      same      changed   gone      unforced  last
+outdated        READ      MIGRATE   RAISE     RETRY     RETRY     RAISE     MIGRATE
+field-conflict  READ      MIGRATE   RAISE     RETRY     RETRY     FORCE     RAISE
+other-uid       READ      MIGRATE   RAISE     RETRY     RETRY     RAISE     RAISE
+invalid         READ      MIGRATE   REPAIR    REPAIR    RETRY     REPAIR    RAISE
+node-port       READ      MIGRATE   REPAIR    REPAIR    RETRY     REPAIR    RAISE
+immutable       READ      MIGRATE   EXPLAIN   EXPLAIN   RETRY     EXPLAIN   RAISE
+old-entry       EXPLAIN   EXPLAIN   EXPLAIN   EXPLAIN   EXPLAIN   EXPLAIN   EXPLAIN
+old-storage     RAISE     RAISE     RAISE     RAISE     RAISE     RAISE     RAISE
+unparsable      RAISE     RAISE     RAISE     RAISE     RAISE     RAISE     RAISE
+forbidden       RAISE     RAISE     RAISE     RAISE     RAISE     RAISE     RAISE
+unavailable     RAISE     RAISE     RAISE     RAISE     RAISE     RAISE     RAISE
 """
 HEADER, *ROWS = (line.split() for line in STEPS.strip().splitlines())
 
