@@ -15,6 +15,7 @@ SHARED_PATHS = {
 
 PATHS = [path for paths in SHARED_PATHS.values() for path in paths]
 PATHS += ["metadata.annotations", "metadata.finalizers", "status.conditions"]
+MAPS = ("options", "labels", "annotations")
 
 
 @dataclasses.dataclass
@@ -58,6 +59,8 @@ class SecondClientOracle(Oracle):
     def __init__(self, world):
         super().__init__(world)
         self.runs = []
+        self._list_edits = []  # the widget's name, the path and the version of the second client's edits of lists
+        self._read_before_removal = {}  # the last version read before the finalizer's removal, by widget name
 
     def begin_run(self, body, entry):
         """Record a handler call, and return it unless its task is done."""
@@ -79,10 +82,14 @@ class SecondClientOracle(Oracle):
     def _on_widget(self, pod, name, old, new):
         changed = [path for path in [*PATHS, "status.results"] if value_at(old, path) != value_at(new, path)]
         self.log(f"    changed: {', '.join(changed)}")
-        if pod is not None:
-            self._check_nothing_undone(old, new)
-            self._check_whole_spec(new)
-            self._check_announcement(name, old, new)
+        if pod is None:
+            self._list_edits += [(name, path, version(new)) for path in changed if not path.endswith(MAPS)]
+            return
+        self._check_nothing_undone(old, new)
+        self._check_whole_spec(new)
+        self._check_announcement(name, old, new)
+        if is_going(new) and "metadata.finalizers" in changed:
+            self._read_before_removal[name] = self._last_read[pod, name][1]
 
     def _check_nothing_undone(self, old, new):
         for path in PATHS:
@@ -111,11 +118,26 @@ class SecondClientOracle(Oracle):
             missing = paths_without(body, run.entry, {"status"} & set(run.parts)) + ["status.size"] * run.is_rejected
             self.check(not missing, "7 (announced)", f"{announcement} of {run.result} is stored without {missing}")
 
+    def _conflicts_too_late(self, name, path):
+        """Return whether a path of a finalizer's patch met a conflict only after the finalizer's removal (rule 8.9)."""
+        if name not in self._read_before_removal:
+            return False
+        run = [run for run in self.runs if run.name == name][-1]
+        outside_status = [shared for part in run.parts if part != "status" for shared in SHARED_PATHS[part]]
+        stored_together = outside_status if path in outside_status else [path]
+        conflicts = [
+            edit_version
+            for edited_name, edited_path, edit_version in self._list_edits
+            if edited_name == name and edited_path in stored_together and edit_version > version(run.body)
+        ]
+        return min(conflicts, default=0) > self._read_before_removal[name]
+
     def check_settled(self):
         """Check that each widget has the entries of its last task, and the result of every run."""
         for name, body in self.objects.items():
             entry = CLEANUP if is_going(body) else body["spec"]["task"]
             missing = paths_without(body, entry, body["spec"]["parts"])
+            missing = [path for path in missing if not self._conflicts_too_late(name, path)]
             self.check(not missing, "7 (never arrives)", f"{name} lacks {entry} in {missing}")
             results = value_at(body, "status.results") or {}
             lost = [run.result for run in self.runs if run.name == name and run.result not in results]

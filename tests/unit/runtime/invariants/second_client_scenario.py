@@ -6,12 +6,18 @@ from opkit._apiserver.writes.options import DeleteOptions, Options
 from tests.unit.runtime.invariants.oracle import is_going
 from tests.unit.runtime.invariants.scenario import FAULTS, Scenario
 from tests.unit.runtime.invariants.second_client_handlers import crd, owner_reference, registry_of, value_at
-from tests.unit.runtime.invariants.second_client_oracle import PATHS, SHARED_PATHS, SecondClientOracle, entries, name_of
+from tests.unit.runtime.invariants.second_client_oracle import (
+    MAPS,
+    PATHS,
+    SHARED_PATHS,
+    SecondClientOracle,
+    entries,
+    name_of,
+)
 from tests.unit.runtime.invariants.world import World
 
 WRITES = ["write owner", "write status"]
 REQUESTS = [*WRITES, "get owner"]
-MAPS = ("options", "labels", "annotations")
 
 
 class SecondClientWorld(World):

@@ -10,7 +10,7 @@ from tests.unit.runtime.invariants.second_client_scenario import SecondClientSce
 from tests.unit.runtime.invariants.world import DEFAULTS
 
 
-@pytest.mark.rule("7.3", "7.28", "18.5", "18.8")
+@pytest.mark.rule("7.3", "7.28", "7.34", "8.9", "18.5", "18.8")
 @pytest.mark.parametrize("seed", seeds(48))
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_no_write_undoes_another_clients_change(seed, defaults, caplog):
