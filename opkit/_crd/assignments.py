@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import pydantic
@@ -10,6 +10,7 @@ import pydantic
 from opkit._core.api.patches import with_written_fields
 from opkit._crd import models
 from opkit._crd.changes import changes
+from opkit._crd.write_back.readings import Reading
 
 
 class _ReadFields(set[str]):
@@ -32,20 +33,20 @@ def track(model: Any) -> Any:
     return model
 
 
-def changes_after_writes(received: Any, written: Any, model: Any) -> dict[str, Any]:
+def changes_after_writes(received: Any, written: Any, model: Any, readings: Sequence[Reading]) -> dict[str, Any]:
     """
     Return the merge patch for a status model, after the run has changed the `received` status to the `written` one.
 
     Only a field that the handler has set may undo such a change, because the rest of the model knows nothing of it.
     """
     if not isinstance(model, pydantic.BaseModel):  # other models don't record which fields were set
-        return changes(received, model)
+        return changes(received, model, readings=readings)
     given = assigned = models.given(type(model), model)
     if isinstance(fields := model.model_fields_set, _ReadFields):
         # Nested models are not tracked, but a null was assigned rather than read, because the server drops nulls.
         assigned = _nulls(given) | models.given(type(model), model, only=set(fields.assigned))
     stored = with_written_fields(received, assigned, written) if assigned else received
-    return _without_defaults(changes(stored, model), given, received, written)
+    return _without_defaults(changes(stored, model, readings=readings), given, received, written)
 
 
 def _without_defaults(patch: dict[str, Any], given: Any, received: Any, written: Any) -> dict[str, Any]:

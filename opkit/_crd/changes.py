@@ -2,26 +2,31 @@
 
 from __future__ import annotations
 
-import collections
 import contextlib
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from typing import Any
 
 import pydantic
 
 from opkit._core.api.body import clone
-from opkit._core.api.patches import combined
+from opkit._core.api.patches import combined, same
 from opkit._crd import models
 from opkit._crd.json_schemas import json_schema
-from opkit._crd.markers import CONDITIONS, LIST_KEYS
+from opkit._crd.markers import CONDITIONS
 from opkit._crd.salvage import salvage
 from opkit._crd.structural import field_schema, schema_of
 from opkit._crd.type_caches import cached_by_type
+from opkit._crd.write_back.merge import Merge
+from opkit._crd.write_back.origins import read_origin
+from opkit._crd.write_back.readings import Reading
+from opkit._crd.write_back.snapshots import Snapshot, take_snapshot
 
 Schema = dict[str, Any]
 
 
-def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any]:
+def changes(
+    stored: Any, wanted: Any, *, defaults: bool = True, readings: Sequence[Reading] = (), is_admission: bool = False
+) -> dict[str, Any]:
     """
     Return the merge patch that turns a stored spec or status into the model `wanted`; empty if nothing differs.
 
@@ -29,6 +34,8 @@ def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any
     under `status`. Otherwise only explicitly set fields are added. An empty list of conditions is ignored, because the
     handler's `conditions` argument changes those. Invalid values that were left out when a status was read are replaced
     or removed. Raises `ValueError` for a value that no API server would accept.
+
+    `readings` are the models that the handler has received of this spec or status.
     """
     type_: Any = type(wanted)
     after = models.written(type_, wanted)
@@ -38,6 +45,7 @@ def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any
     for name in left_alone:
         after.pop(name, None)
     stored = stored if isinstance(stored, dict) else {}
+    received = stored
     cleanup: dict[str, Any] = {}
     try:
         # Compare whole models, because pydantic does not record in-place changes as set fields.
@@ -57,8 +65,17 @@ def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any
     given = after if defaults else models.given(type_, wanted)
     # Conditions may belong to other controllers, so their optional fields are not filled in.
     given = {key: value for key, value in given.items() if key not in _conditions(type_) or key not in stored}
-    patch: dict[str, Any] = combined(cleanup, _object_patch(before, after, stored, given, schema_of(type_)))
-    return patch
+    patch = _object_patch(before, after, stored, given, schema_of(type_))
+    if replaces_containers(patch, stored):
+        own = (reading for reading in readings if type(reading.snapshot.value) is type_ and reading.stored == received)
+        reading = next(own, None)
+        origin = (
+            reading.origin if reading else read_origin("status" if defaults else "spec", type_, received, Snapshot())
+        )
+        merge = Merge(readings, is_admission=is_admission)
+        restored = merge.whole(take_snapshot(wanted), replacement_value(after, schema_of(type_)), origin)
+        patch = _without_stored_lists(with_containers(patch, restored, stored), stored)
+    return dict(combined(cleanup, patch))
 
 
 def filled_defaults(stored: Any, wanted: Any) -> dict[str, Any]:
@@ -82,6 +99,36 @@ def _without_set(defaults: Schema, assigned: Schema) -> Schema:
         if isinstance(defaults[key], dict) and isinstance(assigned[key], dict):
             remaining[key] = _without_set(defaults[key], assigned[key])
     return remaining
+
+
+def replaces_containers(patch: Any, stored: Any) -> bool:
+    """Return whether a merge patch sets any list or map as a whole."""
+    if isinstance(patch, dict) and isinstance(stored, dict):
+        return any(replaces_containers(value, stored.get(key)) for key, value in patch.items())
+    return isinstance(patch, dict | list) and bool(patch)
+
+
+def with_containers(patch: Any, restored: Any, stored: Any) -> Any:
+    """Return a merge patch in which the lists and maps that it sets as a whole come from `restored`."""
+    if isinstance(patch, list) and isinstance(restored, list):
+        return restored
+    if not (isinstance(patch, dict) and isinstance(restored, dict)):
+        return patch
+    if isinstance(stored, dict):
+        return {key: with_containers(value, restored.get(key), stored.get(key)) for key, value in patch.items()}
+    return combined(patch, restored)
+
+
+def _without_stored_lists(patch: Schema, stored: Schema) -> Schema:
+    """Return a merge patch without the lists that equal the stored ones."""
+    left = {}
+    for key, value in patch.items():
+        if isinstance(value, dict) and isinstance(stored.get(key), dict):
+            if inner := _without_stored_lists(value, stored[key]):
+                left[key] = inner
+        elif not (isinstance(value, list) and same(value, stored.get(key))):
+            left[key] = value
+    return left
 
 
 def _removals(stored: Schema, cleaned: Schema) -> dict[str, Any]:
@@ -117,7 +164,7 @@ def _object_patch(before: Schema, after: Schema, stored: Schema, given: Schema, 
             if changed:
                 patch[key] = changed
         elif key not in before or old != value or _lacks(stored.get(key), given.get(key)):
-            patch[key] = replacement_value(value, stored.get(key), field)
+            patch[key] = replacement_value(value, field)
     return patch
 
 
@@ -130,44 +177,12 @@ def _lacks(stored: Any, given: Any) -> bool:
     return stored is None and given is not None
 
 
-def replacement_value(value: Any, stored: Any, schema: Schema) -> Any:
-    """
-    Return the value to put in a merge patch for a field that the patch replaces as a whole, such as a list.
-
-    Nulls that the server would drop are omitted. Items of a list with merge keys keep the stored fields that the model
-    lacks.
-    """
+def replacement_value(value: Any, schema: Schema) -> Any:
+    """Return a value that a merge patch sets as a whole, such as a list, without the nulls that a server would drop."""
     if isinstance(value, dict):
-        known = {
-            key: replacement_value(one, _get(stored, key), field_schema(schema, key))
-            for key, one in value.items()
-            if one is not None or field_schema(schema, key).get("nullable")
+        return {
+            key: replacement_value(field, field_schema(schema, key))
+            for key, field in value.items()
+            if field is not None or field_schema(schema, key).get("nullable")
         }
-        if not isinstance(stored, dict) or "properties" not in schema:
-            return known
-        return {**{key: clone(one) for key, one in stored.items() if key not in schema["properties"]}, **known}
-    if isinstance(value, list):
-        keys = schema.get(LIST_KEYS, [])
-        items = schema.get("items", {})
-        stored_items = _by_identity(stored, value, keys) if keys and isinstance(stored, list) else {}
-        return [
-            replacement_value(item, stored_items.get(_identity(item, keys)) if keys else None, items) for item in value
-        ]
-    return value
-
-
-def _by_identity(stored: list[Any], wanted: list[Any], keys: list[str]) -> dict[Any, Any]:
-    """Return a list's stored items by their merge keys. Built-in kinds allow duplicates, which identify no item."""
-    found = {_identity(item, keys): item for item in stored if isinstance(item, dict)}
-    for side in (stored, wanted):
-        uses = collections.Counter(_identity(item, keys) for item in side)
-        found = {key: item for key, item in found.items() if uses[key] < 2}
-    return found
-
-
-def _identity(item: Any, keys: list[str]) -> tuple[Any, ...]:
-    return tuple(_get(item, key) for key in keys)
-
-
-def _get(value: Any, key: str) -> Any:
-    return value.get(key) if isinstance(value, dict) else None
+    return [replacement_value(item, schema.get("items", {})) for item in value] if isinstance(value, list) else value

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import dataclasses
 from collections.abc import Iterator
 from typing import Any
 
@@ -13,18 +15,34 @@ from opkit._crd import models
 from opkit._crd.structural import Schema, field_schema, schema_of
 
 
-def erased_by_defaults(stored: Any, patch: Any, model: Any) -> list[str]:
+def erased_by_defaults(stored: Any, patch: Any, model: Any, *, is_dump: bool = False) -> list[str]:
     """
     Return the paths of the fields in which a merge patch replaces a stored value with a default of the model.
 
-    A pydantic model records which fields were set. In a dataclass, every field that equals its default counts.
+    A pydantic model records which fields were set. In a dataclass or a dump, each field with its default counts.
     """
     if not (overwritten := _overwritten(stored, patch)):
         return []
     type_: Any = type(model)
     custom = models.adapter(type_).dump_python(model, mode="json", by_alias=True, exclude_defaults=True, warnings=False)
-    given = models.given(type_, model) if isinstance(model, pydantic.BaseModel) else custom
+    given = models.given(type_, model) if isinstance(model, pydantic.BaseModel) and not is_dump else custom
     return list(_defaulted(overwritten, models.written(type_, model), given, custom, schema_of(type_), "status"))
+
+
+def model_of_dump(cls: type, dump: Raw) -> Any:
+    """Return a dict as an instance of a model class if it has all of its fields, as a dump does, or else `None`."""
+    if issubclass(cls, pydantic.BaseModel):
+        aliases = {
+            name: field.serialization_alias or name for name, field in cls.model_fields.items() if not field.exclude
+        }
+    else:
+        aliases = {field.name: field.name for field in dataclasses.fields(cls)} if dataclasses.is_dataclass(cls) else {}
+    fields = {aliases.get(key, key): value for key, value in dump.items()}
+    # Handlers exclude the conditions on purpose. A dict with one field is more likely a literal than a dump.
+    if len(aliases) > 1 and len(fields) > 1 and fields.keys() >= set(aliases.values()) - {"conditions"}:
+        with contextlib.suppress(TypeError, ValueError):
+            return models.validate(cls, models.written(Any, fields))
+    return None
 
 
 def _overwritten(stored: Any, patch: Any) -> Raw:

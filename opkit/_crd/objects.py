@@ -31,6 +31,7 @@ from opkit._crd.library_objects import (
 )
 from opkit._crd.model_types import is_model as is_model
 from opkit._crd.status import read_status
+from opkit._crd.write_back.readings import Reading, Readings
 from opkit.errors import InvalidObject
 
 T = TypeVar("T", bound="Object")
@@ -50,6 +51,10 @@ class BodySource(Protocol):
     meta: Meta
     proposes_status: bool
     """Whether the status is from an admission request and not yet stored, so that all of it must be valid."""
+
+    @property
+    def readings(self) -> Readings | None:
+        """Return the record for the models that are read from the body, if they can be written back."""
 
 
 class Object:
@@ -138,8 +143,9 @@ class ResponseSource:
 
     proposes_status = False
 
-    def __init__(self, raw: Raw) -> None:
+    def __init__(self, raw: Raw, readings: Readings | None = None) -> None:
         self.raw = raw
+        self.readings = readings
         self.body = Body.of(clone(raw))
         self.meta = self.body.meta
 
@@ -153,10 +159,10 @@ def is_resource_class(value: object) -> bool:
     return isinstance(value, type) and (issubclass(value, Object) or model_name(value) is not None)
 
 
-def read_object(cls: type, raw: Raw) -> Any:
+def read_object(cls: type, raw: Raw, readings: Readings | None = None) -> Any:
     """Return a copy of a stored object as an instance of the class that names its resource. Raises `InvalidObject`."""
     if issubclass(cls, Object):
-        return cls(ResponseSource(raw))
+        return cls(ResponseSource(raw, readings))
     from opkit._crd import models
 
     wanted = model_resource(cls).api_version
@@ -308,6 +314,13 @@ def read_part(type_: Any, source: BodySource, name: str) -> Any:
 
     An absent field gets the defaults of all its fields. A stored status that is invalid keeps its valid fields.
     """
+    model = _validated_part(type_, source, name)
+    if source.readings is not None and model is not None:
+        source.readings.of(source.raw).append(Reading(name, type_, source.raw.get(name) or {}, model))
+    return model
+
+
+def _validated_part(type_: Any, source: BodySource, name: str) -> Any:
     if name == "status" and not source.proposes_status:
         return read_status(type_, source.raw)
     from opkit._crd import models

@@ -13,21 +13,28 @@ import pydantic
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import same
 from opkit._crd import models
-from opkit._crd.changes import replacement_value
+from opkit._crd.changes import replacement_value, replaces_containers, with_containers
 from opkit._crd.status import read_status
 from opkit._crd.structural import Schema, field_schema, schema_of
+from opkit._crd.write_back.merge import Merge
+from opkit._crd.write_back.readings import ObjectReadings, Reading
+from opkit._crd.write_back.snapshots import take_snapshot
 
 
 class StatusEdit:
     """Hold an object's status as a model, and find what a handler has changed in it."""
 
-    def __init__(self, type_: Any, raw: Raw) -> None:
+    def __init__(self, type_: Any, raw: Raw, readings: ObjectReadings) -> None:
         """Read the status of a body. Raises `TypeError` if the type can't be edited, or lacks a required value."""
         if _is_frozen(type_):
             raise TypeError(f"patch.edit_status(): {type_.__name__} is frozen; remove frozen=True from that class")
         self.type = type_
         self.model = _read(type_, raw)
+        self.changed_fields: set[str] = set()
         self._stored: Raw = raw.get("status") or {}
+        self._reading = Reading("status", type_, self._stored, self.model)
+        self._readings = readings
+        readings.append(self._reading)
         self._errors: dict[str, ValueError] = {}
         self._fields = self._serialize({})
         # A stored value may be readable but not writable, such as a time without a zone. That is no fault of the run.
@@ -46,7 +53,14 @@ class StatusEdit:
                     self.model, mode="json", by_alias=True, include=names, warnings=False
                 )
         self._forget_assignments()
-        return _changes(before, self._fields, assigned, self._stored, schema_of(self.type))
+        schema = schema_of(self.type)
+        patch = _changes(before, self._fields, assigned, schema)
+        self.changed_fields.update(patch)
+        if not replaces_containers(patch, before):
+            return patch
+        merge = Merge(self._readings.of_part("status"))
+        restored = merge.whole(take_snapshot(self.model), replacement_value(self._fields, schema), self._reading.origin)
+        return dict(with_containers(patch, restored, before))
 
     def missing_defaults(self, *statuses: Any) -> Raw:
         """Return the model's values for the fields that neither the stored status nor any of these has."""
@@ -132,39 +146,18 @@ def _mutable_models(value: Any) -> Iterator[pydantic.BaseModel]:
         yield from _mutable_models(field)
 
 
-def _changes(before: Raw, after: Raw, assigned: Raw, stored: Any, schema: Schema) -> Raw:
+def _changes(before: Raw, after: Raw, assigned: Raw, schema: Schema) -> Raw:
     """Return the merge patch of the fields that differ between two states of a model, or are `assigned`."""
     patch: Raw = {key: None for key in before if key not in after}
     for key, value in after.items():
         old = before.get(key)
-        current = stored.get(key) if isinstance(stored, dict) else None
         field = field_schema(schema, key)
         if isinstance(value, dict) and isinstance(old, dict):
-            if inner := _changes(old, value, assigned.get(key) or {}, current, field):
+            if inner := _changes(old, value, assigned.get(key) or {}, field):
                 patch[key] = inner
         elif key in assigned or not same(old, value):
-            patch[key] = _with_unknown_fields(replacement_value(value, current, field), current, field)
+            patch[key] = replacement_value(value, field)
     return patch
-
-
-def _with_unknown_fields(items: Any, stored: Any, schema: Schema) -> Any:
-    """Return a list whose unchanged items have their stored fields that the model lacks, or any other value as is."""
-    item_schema = schema.get("items", {})
-    known = item_schema.get("properties")
-    is_open = item_schema.get("x-kubernetes-preserve-unknown-fields")
-    if is_open or not (known and isinstance(items, list) and isinstance(stored, list)):
-        return items
-    originals = [item for item in stored if isinstance(item, dict) and item.keys() - known.keys()]
-    result = []
-    for item in items:
-        for original in originals if isinstance(item, dict) else ():
-            if all(item.get(key) == value for key, value in original.items() if key in known):
-                originals.remove(original)
-                result.append(original | item)
-                break
-        else:
-            result.append(item)
-    return result
 
 
 def _missing(fields: Raw, statuses: list[Any], schema: Schema) -> Raw:
@@ -175,7 +168,7 @@ def _missing(fields: Raw, statuses: list[Any], schema: Schema) -> Raw:
     for key, value in fields.items():
         present = [status[key] for status in statuses if key in status]
         if not present and value is not None:
-            missing[key] = replacement_value(value, None, field_schema(schema, key))
+            missing[key] = replacement_value(value, field_schema(schema, key))
         elif isinstance(value, dict) and (inner := _missing(value, present, field_schema(schema, key))):
             missing[key] = inner
     return missing

@@ -63,6 +63,7 @@ def compile_handler(declaration: Declaration, role: HandlerRole, problems: Probl
         typed=signature.typed,
         takes_all=signature.takes_all,
         is_global=_is_global(function),
+        resource_class=_named_class(declaration),
     )
 
 

@@ -43,6 +43,8 @@ class Handler:
     """Whether the signature has `**kwargs`, so that all available arguments are passed."""
     is_global: bool = False
     """Whether the function is a module global, which is looked up again for each call."""
+    resource_class: type | None = None
+    """The class with which the decorator names the resource, if it uses one."""
 
     def resolve(self) -> Callable[..., Any]:
         """Return the function to call. It is looked up in its module each time, so that tests can patch it."""

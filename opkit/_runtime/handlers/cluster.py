@@ -25,6 +25,9 @@ from opkit._core.api.watch import Watch, WatchOptions, name_parts
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._crd.library_objects import KubernetesModel, LibraryObject
 from opkit._crd.objects import Object, ResourceClass, as_json, body_of, read_object, selector_of
+from opkit._crd.write_back.payloads import restored_body, restored_patch
+from opkit._crd.write_back.readings import Readings
+from opkit._crd.write_back.snapshots import Snapshot, take_snapshot
 from opkit._runtime.apply.manager_migration import ManagerMigration
 from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.apply.state import ApplyState
@@ -117,6 +120,7 @@ class Cluster:
         self._secondaries = secondaries
         self._defaults = defaults or DefaultsInEffect()
         self._subject = subject  # polls and webhooks have one too, unlike `handled`
+        self._readings: Readings | None = None  # only in a run, because other handlers may keep reading forever
         self._synced = Synced()
         self._targets = Targets(server, writer, namespace, functools.partial(_note_missing, secondaries, handled))
         children = children or ChildrenState(ApplyState(ManagerMigration(server)))
@@ -229,7 +233,7 @@ class Cluster:
             except NotFound:
                 self._note_read(target, Query(where, name), ())
                 raise
-            return _wrap_response(resource, found)
+            return _wrap_response(resource, self._readings, found)
 
         return await (self._request_if_present if missing_ok else self._request)(resource, read)
 
@@ -335,7 +339,7 @@ class Cluster:
             return listed
 
         found = await self._request(resource, read)
-        return [_wrap_response(resource, raw) for raw in found]
+        return [_wrap_response(resource, self._readings, raw) for raw in found]
 
     def _warn_of_all_namespaces(self, resource: Resource) -> None:
         option = "pass namespace=namespace, or all_namespaces=True if you mean all"
@@ -564,11 +568,14 @@ class Cluster:
         Uses the status subresource if there is one, and the object itself otherwise.
         """
         is_model = not isinstance(patch, Mapping | Sequence | Object)
+        snapshot = take_snapshot(patch)
         patch = as_json(patch, nulls=True)
         # A status model may have a field named `status`. It is the outer form only if that field holds an object.
         if isinstance(patch, dict) and ("status" not in patch or (is_model and not isinstance(patch["status"], dict))):
             patch = {"status": patch}
-        return self._calls.note("patch_status", self._patch(resource, name, namespace, patch, type, is_status=True))
+            snapshot = Snapshot(patch, {"status": snapshot})
+        request = self._patch(resource, name, namespace, patch, type, is_status=True, snapshot=snapshot)
+        return self._calls.note("patch_status", request)
 
     def replace(self, body: Manifest) -> Coroutine[Any, Any, Body]:
         """Replace the object on the server with this body. Raises `Conflict` if it has changed since it was read."""
@@ -576,6 +583,8 @@ class Cluster:
 
     async def _replace(self, body: Manifest) -> Body:
         prepared = manifest_of(body, "replace")
+        if self._readings and (readings := self._readings.of(prepared)):
+            prepared = restored_body(take_snapshot(body), prepared, readings)
         return await self._executor.replace(await self._complete(prepared, None), prepared)
 
     def delete(
@@ -672,11 +681,13 @@ class Cluster:
         type: PatchType,
         subresource: str | None = None,
         is_status: bool = False,
+        snapshot: Snapshot | None = None,
     ) -> Body:
         path_segment(name, "name")
         subresources.check_name(subresource)
         # Copy it, because the user may modify the dict while the request is in flight.
         wanted = as_json(patch, nulls=True)
+        snapshot = snapshot or take_snapshot(patch)
         # A resourceVersion from the user replaces our own precondition.
         has_own_precondition = isinstance(wanted, dict) and "resourceVersion" in (wanted.get("metadata") or {})
 
@@ -688,13 +699,18 @@ class Cluster:
                 "target": None if has_own_precondition else self._handled_body_if_named(target, name, where),
                 "seen": self._targets.seen.get((target.kind_name, where, name), 0),
             }
+            payload: Any = wanted
+            if self._readings and type == "merge" and isinstance(wanted, dict):
+                readings = self._readings.named(target.api_version, target.kind, where, name)
+                payload = restored_patch(snapshot, wanted, readings)
+                readings.is_patched = True
             send_patch: Send = functools.partial(self._writer.patch, target, name, where, **options)
             if subresource is not None:
-                request = functools.partial(send_patch, wanted, type=type, subresource=subresource)
+                request = functools.partial(send_patch, payload, type=type, subresource=subresource)
                 return await self._subresource(target, name, where, subresource, request)
             if is_status:
-                return Body.of(await Delivery(self._writer, target, send_patch).patch_status(wanted, type))
-            return Body.of(await send_patch(wanted, type=type))
+                return Body.of(await Delivery(self._writer, target, send_patch).patch_status(payload, type))
+            return Body.of(await send_patch(payload, type=type))
 
         with unmask_own_conflict(wanted):
             return await self._request(resource, send)
@@ -759,6 +775,6 @@ def _selector(resource: str | Sequence[str] | ResourceClass | Watch) -> Resource
         raise
 
 
-def _wrap_response(resource: AnyResource, raw: Raw) -> Any:
+def _wrap_response(resource: AnyResource, readings: Readings | None, raw: Raw) -> Any:
     """Return a copy of an object from the API server, in the class that the caller asked for or else as a `Body`."""
-    return read_object(resource, raw) if isinstance(resource, type) else Body.of(raw)
+    return read_object(resource, raw, readings) if isinstance(resource, type) else Body.of(raw)

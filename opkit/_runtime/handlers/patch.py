@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import sys
 import types
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, Self, TypeVar, cast
 
 from opkit._core.api.body import Raw, clone, map_at
 from opkit._core.api.intents import is_set, stored_id
-from opkit._core.api.patches import combined, merged
+from opkit._core.api.patches import combined, merged, same
 from opkit._core.api.placeholder import dump_as_dict
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json, is_model
+from opkit._crd.write_back.payloads import restored_patch
+from opkit._crd.write_back.readings import ObjectReadings
+from opkit._crd.write_back.snapshots import take_snapshot
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 from opkit._runtime.writer.patch_fields import Path, fields_of, value_at
 
@@ -58,6 +62,28 @@ class PatchMeta(dict[str, Any]):
         self["annotations"] = value
 
 
+class _StatusFields(dict[str, Any]):
+    """Hold the status of a patch, and record whether each field was set singly, or with others as from a dump."""
+
+    updates: tuple[Raw, ...] = ()
+    set_singly: frozenset[str] = frozenset()
+    """The fields that the handler has overwritten one by one."""
+
+    def __setitem__(self, key: str, value: Any) -> None:
+        if key in self:
+            self.set_singly |= {key}
+        super().__setitem__(key, value)
+
+    def update(self, /, *args: Any, **kwargs: Any) -> None:
+        fields = dict(*args, **kwargs)
+        self.updates += (fields,)
+        super().update(fields)
+
+    def __ior__(self, other: Any) -> Self:  # type: ignore[override,misc]
+        self.update(other)
+        return self
+
+
 class Patch(dict[str, Any]):
     """
     Collect changes to the handled object, which opkit sends as a merge patch after the handler returns.
@@ -91,6 +117,22 @@ class Patch(dict[str, Any]):
         """
         For `spec` and `status`: the model assigned to it, the model's changes at that time, and its dict in the patch.
         """
+        self._readings = ObjectReadings()
+        self._is_admission = False
+        self._restored: Raw = {}
+        """The changes from models, whose unedited parts are already as they were read."""
+        self._status_as_assigned: Any = None
+        """The model, or a copy of the dict, that the handler has last stored under the key `status`."""
+
+    def __setitem__(self, key: str, value: Any) -> None:
+        if key == "status":
+            self._status_as_assigned = dict(value) if type(value) is dict else value
+        super().__setitem__(key, value)
+
+    def update(self, /, *args: Any, **kwargs: Any) -> None:
+        """Set top-level fields of the patch, as `dict.update` does."""
+        for key, value in dict(*args, **kwargs).items():
+            self[key] = value
 
     @property
     def spec(self) -> dict[str, Any]:
@@ -111,7 +153,9 @@ class Patch(dict[str, Any]):
             return
         self._take_edits()
         if self._edit is not None and isinstance(value, dict):
-            self._add_to_status(value)
+            if value is not self.get("status"):
+                self._add_to_status(value)
+                self._status_as_assigned = dict(value)
         else:
             self._assign("status", value)
 
@@ -148,9 +192,9 @@ class Patch(dict[str, Any]):
             from opkit._crd.status_edit import StatusEdit  # loads pydantic
 
             known = as_known(dict(self._stored), self._own_writes)
-            if pending := self.get("status"):
-                known = merged(known, {"status": as_json(pending, nulls=True)})
-            self._edit = StatusEdit(model, known)
+            if self.get("status"):
+                known = merged(known, {"status": self._restored_part("status")})
+            self._edit = StatusEdit(model, known, self._readings)
         elif self._edit.type is not model:
             raise TypeError(
                 f"patch.edit_status({model.__name__}): this run already edits the status as "
@@ -161,9 +205,14 @@ class Patch(dict[str, Any]):
     def _take_edits(self) -> None:
         """Move the changes so far from the model of `edit_status` into the patch."""
         if self._edit is not None:
-            changes = self._edit.take_changes().items()
+            changes = self._edit.take_changes()
+            self._restored = combined(self._restored, {"status": clone(changes)})
             self._add_to_status(
-                {key: value for key, value in changes if not self._is_external(key) or self._is_meant(key, value)}
+                {
+                    key: value
+                    for key, value in changes.items()
+                    if not self._is_external(key) or self._is_meant(key, value)
+                }
             )
 
     def _finish_edit(self, newest: Raw) -> None:
@@ -194,11 +243,23 @@ class Patch(dict[str, Any]):
 
     def _add_to_status(self, changes: Raw) -> None:
         if changes and isinstance(branch := self._branch("status"), dict):
-            branch.update({key: combined(as_json(branch.get(key), nulls=True), changes[key]) for key in changes})
+            dict.update(branch, {key: combined(as_json(branch.get(key), nulls=True), changes[key]) for key in changes})
 
     def _assigned_status(self) -> Any:
         """Return the model that was assigned to `patch.status`, or `None`."""
+        if is_model(type(self._status_as_assigned)):
+            return self._status_as_assigned
         return self._models["status"][0] if "status" in self._models else None
+
+    def _status_dicts(self) -> list[Raw]:
+        """Return the dicts that the handler has assigned to the status, or has merged into it."""
+        assigned = [self._status_as_assigned] if type(self._status_as_assigned) is dict else []
+        return [*assigned, *getattr(self.get("status"), "updates", ())]
+
+    def _status_fields_set(self) -> frozenset[str]:
+        """Return the status fields that the handler has overwritten one by one, or changed through `edit_status`."""
+        edited = self._edit.changed_fields if self._edit is not None else ()
+        return frozenset((*edited, *getattr(self.get("status"), "set_singly", ())))
 
     def clear(self) -> None:
         self._take_edits()
@@ -213,8 +274,8 @@ class Patch(dict[str, Any]):
     def _branch(self, part: str) -> dict[str, Any]:
         if part not in self:
             # A model without changes has a dict that is not in the patch yet.
-            _, changed, unused = self._models.get(part, (None, None, {}))
-            self[part] = {} if changed or unused else unused
+            _, changed, unused = self._models.get(part, (None, None, _new_branch(part)))
+            self[part] = _new_branch(part) if changed or unused else unused
         branch: dict[str, Any] = self[part]
         return branch
 
@@ -230,7 +291,8 @@ class Patch(dict[str, Any]):
             raise TypeError(f"patch.{part} takes a dict or a model, not {value!r}")
         self.pop(part, None)
         changed = self._changes(part, value)
-        branch = clone(changed)
+        self._restored[part] = changed
+        branch = _new_branch(part, clone(changed))
         self._models[part] = (value, changed, branch)
         if changed:
             self[part] = branch
@@ -240,14 +302,17 @@ class Patch(dict[str, Any]):
         from opkit._crd.assignments import changes_after_writes
         from opkit._crd.changes import changes
 
+        readings = self._readings.of_part(part)
         if part != "status":
             # The server fills in the defaults of a spec, except those that are meant to stay absent.
-            return changes(self._stored.get(part), model, defaults=False)
+            return changes(
+                self._stored.get(part), model, defaults=False, readings=readings, is_admission=self._is_admission
+            )
         if self._own_writes:
             written = as_known(dict(self._stored), self._own_writes).get(part)
-            found = changes_after_writes(self._stored.get(part), written, model)
+            found = changes_after_writes(self._stored.get(part), written, model, readings)
         else:
-            found = changes(self._stored.get(part), model)
+            found = changes(self._stored.get(part), model, readings=readings, is_admission=self._is_admission)
         if self._external_fields.is_incomplete:
             self._external_fields.written.update(key for key, value in found.items() if value)
         return {key: value for key, value in found.items() if self._may_change(key, value, model)}
@@ -282,13 +347,31 @@ class Patch(dict[str, Any]):
         """
         Add to the patch any edits made to a model after it was assigned to `patch.spec` or `patch.status`.
 
-        A spec or status that has since been replaced or removed is skipped.
+        A spec or status that has since been replaced or removed is skipped. Models inside the patch get back the parts
+        that the handler has not edited.
         """
         for part, (model, before, branch) in self._models.items():
             if self.get(part, None if before or branch else branch) is branch:
-                _merge_edits(branch, before, self._changes(part, model))
+                after = self._changes(part, model)
+                self._restored = combined(self._restored, {part: after})
+                _merge_edits(branch, before, after)
                 if branch:
                     self[part] = branch
+        for part in {reading.part for reading in self._readings} & self.keys():
+            restored = self._restored_part(part)
+            self._restored[part] = restored
+            if isinstance(self[part], _StatusFields):
+                dict.update(self[part], restored)
+            elif not same(restored, self[part]):
+                super().__setitem__(part, restored)
+
+    def _restored_part(self, part: str) -> Any:
+        """Return a top-level field of the patch as JSON, with the unedited parts of its models as they were read."""
+        patch = {part: self[part]}
+        now = as_json(patch, nulls=True)
+        return restored_patch(
+            take_snapshot(patch), now, self._readings, is_admission=self._is_admission, done=self._restored
+        )[part]
 
     @property
     def metadata(self) -> PatchMeta:
@@ -301,6 +384,14 @@ class Patch(dict[str, Any]):
     meta = metadata
 
 
+def _new_branch(part: str, fields: Mapping[str, Any] = types.MappingProxyType({})) -> dict[str, Any]:
+    if part != "status":
+        return dict(fields)
+    if "yaml" in sys.modules:
+        dump_as_dict(_StatusFields)
+    return _StatusFields(fields)
+
+
 def _merge_edits(patch: dict[str, Any], before: dict[str, Any], after: dict[str, Any]) -> None:
     """
     Copy into `patch` the differences between `before` and `after`, except for keys that the handler set in `patch`
@@ -311,6 +402,6 @@ def _merge_edits(patch: dict[str, Any], before: dict[str, Any], after: dict[str,
         if current == old and new is ...:
             del patch[key]
         elif current == old:
-            patch[key] = new
+            dict.__setitem__(patch, key, new)  # not recorded as set by the handler
         elif isinstance(current, dict) and isinstance(new, dict):
             _merge_edits(current, old if isinstance(old, dict) else {}, new)

@@ -25,6 +25,7 @@ from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._crd.objects import Object, read_object, read_part
+from opkit._crd.write_back.readings import Readings
 from opkit._registry.declarations.arguments import ArgumentGroup, names
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.plan.parts import Handler
@@ -144,6 +145,12 @@ class ObjectSource(Source):
     def __init__(self, raw: Raw, resource: Resource, what: str = "", **values: Any) -> None:
         super().__init__(what, resource=resource, **values)
         self.raw = raw
+
+    @property
+    def readings(self) -> Readings:
+        """Return the record of the models that the function has received."""
+        readings: Readings = self.__dict__.setdefault("_readings", Readings())
+        return readings
 
 
 def _body(source: ObjectSource) -> Body:
@@ -362,6 +369,7 @@ class RunLogger(logging.LoggerAdapter[logging.Logger]):
 
 def _patch(run: Run) -> Patch:
     patch = Patch(stored=run.raw)
+    patch._readings = run.readings.of(run.raw)
     patch._own_writes = run.own_writes
     patch._external_fields = run.tools.external_fields
     if patch._external_fields.is_incomplete:

@@ -19,6 +19,7 @@ from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.watch import EVERYTHING, MetadataBody, Watch, WatchOptions, name_parts
 from opkit._core.config.settings import Role
 from opkit._crd.objects import read_object, selector_of
+from opkit._crd.write_back.readings import Readings
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
 from opkit._runtime.apply.no_op_applies import OwnedCache
@@ -207,7 +208,7 @@ class Secondaries:
         if uid not in self._store:
             self.forget(uid)
 
-    def bind(self, handler: Handler, primary: Raw) -> Secondary:
+    def bind(self, handler: Handler, primary: Raw, readings: Readings | None = None) -> Secondary:
         """Return the `secondary` argument of one handler call: a function that reads the object's related objects."""
 
         def secondary(resource: Any, name: str | None = _ALL, namespace: str | None = None) -> Any:
@@ -217,7 +218,7 @@ class Secondaries:
             words = name_parts(resource)
             cls = words[0] if words and isinstance(words[0], type) else None
             bodies = self._runtime.in_loop(self._read, resource, primary, handler, name, namespace)
-            found = [read_object(cls, body) if cls else body for body in bodies]
+            found = [read_object(cls, body, readings) if cls else body for body in bodies]
             return found if name is _ALL else next(iter(found), None)
 
         return cast(Secondary, secondary)

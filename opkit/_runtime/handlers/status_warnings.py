@@ -8,10 +8,12 @@ from collections.abc import Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw
-from opkit._core.api.patches import merged
+from opkit._core.api.patches import merged, would_change
 from opkit._core.safe_text import escape_line
 from opkit._crd.objects import as_json
+from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.run import Run, status_snapshot
+from opkit._runtime.handlers.status_classes import status_classes
 from opkit._runtime.writer.own_writes import as_known
 
 logger = logging.getLogger("opkit.objects")
@@ -36,6 +38,7 @@ class StatusWarnings:
 
     def __init__(self) -> None:
         self._logged: set[tuple[str, str]] = set()
+        self._classes: dict[Handler, list[type]] = {}
 
     def check(self, run: Run) -> None:
         """Warn about the status data that a finished handler call loses."""
@@ -45,14 +48,32 @@ class StatusWarnings:
                 self._check_defaults(run, model)
             for before, after, fix in _edited_copies(run, model):
                 self._check_edits(run, before, after, fix)
+            for dump in run.patch._status_dicts() if "patch" in run.__dict__ else ():
+                self._check_dump(run, dump)
         except Exception as error:  # a user's serializers may raise anything, and a warning must not fail the run
             logger.debug("Can't check for lost status edits: %s", type(error).__name__, extra=run.log_fields())
 
     def _check_defaults(self, run: Run, model: Any) -> None:
         from opkit._crd.erased_fields import erased_by_defaults  # loads pydantic
 
-        for path in erased_by_defaults(run.raw.get("status"), run.patch.get("status"), model):
+        for path in erased_by_defaults(run.raw.get("status"), _bulk_fields(run), model):
             self._warn(run, _ERASED, path, path, type(model).__name__)
+
+    def _check_dump(self, run: Run, dump: Raw) -> None:
+        if run.handler not in self._classes:
+            self._classes[run.handler] = status_classes(run.handler)
+        stored = run.raw.get("status")
+        if not (self._classes[run.handler] and stored and would_change(stored, dump)):
+            return
+        from opkit._crd.erased_fields import erased_by_defaults, model_of_dump  # loads pydantic
+
+        # In the dump of a status that was read, only the handler's edits replace stored values.
+        edited = {path[0] for before, after, _ in _edited_copies(run, None) for path in _differences(before, after)}
+        patch = {key: value for key, value in _bulk_fields(run).items() if key in dump and key not in edited}
+        for cls in self._classes[run.handler]:
+            if (model := model_of_dump(cls, dump)) is not None:
+                for path in erased_by_defaults(stored, patch, model, is_dump=True):
+                    self._warn(run, _ERASED, path, path, cls.__name__)
 
     def _check_edits(self, run: Run, before: Raw, after: Raw, fix: str) -> None:
         patch = as_json(run.__dict__.get("patch", {}), nulls=True)
@@ -69,6 +90,13 @@ class StatusWarnings:
         if (message, field) not in self._logged and len(self._logged) < _MAX_WARNINGS:
             self._logged.add((message, field))
             logger.warning(message, run.handler.name, escape_line(paths), fix, extra=run.log_fields())
+
+
+def _bulk_fields(run: Run) -> Raw:
+    """Return the status of a run's patch, without the fields that the handler has set one by one."""
+    status = as_json(run.patch.get("status") or {}, nulls=True)
+    deliberate = run.patch._status_fields_set()
+    return {key: value for key, value in status.items() if key not in deliberate}
 
 
 def _edited_copies(run: Run, assigned: Any) -> Iterator[tuple[Raw, Raw, str]]:

@@ -114,6 +114,7 @@ class HandlerTools:
             defaults=self._runtime.defaults,
             subject=run.raw,
         )
+        cluster._readings = run.readings
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
     def external(self, run: Run) -> External | BlockingExternal:
@@ -170,7 +171,7 @@ class HandlerTools:
 
     def secondary(self, run: Run) -> Secondary:
         """Return a handler's `secondary` argument: a function that reads the handled object's secondary objects."""
-        return self._secondaries.bind(run.handler, run.raw)
+        return self._secondaries.bind(run.handler, run.raw, run.readings)
 
     def requeue(self, run: Run) -> Requeue:
         """Return a handler's `requeue` argument: a function that queues another reconcile."""

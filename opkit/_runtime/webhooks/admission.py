@@ -13,9 +13,7 @@ from opkit._registry.plan.parts import AdmissionWebhook, Handler
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import ObjectSource, typed_values
 from opkit._runtime.webhooks.arguments import AdmissionSource
-from opkit._runtime.webhooks.item_models import ItemModels
 from opkit._runtime.webhooks.mutation import json_patch
-from opkit._runtime.webhooks.undeclared import with_undeclared
 from opkit.errors import Denied, InvalidObject
 
 # The reasons that differ from the HTTP status text.
@@ -30,12 +28,10 @@ async def admit(webhook: AdmissionWebhook, source: AdmissionSource, invoker: Inv
     handler = webhook.handler
     if webhook.when is not None and not webhook.when.accepts(Body.of(clone(source.raw))):
         return []
-    models = ItemModels()
     if handler.typed:
         source.__dict__["typed"] = _typed(webhook, source)
         if webhook.kind == "mutate":
             source.declared = source.typed_json()
-            models = ItemModels(source.typed_parts(), source.declared)
     result = await invoker.call(handler, source)
     # Otherwise, `return False` or `return opkit.Denied(...)` would allow the request.
     if result is not None and result is not True:
@@ -48,8 +44,7 @@ async def admit(webhook: AdmissionWebhook, source: AdmissionSource, invoker: Inv
         return []
     source.patch._finish_edit(source.raw)
     source.patch._follow_models()
-    patch = with_undeclared(as_json(source.patch, nulls=True), source.raw, source.declared, models)
-    return json_patch(source.raw, patch)
+    return json_patch(source.raw, as_json(source.patch, nulls=True))
 
 
 def _typed(webhook: AdmissionWebhook, source: AdmissionSource) -> dict[str, Any]:

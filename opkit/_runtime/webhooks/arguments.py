@@ -139,6 +139,13 @@ def _cluster(source: AdmissionSource) -> Cluster | BlockingCluster:
     return cluster if source.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
 
+def _patch(source: AdmissionSource) -> Patch:
+    patch = Patch(stored=source.raw)
+    patch._readings = source.readings.of(source.raw)
+    patch._is_admission = True
+    return patch
+
+
 def _user(source: AdmissionSource) -> UserInfo:
     user = source.request.get("userInfo") or {}
     groups = tuple(user.get("groups") or ())
@@ -171,7 +178,7 @@ AdmissionSource.makers = {
     "dry_run": _dry_run,
     "subresource": lambda source: source.request.get("subResource") or None,
     "warn": lambda source: source.add_warning,
-    "patch": lambda source: Patch(stored=source.raw),
+    "patch": _patch,
     "calls": lambda source: _Reads(),
     "cluster": _cluster,
 }

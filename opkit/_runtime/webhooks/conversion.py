@@ -9,6 +9,9 @@ from opkit._core.api.body import Body, Raw, metadata, serialize
 from opkit._core.api.resource import Resource
 from opkit._core.config.settings import Settings
 from opkit._crd.objects import Object, as_json
+from opkit._crd.write_back.payloads import restored_body
+from opkit._crd.write_back.readings import ObjectReadings
+from opkit._crd.write_back.snapshots import take_snapshot
 from opkit._registry.plan.parts import ConversionWebhook
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.webhooks.arguments import WebhookSource
@@ -29,7 +32,7 @@ async def convert(webhook: ConversionWebhook, raw: Raw, api_version: str, settin
         result = await invoker.call(step.handler, arguments)
         if _is_spec(result, arguments):
             raise TypeError(f"{step.handler.name}() returned the spec; return the whole body, or dict(spec=spec)")
-        raw = _completed(result, raw, f"{group}/{step.target}", step.handler.name)
+        raw = _completed(result, raw, f"{group}/{step.target}", step.handler.name, arguments.readings.of(raw))
     return raw
 
 
@@ -38,7 +41,7 @@ def _is_spec(result: Any, arguments: WebhookSource) -> bool:
     return result is not None and (result is made.get("spec") or result is made.get("body", {}).get("spec"))
 
 
-def _completed(result: Any, raw: Raw, api_version: str, name: str) -> Raw:
+def _completed(result: Any, raw: Raw, api_version: str, name: str, readings: ObjectReadings) -> Raw:
     """Add to a function's result what it must not change or has left out."""
     if isinstance(result, Object):
         # Its spec and status are copies, so edits to them would be lost.
@@ -47,7 +50,8 @@ def _completed(result: Any, raw: Raw, api_version: str, name: str) -> Raw:
         found = "nothing" if result is None else f"a {type(result).__name__}"
         raise TypeError(f"{name}() returned {found}; return the whole converted body as a dict")
     status = {"status": raw["status"]} if "status" in raw else {}
-    body = {key: value for key, value in {**status, **as_json(result)}.items() if value is not None}
+    converted = restored_body(take_snapshot(result), as_json(result), readings) if readings else as_json(result)
+    body = {key: value for key, value in {**status, **converted}.items() if value is not None}
     meta, is_own_body = dict(metadata(raw)), isinstance(result, Body)
     if (given := body.get("metadata")) is not None:
         # A copy of the whole metadata replaces the labels and annotations. A fragment is merged into them.

@@ -398,7 +398,8 @@ def test_a_class_and_an_object_are_not_confused(webapps):
         op.delete(op.get(k8s.V1Namespace, "default"))
 
 
-def test_a_conversion_may_turn_a_quantity_into_text(registry, event_injector):
+@pytest.mark.parametrize(("is_dumped", "cpu"), [(False, 2), (True, "2")])
+def test_a_conversion_turns_a_quantity_into_text_only_in_a_dump(registry, event_injector, is_dumped, cpu):
     @opkit.resource("webapps.v1alpha1.example.com", kind="WebApp", storage=False)
     class Old(opkit.Object):
         spec: Sidecar
@@ -408,10 +409,10 @@ def test_a_conversion_may_turn_a_quantity_into_text(registry, event_injector):
         spec: Sidecar
 
     def convert(body, spec: Sidecar):
-        return {**body, "spec": spec}
+        return {**body, "spec": {"resources": spec.resources.model_dump(exclude_unset=True)} if is_dumped else spec}
 
     opkit.convert(from_=Old, to=WebApp)(convert)
     opkit.convert(from_=WebApp, to=Old)(convert)
     op = event_injector(registry)
     op.add(Old, "shop", spec={"resources": {"limits": {"cpu": 2}}})
-    assert op.get(WebApp, "shop").spec == {"resources": {"limits": {"cpu": "2"}}}
+    assert op.get(WebApp, "shop").spec == {"resources": {"limits": {"cpu": cpu}}}

@@ -1,6 +1,7 @@
 """Test the warnings about a partial status model, and about edits of a handler's own copy of the status."""
 
 import dataclasses
+import operator
 import re
 import uuid
 
@@ -77,6 +78,63 @@ def test_a_default_that_erases_a_value_is_logged_once(registry, warned, stored, 
         patch.status = make()
 
     assert warned(stored) == fields
+
+
+@pytest.mark.parametrize("has_class", [True, False])
+@pytest.mark.parametrize(
+    "write",
+    [
+        lambda patch, dump: setattr(patch, "status", dump),
+        lambda patch, dump: patch.status.update(dump),
+        lambda patch, dump: patch.status.update(**dump),
+        lambda patch, dump: setattr(patch, "status", operator.ior(patch.status, dump)),
+        lambda patch, dump: operator.setitem(patch, "status", dump),
+        lambda patch, dump: patch.update(status=dump),
+    ],
+)
+@pytest.mark.parametrize(
+    ("model", "dump", "fields"),
+    [
+        (Status, Status().model_dump(), ["phase"]),
+        (Status, Status(phase="Migrating").model_dump(mode="json", by_alias=True), ["runningVersion"]),
+        (DataStatus, dataclasses.asdict(DataStatus(phase="Migrating")), ["version"]),
+        (Status, {"phase": "Pending", "runningVersion": None}, []),
+    ],
+)
+@pytest.mark.full(keep=10)
+def test_a_default_in_a_dump_that_erases_a_value_is_logged_once(
+    registry, warned, has_class, write, model, dump, fields
+):
+    @opkit.resource("dbs.v1.example.com", registry=registry if has_class else opkit.Registry())
+    class Db(opkit.Object):
+        status: model | None = None
+
+    @opkit.reconcile(Db if has_class else "dbs.v1.example.com", registry=registry)
+    async def reconcile(patch):
+        write(patch, dict(dump))
+
+    assert warned({"phase": "Running", "runningVersion" if model is Status else "version": "16"}) == fields
+
+
+def sets_each_field(status: DataStatus, patch):
+    patch.status["phase"] = "Pending"
+    patch.status["version"] = None
+
+
+def clears_after_an_update(patch):
+    patch.status.update(dataclasses.asdict(DataStatus(phase="Running")))
+    patch.status["version"] = None
+
+
+def dumps_the_edited_status(status: DataStatus, patch):
+    status.version = None
+    patch.status = dataclasses.asdict(status)
+
+
+@pytest.mark.parametrize("handler", [sets_each_field, clears_after_an_update, dumps_the_edited_status])
+def test_a_field_that_is_cleared_on_purpose_is_not_logged(registry, warned, handler):
+    opkit.reconcile("dbs.v1.example.com", registry=registry)(handler)
+    assert warned({"phase": "Running", "version": "16"}) == []
 
 
 async def edits_dict(status):

@@ -143,6 +143,8 @@ def test_items_that_share_a_name_keep_their_own_fields(mounts_after, change, bef
         ("a=1 aa=2", lambda items: [edited(one, path=f"a{one.path}") for one in items], "aa=1 aaa=2"),
         ("a=1 b=2", lambda items: [edited(items[1], name="other", path="c")], "c=2"),
         ("=1 =2", lambda items: [edited(items[1], readOnly=True)], "=2"),
+        ("=1 =2", lambda items: items[1:], "=2"),
+        ("= =2", lambda items: items[:1], "="),
     ],
 )
 @pytest.mark.full(keep=4)
@@ -154,12 +156,12 @@ def test_item_that_is_edited_in_place_is_recognized_whatever_changes(mounts_afte
 @pytest.mark.parametrize(
     ("before", "edit"),
     [
-        ("=1 =2", lambda items: items[1:]),
-        ("= =2", lambda items: items[1:]),
+        ("=1 =2", lambda items: [new(items[1], None)]),
+        ("= =2", lambda items: [new(items[1], None)]),
         ("a=1 b=2", lambda items: [new(items[0], "c"), items[1]]),
-        ("a=1 b=2", lambda items: [copied(items[1], path="c")]),
-        ("a=1 aa=2", lambda items: [copied(one, path=f"a{one.path}") for one in items]),
-        ("a=1", lambda items: [new(items[0], "b"), copied(items[0], path="c")]),
+        ("a=1 b=2", lambda items: [new(items[1], "c")]),
+        ("a=1 aa=2", lambda items: [new(item, f"a{item.path}") for item in items]),
+        ("a=1", lambda items: [new(items[0], "b"), new(items[0], "c")]),
     ],
 )
 @pytest.mark.full(keep=5)
@@ -210,5 +212,5 @@ def test_items_that_a_validator_has_sorted_are_not_mixed_up(mutated):
         spec.mounts[0].readOnly = True
         patch.spec = spec
 
-    with pytest.raises(WebhookFailed, match="ambiguous"):
-        mutated(Sorted, change, {"mounts": mounts("b=2 a=1")})
+    first, second = mounts("a=1 b=2")
+    assert mutated(Sorted, change, {"mounts": [second, first]})["mounts"] == [first | {"readOnly": True}, second]

@@ -1,0 +1,152 @@
+"""
+Merge three versions of a value: the stored JSON, the JSON of the model as it was read, and its JSON now.
+
+Where the last two agree, the handler has edited nothing, and the stored JSON is written. Import this module lazily.
+"""
+
+from __future__ import annotations
+
+import collections
+import datetime
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from opkit._core.api.body import Raw, clone
+from opkit._core.api.patches import same
+from opkit._crd.markers import LIST_KEYS
+from opkit._crd.write_back.item_matching import Item, Matching, OldItem
+from opkit._crd.write_back.leaves import leaves, undeclared
+from opkit._crd.write_back.origins import Origin
+from opkit._crd.write_back.readings import Reading
+from opkit._crd.write_back.snapshots import Snapshot, assigned_fields, is_pydantic, serial_of
+
+
+class Merge:
+    """
+    Restore the unedited parts of the models in these readings.
+
+    Each method takes the `snapshot` of a Python value, its JSON `now`, and the origin of what was read in its `place`.
+    """
+
+    def __init__(self, readings: Sequence[Reading], *, is_admission: bool = False) -> None:
+        """With `is_admission`, any list item may replace a stored one, and an ambiguous one raises `ValueError`."""
+        self._has_readings = bool(readings)
+        self._by_id = collections.ChainMap(*(reading.origins_by_id for reading in readings))
+        self._is_admission = is_admission and self._has_readings
+
+    def origin_of(self, snapshot: Snapshot) -> Origin | None:
+        """Return the origin of a Python object that the handler has received, wherever that object is now."""
+        return self._by_id.get(id(snapshot.value))
+
+    def whole(self, snapshot: Snapshot, now: Any, place: Origin | None) -> Any:
+        """Return the JSON that replaces a stored value as a whole."""
+        origin = self.origin_of(snapshot) or place
+        if isinstance(now, dict):
+            if origin is not None and origin.holds(dict) and self._may_replace(snapshot, now, origin):
+                return self._fields(snapshot, now, origin)
+            return {key: self.whole(field, now[key], None) for key, field in snapshot.fields(now).items()}
+        if isinstance(now, list):
+            return self._items(snapshot, now, origin)
+        if origin is None:
+            return now
+        # In a TypedDict or a plain list, a time is not serialized, so it can't be compared as JSON.
+        is_same_time = isinstance(snapshot.value, datetime.date) and repr(snapshot.value) == repr(origin.value)
+        # An equal value stays, because its type may mark it as a secret.
+        is_restored = (is_same_time or same(now, origin.read)) and not same(now, origin.stored)
+        return clone(origin.stored) if is_restored else now
+
+    def unedited_defaults(self, snapshot: Snapshot, now: Raw, origin: Origin) -> set[str]:
+        """Return the fields that are not stored, and still have the value that the model has filled in."""
+        absent = (now.keys() & origin.read.keys()) - origin.stored.keys() - assigned_fields(snapshot.value)
+        return {key for key in absent if leaves(now[key]) == leaves(origin.read[key])}
+
+    def _may_replace(self, snapshot: Snapshot, now: Raw, origin: Origin) -> bool:
+        """Return whether a value may be a model or a copy of one, unlike a dict from the untyped object."""
+        if not isinstance(snapshot.value, dict) or snapshot.value is origin.value:
+            return True
+        is_untyped = any(key in origin.stored and key not in origin.read for key in now)
+        return not is_untyped and (self._is_admission or isinstance(origin.value, dict | None))
+
+    def _fields(self, snapshot: Snapshot, now: Raw, origin: Origin) -> Raw:
+        # A field that the model has read, and no longer has, was removed.
+        fields = {key: clone(value) for key, value in origin.stored.items() if origin.read.get(key) is None}
+        omitted = self.unedited_defaults(snapshot, now, origin)
+        if _writes_defaults(snapshot.value, origin):
+            omitted = {key for key in omitted if now[key] is None}
+        for key, field in snapshot.fields(now).items():
+            if key not in omitted:
+                fields[key] = self.whole(field, now[key], origin.fields.get(key))
+        return fields
+
+    def _items(self, snapshot: Snapshot, now: list[Any], origin: Origin | None) -> Any:
+        items = snapshot.items(now)
+        origins = {index: found for index, item in enumerate(items) if (found := self.origin_of(item))}
+        if origin is not None and origin.holds(list):
+            is_rearranged = [item.path[-1] for item in origin.items] != list(range(len(origin.stored)))
+            if is_rearranged and leaves(now) == leaves(origin.read):
+                return clone(origin.stored)
+            if len(origins) < len(now):
+                origins |= self._match(items, now, origins, origin)
+                if self._is_admission:
+                    _check_unmatched(now, origins, origin)
+        return [self.whole(item, now[index], origins.get(index)) for index, item in enumerate(items)]
+
+    def _match(
+        self, items: list[Snapshot], now: list[Any], known: dict[int, Origin], origin: Origin
+    ) -> dict[int, Origin]:
+        """Return the origins of the items that are not `known` as the Python objects that were read."""
+        taken = {item.path for item in known.values()}
+        if all(item.path in taken for item in origin.items):
+            return {}
+        old = [OldItem(index, item) for index, item in enumerate(origin.items)]
+        new = [Item(index, item.value, now[index]) for index, item in enumerate(items) if index not in known]
+        matching = Matching(new, (item for item in old if item.origin.path not in taken))
+        matching.match_copies(origin.schema.get(LIST_KEYS, ()))
+        matching.match_names([index for index in matching.new if not self._is_new(items[index].value)], old)
+        return matching.origins
+
+    def _is_new(self, value: Any) -> bool:
+        """Return whether a list item was certainly built anew, so that its name does not make it a stored item."""
+        return self._has_readings and not self._is_admission and is_pydantic(value) and serial_of(value) is None
+
+
+def _writes_defaults(value: Any, origin: Origin) -> bool:
+    """Return whether the defaults in a value are the handler's own, and not a result of reading."""
+    if value is origin.value or serial_of(value) is not None:
+        return False
+    if origin.value is None or is_pydantic(value):
+        # The server fills in no defaults under `status`.
+        return origin.path[0] == "status" or type(origin.value) not in (type(value), type(None))
+    return type(value) is not type(origin.value)
+
+
+def _check_unmatched(now: list[Any], origins: dict[int, Origin], origin: Origin) -> None:
+    """Raise `ValueError` if an unidentified item may be a stored one, whose undeclared fields would then be lost."""
+    taken = {item.path for item in origins.values()}
+    lost = [item.stored for item in origin.items if item.path not in taken and undeclared(item.stored, item.read)]
+    is_unaligned = len(origin.items) < len(origin.read) and undeclared(origin.stored, origin.read)
+    unmatched = (item for index, item in enumerate(now) if index not in origins)
+    if (lost or is_unaligned) and _may_have_model(unmatched, origin.read, lost):
+        path = "".join(f"[{step}]" if isinstance(step, int) else f".{step}" for step in origin.path).lstrip(".")
+        raise ValueError(
+            f"the patch could mix up or delete fields from the items of {path} that their model does not declare, "
+            "because it is ambiguous which item each one replaces; edit the items in place, declare the fields, allow "
+            "extra fields in the model, or copy the items from the untyped object"
+        )
+
+
+def _may_have_model(items: Iterable[Any], read: list[Any], lost: list[Any]) -> bool:
+    """Return whether any of these items may come from a model, and not from the untyped object."""
+    declared = {key for item in read if isinstance(item, dict) for key in item}
+    lost_fields: dict[str, set[str]] = {}
+    for item in lost:
+        if isinstance(item, dict) and "name" in item and "name" in declared:
+            lost_fields.setdefault(repr(item["name"]), set()).update(item.keys() - declared)
+    for item in items:
+        if isinstance(item, dict):
+            fields = lost_fields.get(repr(item.get("name")))
+            if item.keys() <= declared or (fields is not None and fields.isdisjoint(item)):
+                return True
+        elif isinstance(item, list):
+            return True
+    return False

@@ -1,0 +1,104 @@
+"""Restore the unedited parts of the models inside a merge patch or a body that a handler has built from dicts."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from opkit._core.api.body import LEAVES, Raw
+from opkit._core.api.patches import same
+from opkit._crd.write_back.readings import ObjectReadings, Reading
+from opkit._crd.write_back.snapshots import Snapshot, serial_of
+
+if TYPE_CHECKING:
+    from opkit._crd.write_back.merge import Merge
+    from opkit._crd.write_back.origins import Origin
+
+
+def restored_patch(
+    snapshot: Snapshot, now: Raw, readings: ObjectReadings, *, is_admission: bool = False, done: Raw | None = None
+) -> Raw:
+    """
+    Return a merge patch for the object of these readings, given the patch's snapshot and its JSON.
+
+    `done` is the part of the patch that has been restored before.
+    """
+    patch = dict(now)
+    for part, field in snapshot.fields(now).items():
+        restored = (done or {}).get(part)
+        if (found := readings.of_part(part)) and not same(now[part], restored) and _may_hold_model(field, found):
+            merge = _merge_of(found, is_admission=is_admission)
+            walk = _PatchWalk(merge, omits_defaults=part != "status" and not readings.is_patched)
+            patch[part] = walk.restored(field, now[part], found[-1].origin, restored)
+    return patch
+
+
+def restored_body(snapshot: Snapshot, now: Raw, readings: ObjectReadings) -> Raw:
+    """Return a body that replaces the object of these readings, possibly in another API version."""
+    body = dict(now)
+    for part, field in snapshot.fields(now).items():
+        if found := readings.of_part(part):
+            body[part] = _replacement(_merge_of(found), field, now[part], found[-1].origin)
+    return body
+
+
+def _merge_of(readings: list[Reading], *, is_admission: bool = False) -> Merge:
+    from opkit._crd.write_back.merge import Merge  # loads pydantic
+
+    return Merge(readings, is_admission=is_admission)
+
+
+def _may_hold_model(snapshot: Snapshot, readings: list[Reading]) -> bool:
+    """Return false for the most common patch, a dict of scalars, which then costs no second validation."""
+    if not isinstance(snapshot.value, dict) or any(snapshot.value is reading.snapshot.value for reading in readings):
+        return True
+    return any(type(value) not in LEAVES for value in snapshot.value.values())
+
+
+def _replacement(merge: Merge, snapshot: Snapshot, now: Any, place: Origin | None) -> Any:
+    """Return a part of a body. Only the class that was read inherits undeclared fields, not that of another version."""
+    if place is None or merge.origin_of(snapshot):
+        return merge.whole(snapshot, now, None)
+    if isinstance(now, list):
+        classes = {type(item.value) for item in place.items} - {dict, *LEAVES}
+        return merge.whole(
+            snapshot, now, place if {type(item.value) for item in snapshot.items(now)} <= classes else None
+        )
+    if not isinstance(now, dict):
+        return now if type(snapshot.value) in LEAVES else merge.whole(snapshot, now, place)
+    if type(snapshot.value) is type(place.value) is not dict:
+        return merge.whole(snapshot, now, place)
+    fields = snapshot.fields(now)
+    return {key: _replacement(merge, field, now[key], place.fields.get(key)) for key, field in fields.items()}
+
+
+@dataclasses.dataclass(frozen=True)
+class _PatchWalk:
+    """Walk the maps of a merge patch. The server keeps their other fields, so undeclared ones are not sent."""
+
+    merge: Merge
+    omits_defaults: bool
+
+    def restored(self, snapshot: Snapshot, now: Any, place: Origin | None, done: Any, is_in_model: bool = False) -> Any:
+        if same(now, done):
+            return now
+        own = self.merge.origin_of(snapshot)
+        is_in_model = is_in_model or own is not None
+        if not (isinstance(now, dict) and place is not None and place.holds(dict)):
+            # A scalar that the handler has put into the patch is meant as it is.
+            values = [item.value for item in snapshot.items(now)] if isinstance(now, list) else [now]
+            is_literal = not is_in_model and all(type(value) in LEAVES for value in values)
+            return now if is_literal else self.merge.whole(snapshot, now, place)
+        if own is not None and own.path == place.path and own.holds(dict):
+            place = own  # the object may have been read several times
+        serial = serial_of(snapshot.value)
+        was_read = own is place or (serial is not None and serial == serial_of(place.value))
+        omitted = self.merge.unedited_defaults(snapshot, now, place) if was_read and self.omits_defaults else ()
+        is_in_model = is_in_model or not isinstance(snapshot.value, Mapping)
+        done = done if isinstance(done, dict) else {}
+        return {
+            key: self.restored(field, now[key], place.fields.get(key), done.get(key), is_in_model)
+            for key, field in snapshot.fields(now).items()
+            if key not in omitted
+        }

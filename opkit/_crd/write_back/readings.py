@@ -1,0 +1,60 @@
+"""Record the models that one handler call has received. The record is cheap, because most are never written back."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from opkit._crd.write_back.snapshots import take_snapshot
+
+if TYPE_CHECKING:
+    from opkit._crd.write_back.origins import Origin
+
+
+class Reading:
+    """Hold a model as it was read from one top-level field of an object, such as `spec`."""
+
+    def __init__(self, part: str, type_: Any, stored: Any, model: Any) -> None:
+        self.part = part
+        self.type = type_
+        self.stored = stored
+        self.snapshot = take_snapshot(model, numbers_models=True)
+
+    @functools.cached_property
+    def origin(self) -> Origin:
+        """Return the origin of the whole model."""
+        from opkit._crd.write_back.origins import read_origin  # loads pydantic
+
+        return read_origin(self.part, self.type, self.stored, self.snapshot)
+
+    @functools.cached_property
+    def origins_by_id(self) -> dict[int, Origin | None]:
+        """Return the origin of each Python object in the model; `None` for one that was in several places."""
+        found: dict[int, Origin | None] = {}
+        for origin in self.origin.walk():
+            found[id(origin.value)] = None if id(origin.value) in found else origin
+        return found
+
+
+class ObjectReadings(list[Reading]):
+    """List the readings of one object, oldest first."""
+
+    is_patched = False
+    """Whether the handler has patched the object through `cluster`, so that an absent field may exist by now."""
+
+    def of_part(self, part: str) -> list[Reading]:
+        return [reading for reading in self if reading.part == part]
+
+
+class Readings(dict[tuple[Any, ...], ObjectReadings]):
+    """Hold the readings of one handler call, by object."""
+
+    def named(
+        self, api_version: str | None, kind: str | None, namespace: str | None, name: str | None
+    ) -> ObjectReadings:
+        return self.setdefault((api_version, kind, namespace, name), ObjectReadings())
+
+    def of(self, body: Mapping[str, Any]) -> ObjectReadings:
+        meta = body.get("metadata") or {}
+        return self.named(body.get("apiVersion"), body.get("kind"), meta.get("namespace"), meta.get("name"))
