@@ -27,6 +27,9 @@ from opkit.errors import ApiError
 
 logger = logging.getLogger("opkit.objects")
 
+# Retries of a delivery after another client has written between the read and the request.
+_RETRIES = 3
+
 _VERSION = ("metadata", "resourceVersion")
 _INDEPENDENT = (("metadata", "labels"), ("metadata", "annotations"))
 
@@ -158,14 +161,27 @@ class UnsentPatches:
         """
         for patch in list(self._patches.get(identity(current), ())):
             try:
-                current = await self._deliver(patch, resource, current)
+                current = await self._deliver_with_retries(patch, resource, current)
             except UNSENDABLE as error:
                 _warn(patch, "is dropped, because it can't be sent: %s", error)
             self._remove(patch)
         return current
 
+    async def _deliver_with_retries(self, patch: UnsentPatch, resource: Resource, current: Raw) -> Raw:
+        for _ in range(_RETRIES):
+            try:
+                return await self._deliver(patch, resource, current)
+            except StalePatch:
+                found = await self._writer.refresh(resource, current)
+                if version_of(found) == version_of(current):
+                    raise
+                current = found
+        return await self._deliver(patch, resource, current)
+
     async def _deliver(self, patch: UnsentPatch, resource: Resource, current: Raw) -> Raw:
         missing, newer = patch.remainder(current)
+        if patch.on_conflict is not None and patch.is_conflict(newer, current):
+            patch.on_conflict()
         is_partial = bool(patch.is_incomplete or newer or patch.baseline.conflict)
         # The resource version covers a change between the read and the requests.
         baseline = Baseline(current, version=version_of(current), is_partial=is_partial)
@@ -188,8 +204,6 @@ class UnsentPatches:
             _warn(patch, "is dropped, because %s.", StalePatch.of_version().message)
         elif newer:
             _warn(patch, "is not sent for %s, which changed in the meantime.", ", ".join(map(dotted, newer)))
-        if patch.on_conflict is not None and patch.is_conflict(newer, current):
-            patch.on_conflict()
         return baseline.newest()
 
     def applied_to(self, current: Raw) -> Raw:

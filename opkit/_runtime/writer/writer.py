@@ -30,6 +30,7 @@ from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.writer.field_managers import is_last_writer
 from opkit._runtime.writer.in_flight import InFlight
 from opkit._runtime.writer.parse_errors import as_invalid
+from opkit._runtime.writer.patch_fields import value_at
 from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null
 from opkit.errors import ApiError, Forbidden, NotFound
 
@@ -67,7 +68,7 @@ def with_precondition(
 
 
 def _has_version(patch: object) -> bool:
-    return isinstance(patch, dict) and bool(version_of(patch))
+    return bool(value_at(patch, ("metadata", "resourceVersion")))
 
 
 def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], response: Raw) -> bool:

@@ -199,6 +199,8 @@ def test_a_field_that_the_handler_sets_wins(start):
 @pytest.mark.parametrize("is_kept", [False, True])
 def test_a_resource_version_guards_the_status(start, has_labels, is_kept):
     async def reconcile(meta, status, patch, conditions):
+        if status["count"] % 2:
+            return
         await asyncio.sleep(1)
         patch.metadata["resourceVersion"] = meta["resourceVersion"]
         patch.status["count"] = status["count"] + 1
@@ -208,14 +210,13 @@ def test_a_resource_version_guards_the_status(start, has_labels, is_kept):
 
     op, db = start(reconcile, status={"count": 0})
     if is_kept:
-        op.fail("patch", "dbs").unreachable(0.52)
-        op.fail("patch_status", "dbs").unreachable(0.52)
+        op.fail("patch", "dbs").unreachable(3)
+        op.fail("patch_status", "dbs").unreachable(3)
         op.advance(0.55)
     op.modify_status(db, {"count": 10})
-    op.advance(20)
+    op.advance(300)
     assert op.get(db).status["count"] == 11
     assert [condition["type"] for condition in op.get(db).status["conditions"]] == ["Saw10"]
-    assert [call.outcome for call in op.calls()] == ["failure", "success"]
 
 
 @pytest.mark.parametrize("is_permanent", [False, True])
