@@ -130,5 +130,5 @@ class FinalizerCalls:
             return skipped(f"{finalizer.name} has succeeded already")
         report = await self._calls.finalize(finalizer.handler, raw, request)
         if not (is_settled and self._has_error_condition and report.outcome is Outcome.FAILURE):
-            await self._results.send_now(report, lambda: self._finalizers.forget_success(raw, finalizer.name))
+            await self._results.send_now(report)
         return report

@@ -210,12 +210,8 @@ class Results:
             return False
         return True
 
-    async def send_now(self, report: Report, on_late_conflict: Callable[[], None] | None = None) -> None:
-        """
-        Send a finalizer's patch. A failure must not block the deletion, so only a conflict fails the call.
-
-        `on_late_conflict` is called if the patch is kept, and its later delivery meets a conflict.
-        """
+    async def send_now(self, report: Report) -> None:
+        """Send a finalizer's patch. A failure must not block the deletion, so only a conflict fails the call."""
         kept = self._unsent.of(report.subject) if report.subject is not None else None
         has_written = kept is not None and bool(kept.baseline.own_writes)
         try:
@@ -224,7 +220,6 @@ class Results:
             conflict = None
             # A handler's own write outdates the resource version that it has received, in every call.
             if kept is not None and not (has_written and kept.baseline.version is not None):
-                kept.on_conflict = on_late_conflict
                 conflict = None if self._unsent.follows_another(kept) else kept.baseline.conflict
             if conflict is not None and report.outcome is Outcome.SUCCESS:
                 report.fail(f"the patch failed: {conflict}", conflict)

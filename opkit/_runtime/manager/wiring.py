@@ -50,7 +50,7 @@ from opkit._runtime.manager.served_resource import Controller, ServedResource
 from opkit._runtime.observers.decision_log import DecisionLog
 from opkit._runtime.observers.observer import Observers
 from opkit._runtime.resource.caches import Caches
-from opkit._runtime.resource.finalizers import Finalizers, kopf_finalizer_of
+from opkit._runtime.resource.finalizers import FinalizerResults, Finalizers, kopf_finalizer_of
 from opkit._runtime.resource.kind import KindState
 from opkit._runtime.resource.kopf_leftovers import KopfLeftovers, WatchedVersion
 from opkit._runtime.resource.selection import ControllerSelector, KeptObjects, Selection
@@ -174,6 +174,7 @@ class Wiring:
             cached = first_body(kind.primary_stores, uid)
             warn_of_long_run(task, cached, kind.coordinator.statistics(), runtime.defaults)
 
+        cleanups = FinalizerResults()
         kind = self._kinds[resource.kind_key] = KindState(
             key=resource.kind_key,
             coordinator=Coordinator(
@@ -187,7 +188,8 @@ class Wiring:
             ),
             decision_log=decision_log,
             observer=Observers(decision_log, runtime.observer),
-            unsent=UnsentPatches(runtime.writer),
+            unsent=UnsentPatches(runtime.writer, on_conflict=cleanups.repeat),
+            cleanups=cleanups,
             undeclared_finalizers=undeclared,
             kopf_leftovers=KopfLeftovers(
                 undeclared.declared,

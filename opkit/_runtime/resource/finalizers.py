@@ -64,6 +64,10 @@ class FinalizerResults:
         """Return whether this process has removed a finalizer from a terminating object."""
         return (identity(raw), name) in self._removed
 
+    def repeat(self, uid: str) -> None:
+        """Have the handlers of an object's remaining finalizers called again."""
+        self.succeeded -= {done for done in self.succeeded if done[0] == uid}
+
     def forget(self, uid: str) -> None:
         """Forget which finalizer handlers have succeeded for a deleted object."""
         for done in [done for done in (*self.succeeded, *self._removed) if done[0] == uid]:
@@ -178,10 +182,6 @@ class Finalizers:
     def has_succeeded(self, raw: Raw, name: str) -> bool:
         """Return whether a finalizer's handler has already succeeded for an object, so that it need not run again."""
         return self._cleanups.is_done(raw, name)
-
-    def forget_success(self, raw: Raw, name: str) -> None:
-        """Have a finalizer's handler called again, unless the finalizer is already removed."""
-        self._cleanups.succeeded.discard((identity(raw), name))
 
     async def strip(self, raw: Raw, manager: str, only: Collection[str] | None = None) -> None:
         """

@@ -48,8 +48,6 @@ class UnsentPatch:
     """Whether it lacks one of the handler's edits."""
     has_failed: bool = False
     """Whether sending it has failed for a transient reason."""
-    on_conflict: Callable[[], None] | None = None
-    """The function to call if a later delivery finds a list or the resource version outdated."""
 
     def remainder(self, current: Raw) -> tuple[Raw, list[Path]]:
         """Return the part of the patch that is missing and overwrites nothing newer, and the paths that would."""
@@ -108,8 +106,10 @@ def _split(patch: Raw, known: Raw, current: Raw, prefix: Path = ()) -> tuple[Raw
 class UnsentPatches:
     """Store the patches that the handlers of one kind have produced, from a handler's end until their delivery."""
 
-    def __init__(self, writer: Writer) -> None:
+    def __init__(self, writer: Writer, on_conflict: Callable[[str], None] = lambda uid: None) -> None:
+        """Create the store. `on_conflict` gets the UID of an object whose handlers must run again."""
         self._writer = writer
+        self._on_conflict = on_conflict
         self._patches: dict[str, list[UnsentPatch]] = {}
 
     def __contains__(self, uid: object) -> bool:
@@ -180,8 +180,8 @@ class UnsentPatches:
 
     async def _deliver(self, patch: UnsentPatch, resource: Resource, current: Raw) -> Raw:
         missing, newer = patch.remainder(current)
-        if patch.on_conflict is not None and patch.is_conflict(newer, current):
-            patch.on_conflict()
+        if patch.is_conflict(newer, current):
+            self._on_conflict(identity(current))
         is_partial = bool(patch.is_incomplete or newer or patch.baseline.conflict)
         # The resource version covers a change between the read and the requests.
         baseline = Baseline(current, version=version_of(current), is_partial=is_partial)

@@ -179,16 +179,16 @@ class _PinnedPatch:
         Send the patch with its UID or resource version precondition, and retry if only the resource version was stale.
         """
         write, known = self._write, self._known
-        is_checked = self._check is not None
+        is_exact = self._check is not None and write.subresource is None
         for tries_left in reversed(range(_TRIES)):
-            self.patch = with_precondition(write.body, known, write.subresource, is_exact=is_checked)
+            self.patch = with_precondition(write.body, known, write.subresource, is_exact=is_exact)
             try:
                 return await self._send(self.patch)
             except ApiError as error:
                 if error.status not in (409, 422) or own_conflict(error, write.body) or is_unparsable(error):
                     raise
                 # The check must not need a permission that the patch alone does not.
-                found = await self._writer.read_after_rejection(error, write.resource, known, may_list=is_checked)
+                found = await self._writer.read_after_rejection(error, write.resource, known, may_list=is_exact)
                 if not tries_left or version_of(found) == version_of(known) or _has_version(write.body):
                     raise  # the patch itself was rejected
                 if self._check is not None:
