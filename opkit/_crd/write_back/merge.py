@@ -28,8 +28,14 @@ class Merge:
     Each method takes the `snapshot` of a Python value, its JSON `now`, and the origin of what was read in its `place`.
     """
 
-    def __init__(self, readings: Sequence[Reading], *, is_admission: bool = False) -> None:
-        """With `is_admission`, any list item may replace a stored one, and an ambiguous one raises `ValueError`."""
+    def __init__(self, readings: Sequence[Reading], *, is_admission: bool = False, is_explicit: bool = False) -> None:
+        """
+        Create the merge. With `is_admission`, any list item may replace a stored one, and an ambiguous one is an error.
+
+        With `is_explicit`, the handler has set the values as they are, including defaults and validators' results. Only
+        undeclared fields and the notation of numbers and times are then restored.
+        """
+        self._is_explicit = is_explicit
         self._has_readings = bool(readings)
         self._by_id = collections.ChainMap(*(reading.origins_by_id for reading in readings))
         self._is_admission = is_admission and self._has_readings
@@ -53,11 +59,15 @@ class Merge:
         is_same_time = isinstance(snapshot.value, datetime.date) and repr(snapshot.value) == repr(origin.value)
         # An equal value stays, because its type may mark it as a secret.
         is_restored = (is_same_time or same(now, origin.read)) and not same(now, origin.stored)
+        if is_restored and self._is_explicit:
+            is_restored = is_same_time or _differs_only_in_notation(origin.stored, now)
         return clone(origin.stored) if is_restored else now
 
     def unedited_defaults(self, snapshot: Snapshot, now: Raw, origin: Origin) -> set[str]:
         """Return the fields that are not stored, and still have the value that the model has filled in."""
         absent = (now.keys() & origin.read.keys()) - origin.stored.keys() - assigned_fields(snapshot.value)
+        if self._is_explicit:
+            absent = {key for key in absent if now[key] is None}
         return {key for key in absent if leaves(now[key]) == leaves(origin.read[key])}
 
     def _may_replace(self, snapshot: Snapshot, now: Raw, origin: Origin) -> bool:
@@ -83,7 +93,7 @@ class Merge:
         origins = {index: found for index, item in enumerate(items) if (found := self.origin_of(item))}
         if origin is not None and origin.holds(list):
             is_rearranged = [item.path[-1] for item in origin.items] != list(range(len(origin.stored)))
-            if is_rearranged and leaves(now) == leaves(origin.read):
+            if is_rearranged and not self._is_explicit and leaves(now) == leaves(origin.read):
                 return clone(origin.stored)
             if len(origins) < len(now):
                 origins |= self._match(items, now, origins, origin)
@@ -108,6 +118,18 @@ class Merge:
     def _is_new(self, value: Any) -> bool:
         """Return whether a list item was certainly built anew, so that its name does not make it a stored item."""
         return self._has_readings and not self._is_admission and is_pydantic(value) and serial_of(value) is None
+
+
+def _differs_only_in_notation(stored: Any, now: Any) -> bool:
+    """Return whether a model's text stands for the stored number or time."""
+    if not isinstance(now, str):
+        return False
+    try:
+        if isinstance(stored, str):
+            return datetime.datetime.fromisoformat(stored) == datetime.datetime.fromisoformat(now)
+        return type(stored) in (int, float) and float(now) == stored
+    except ValueError:
+        return False
 
 
 def _writes_defaults(value: Any, origin: Origin) -> bool:

@@ -28,7 +28,7 @@ def restored_patch(
     for part, field in snapshot.fields(now).items():
         restored = (done or {}).get(part)
         if (found := readings.of_part(part)) and not same(now[part], restored) and _may_hold_model(field, found):
-            merge = _merge_of(found, is_admission=is_admission)
+            merge = _merge_of(found, is_admission=is_admission, is_explicit=True)
             walk = _PatchWalk(merge, omits_defaults=part != "status" and not readings.is_patched)
             patch[part] = walk.restored(field, now[part], found[-1].origin, restored)
     return patch
@@ -43,10 +43,10 @@ def restored_body(snapshot: Snapshot, now: Raw, readings: ObjectReadings) -> Raw
     return body
 
 
-def _merge_of(readings: list[Reading], *, is_admission: bool = False) -> Merge:
+def _merge_of(readings: list[Reading], *, is_admission: bool = False, is_explicit: bool = False) -> Merge:
     from opkit._crd.write_back.merge import Merge  # loads pydantic
 
-    return Merge(readings, is_admission=is_admission)
+    return Merge(readings, is_admission=is_admission, is_explicit=is_explicit)
 
 
 def _may_hold_model(snapshot: Snapshot, readings: list[Reading]) -> bool:

@@ -185,7 +185,34 @@ def test_editing_a_model_has_the_same_result_as_editing_its_json(written, route,
     results = written(route, model, edit_randomly, *copy.deepcopy(groups))
     for index, group in enumerate(groups):
         edit_randomly(group, index)
+        if model is not DictGroup and ("inside" in route or "patch" in route):
+            add_defaults(group)
     assert results == groups
+
+
+def add_defaults(group):
+    for member in group["members"]:
+        member.setdefault("number", 0)
+        for port in (*member["ports"], *member["named"].values()):
+            port.setdefault("protocol", "TCP")
+
+
+@pytest.mark.parametrize("is_dumped", [False, True])
+def test_a_webhook_can_store_defaults_and_normalized_values(registry, event_injector, is_dumped):
+    class Host(BaseModel):
+        name: Annotated[str, pydantic.AfterValidator(str.lower)]
+        port: int = 80
+
+    class Hosts(BaseModel):
+        hosts: list[Host]
+
+    @opkit.mutate(APPS, registry=registry)
+    def normalize(spec: Hosts, patch):
+        patch.spec["hosts"] = spec.model_dump()["hosts"] if is_dumped else spec.hosts
+
+    op = event_injector(registry)
+    app = op.add(APPS, "a", spec={"hosts": [{"name": "Shop", "unknown": 1}]})
+    assert op.get(app).spec == {"hosts": [{"name": "shop", "port": 80, "unknown": 1}]}
 
 
 @pytest.mark.parametrize("route", ROUTES)
@@ -211,7 +238,7 @@ def members(names):
 NEW = {"number": 1, "limits": {}, "ports": [], "named": {}}
 
 
-@pytest.mark.parametrize("route", ["assign", "inside", "status", "edit_status", "mutate"])
+@pytest.mark.parametrize("route", ["assign", "status", "edit_status", "mutate"])
 @pytest.mark.parametrize("model", [Group, DataGroup, DictGroup])
 @pytest.mark.full(keep=5)
 def test_edited_copies_replace_their_originals(written, route, model):
