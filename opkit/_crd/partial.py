@@ -39,14 +39,16 @@ class _Builder:
             case "model", _ if schema.get("root_model"):
                 return schema["cls"].model_construct(self.build(schema["schema"], value))
             case "model", dict():
-                return schema["cls"].model_construct(**self._fields(schema, value))
+                absent: set[str] = set()
+                fields = self._fields(schema, value, absent)
+                return schema["cls"].model_construct(fields.keys() - absent, **fields)
             case "dataclass", dict():
                 made = object.__new__(schema["cls"])  # `__post_init__` may be what rejects it
-                for name, one in self._fields(schema, value).items():
+                for name, one in self._fields(schema, value, set()).items():
                     object.__setattr__(made, name, one)
                 return made
             case "typed-dict", dict():
-                return self._fields(schema, value)
+                return self._fields(schema, value, set())
             case "list", list() if "items_schema" in schema:
                 return [self.build(schema["items_schema"], one) for one in value]
             case "dict", dict() if "values_schema" in schema:
@@ -58,8 +60,8 @@ class _Builder:
                 return self.build(schema["schema"], _converted(schema, value))
         return value
 
-    def _fields(self, schema: Any, value: dict[str, Any]) -> dict[str, Any]:
-        """Return the values of a model's fields by attribute name."""
+    def _fields(self, schema: Any, value: dict[str, Any], absent: set[str]) -> dict[str, Any]:
+        """Return the values of a model's fields by attribute name, and add those that `value` lacks to `absent`."""
         is_open = schema.get("config", {}).get("extra_fields_behavior") == "allow"
         while schema["type"] not in ("model-fields", "dataclass-args", "typed-dict"):
             schema, value = schema["schema"], _converted(schema, value)
@@ -69,7 +71,9 @@ class _Builder:
             keys = (read_as(field.get("validation_alias", name)), name)
             if key := next((one for one in keys if isinstance(one, str) and one in rest), None):
                 found[name] = self.build(field["schema"], rest.pop(key))
-            elif field["schema"].get("default_factory_takes_data"):
+                continue
+            absent.add(name)
+            if field["schema"].get("default_factory_takes_data"):
                 found[name] = field["schema"]["default_factory"](found)
             elif (default := self._validator(field["schema"]).get_default_value()) is not None:
                 found[name] = default.value

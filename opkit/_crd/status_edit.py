@@ -11,6 +11,7 @@ from typing import Any
 import pydantic
 
 from opkit._core.api.body import Raw
+from opkit._core.api.patch_fields import Path, fields_of, value_at
 from opkit._core.api.patches import same
 from opkit._crd import models
 from opkit._crd.changes import replacement_value, replaces_containers, with_containers
@@ -31,6 +32,8 @@ class StatusEdit:
         self.type = type_
         self.model = _read(type_, raw)
         self.changed_fields: set[str] = set()
+        self.is_unedited: dict[Path, bool] = {}
+        """Whether each field of the changes is there only because the map or model around it was assigned."""
         self._stored: Raw = raw.get("status") or {}
         self._reading = Reading("status", type_, self._stored, self.model)
         self._readings = readings
@@ -46,15 +49,10 @@ class StatusEdit:
         """Return the merge patch of the fields that were changed or assigned since the last call."""
         before = self._fields
         self._fields = self._serialize(before)
-        assigned = {}
-        if names := self._assignments(self.model):
-            with contextlib.suppress(ValueError):  # `check` reports it
-                assigned = models.adapter(self.type).dump_python(
-                    self.model, mode="json", by_alias=True, include=names, warnings=False
-                )
-        self._forget_assignments()
         schema = schema_of(self.type)
-        patch = _changes(before, self._fields, assigned, schema)
+        patch = _changes(before, self._fields, self._assigned(), schema)
+        self._note_unedited(patch, before)
+        self._forget_assignments()
         self.changed_fields.update(patch)
         if not replaces_containers(patch, before):
             return patch
@@ -74,7 +72,29 @@ class StatusEdit:
             if name in self._errors and value != self._unwritable.get(name):
                 raise ValueError(f"status.{name} can't be written: {self._errors[name]}")
 
-    def _assignments(self, value: Any) -> dict[Any, Any]:
+    def _note_unedited(self, patch: Raw, before: Raw) -> None:
+        fields = dict(fields_of(patch))
+        if all(len(path) == 1 for path in fields):
+            return
+        assigned_singly = dict(fields_of(self._assigned(with_maps=False)))
+        unset = dict(fields_of(self._assigned())).keys() - dict(fields_of(self._assigned(exclude_unset=True))).keys()
+        for path, value in fields.items():
+            old = value_at(before, path)
+            is_new_default = old is None and path in unset and not (value and isinstance(value, list))
+            is_unedited = path not in assigned_singly and (is_new_default or same(old, value_at(self._fields, path)))
+            self.is_unedited[path] = len(path) > 1 and is_unedited and self.is_unedited.get(path, True)
+
+    def _assigned(self, *, with_maps: bool = True, exclude_unset: bool = False) -> Raw:
+        """Return the assigned fields as JSON. Without `with_maps`, assigning a whole map or model does not count."""
+        if names := self._assignments(self.model, with_maps):
+            with contextlib.suppress(ValueError):  # `check` reports it
+                fields: Raw = models.adapter(self.type).dump_python(
+                    self.model, mode="json", by_alias=True, include=names, exclude_unset=exclude_unset, warnings=False
+                )
+                return fields
+        return {}
+
+    def _assignments(self, value: Any, with_maps: bool) -> dict[Any, Any]:
         """
         Return the fields that were assigned in a part of the model, in the form that pydantic's `include=` takes.
 
@@ -83,8 +103,9 @@ class StatusEdit:
         is_tracked = id(value) in self._tracked
         if not is_tracked and not isinstance(value, dict):
             return {}
-        nested = {name: names for name, field in _items(value) if (names := self._assignments(field))}
-        return nested | dict.fromkeys(value.model_fields_set if is_tracked else (), True)
+        nested = {name: names for name, field in _items(value) if (names := self._assignments(field, with_maps))}
+        assigned = value.model_fields_set if is_tracked else ()
+        return nested | {name: True for name in assigned if with_maps or not _is_map(getattr(value, name, None))}
 
     def _forget_assignments(self) -> None:
         for model in self._tracked.values():
@@ -121,6 +142,10 @@ def _read(type_: Any, raw: Raw) -> Any:
     if (model := read_status(type_, raw)) is None:
         raise TypeError(f"patch.edit_status(): a validator of {name} rejects its defaults; make {name}() valid")
     return model
+
+
+def _is_map(value: Any) -> bool:
+    return isinstance(value, dict | pydantic.BaseModel) or dataclasses.is_dataclass(value)
 
 
 def _is_frozen(type_: Any) -> bool:

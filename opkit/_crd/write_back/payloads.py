@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from opkit._core.api.body import LEAVES, Raw
+from opkit._core.api.patch_fields import Path, fields_of, value_at
 from opkit._core.api.patches import same
+from opkit._crd.write_back.leaves import leaves
 from opkit._crd.write_back.readings import ObjectReadings, Reading
 from opkit._crd.write_back.snapshots import Snapshot, serial_of
 
@@ -32,6 +34,25 @@ def restored_patch(
             walk = _PatchWalk(merge, omits_defaults=part != "status" and not readings.is_patched)
             patch[part] = walk.restored(field, now[part], found[-1].origin, restored)
     return patch
+
+
+def unedited_in_part(part: str, snapshot: Snapshot, now: Any, readings: list[Reading]) -> set[Path]:
+    """Return the fields in a part of a merge patch that a received model holds, and the handler has not edited."""
+    if not _may_hold_model(snapshot, readings):
+        return set()
+    return {(part, *path) for reading in readings for path in _unedited_fields(snapshot, now, reading.origin)}
+
+
+def _unedited_fields(snapshot: Snapshot, now: Any, place: Origin | None) -> Iterator[Path]:
+    """Yield the fields of a merge patch that belong to the model read from their `place`, and still have its values."""
+    if not isinstance(now, dict) or place is None:
+        return
+    serial = serial_of(snapshot.value)
+    if snapshot.value is place.value or (serial is not None and serial == serial_of(place.value)):
+        yield from (path for path, value in fields_of(now) if leaves(value) == leaves(value_at(place.read, path)))
+        return
+    for key, field in snapshot.fields(now).items():
+        yield from ((key, *path) for path in _unedited_fields(field, now[key], place.fields.get(key)))
 
 
 def restored_body(snapshot: Snapshot, now: Raw, readings: ObjectReadings) -> Raw:

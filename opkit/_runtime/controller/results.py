@@ -367,7 +367,7 @@ class Results:
 
 def _new_baseline(subject: Subject, patch: dict[str, Any]) -> Baseline:
     if isinstance(patch, Patch):
-        return Baseline(subject.body, patch._own_writes, patch._default_fields, is_partial=patch._lacks_edits)
+        return Baseline(subject.body, patch._own_writes, patch._unedited_fields, is_partial=patch._lacks_edits)
     return Baseline(subject.body)
 
 

@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, Self, TypeVar, cast
 
 from opkit._core.api.body import Raw, clone, map_at
 from opkit._core.api.intents import is_set, stored_id
+from opkit._core.api.patch_fields import Path, fields_of, value_at
 from opkit._core.api.patches import combined, merged, same
 from opkit._core.api.placeholder import dump_as_dict
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json, is_model
-from opkit._crd.write_back.payloads import restored_patch
+from opkit._crd.write_back.payloads import restored_patch, unedited_in_part
 from opkit._crd.write_back.readings import ObjectReadings
 from opkit._crd.write_back.snapshots import take_snapshot
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
-from opkit._runtime.writer.patch_fields import Path, fields_of, value_at
 
 if TYPE_CHECKING:
     from opkit._crd.status_edit import StatusEdit
@@ -111,6 +111,7 @@ class Patch(dict[str, Any]):
         self._used_external_fields: Collection[str] = ()
         self._edit: StatusEdit | None = None
         self._edit_defaults: Raw = {}
+        self._unedited: set[Path] = set()
         self._lacks_edits = False
         """Whether an edit of a model is missing, because it can't be serialized."""
         self._models: dict[str, tuple[Any, dict[str, Any], dict[str, Any]]] = {}
@@ -230,16 +231,20 @@ class Patch(dict[str, Any]):
         self._add_to_status({key: value for key, value in defaults.items() if not self._is_external(key)})
         self._edit.check()
 
-    def _default_fields(self) -> set[Path]:
-        """Return the status fields that are in the patch only as a model's defaults."""
+    def _unedited_fields(self) -> set[Path]:
+        """Return the fields that are in the patch only as the defaults or the unedited values of a model."""
         defaults = dict(fields_of(self._edit_defaults, ("status",)))
+        for path, is_unedited in self._edit.is_unedited.items() if self._edit is not None else ():
+            if is_unedited:
+                defaults["status", *path] = value_at(self._restored["status"], path)
         if "status" in self._models and not self._lacks_edits:
             from opkit._crd.changes import filled_defaults  # loads pydantic
 
             defaults.update(
                 fields_of(filled_defaults(self._stored.get("status"), self._models["status"][0]), ("status",))
             )
-        return {path for path, value in defaults.items() if path[1] != "conditions" and value_at(self, path) == value}
+        unedited = self._unedited | {path for path, value in defaults.items() if value_at(self, path) == value}
+        return unedited - {("status", "conditions")}  # an error condition is added to that list
 
     def _add_to_status(self, changes: Raw) -> None:
         if changes and isinstance(branch := self._branch("status"), dict):
@@ -358,6 +363,8 @@ class Patch(dict[str, Any]):
                 if branch:
                     self[part] = branch
         for part in {reading.part for reading in self._readings} & self.keys():
+            now = as_json(self[part], nulls=True)
+            self._unedited |= unedited_in_part(part, take_snapshot(self[part]), now, self._readings.of_part(part))
             restored = self._restored_part(part)
             self._restored[part] = restored
             if isinstance(self[part], _StatusFields):

@@ -1,7 +1,7 @@
 """
 Decide whether a handler's patch would undo a change that its run did not see (rule 7.34).
 
-A merge patch replaces a list as a whole, and a model adds defaults for the fields that were absent. Both are right only
+A merge patch replaces a list as a whole, and a model brings fields that the handler has not edited. Both are right only
 while those fields are as the run knew them.
 """
 
@@ -12,10 +12,10 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata, without_nulls
+from opkit._core.api.patch_fields import Path, dotted, fields_of, value_at, without
 from opkit._core.api.patches import same
 from opkit._crd.objects import as_json
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
-from opkit._runtime.writer.patch_fields import Path, dotted, fields_of, value_at, without
 from opkit._runtime.writer.writer import newest_of
 from opkit.errors import Conflict
 
@@ -46,8 +46,8 @@ class Baseline:
 
     received: Raw
     own_writes: Sequence[OwnWrite] = ()
-    defaults: Callable[[], Collection[Path]] = tuple
-    """A function that returns the fields that are in the patch only as a model's defaults."""
+    unedited: Callable[[], Collection[Path]] = tuple
+    """A function that returns the fields that are in the patch only as a model's defaults or unedited values."""
     live: Raw | None = None
     """The stored object, if `received` has the resource version of a later state."""
     version: str | None = None
@@ -87,15 +87,15 @@ class Baseline:
         """Return whether `check` can fail for a patch."""
         if any(_may_replace_list(path, value) for path, value in fields_of(patch)):
             return True
-        return "status" in patch and bool(self.defaults())
+        return any(path[0] in patch for path in self.unedited())
 
     def check(self, patch: Raw, current: Raw) -> None:
         """Raise `StalePatch` if a patch would undo another client's change in the object `current`."""
         if self.version is not None or (current is self.received and not self.own_writes):
             return
         if changed := changed_fields(patch, self.known(), current):
-            defaults = self.defaults()
-            if stale := [path for path in changed if path in defaults or replaces_list(path, patch, current)]:
+            unedited = self.unedited()
+            if stale := [path for path in changed if path in unedited or replaces_list(path, patch, current)]:
                 raise StalePatch.of_fields(stale)
 
 

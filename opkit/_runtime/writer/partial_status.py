@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from opkit._core.api.body import Raw
 from opkit._core.api.conditions import stored
-from opkit._runtime.writer.patch_fields import without
+from opkit._core.api.patch_fields import without
 
 # The conditions for which kstatus takes True as the abnormal state.
 _ABNORMAL_IF_TRUE = ("Reconciling", "Stalled")

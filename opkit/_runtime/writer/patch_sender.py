@@ -14,6 +14,7 @@ from typing import Any
 
 from opkit._core.api.body import Raw, metadata, reference, without_nulls
 from opkit._core.api.conditions import stored
+from opkit._core.api.patch_fields import without
 from opkit._core.api.protocol import PatchType
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.store import WrittenBy
@@ -138,9 +139,10 @@ class PatchSender:
             except StalePatch as error:
                 if not error.paths:
                     raise
-                patch = without_stale(patch, error.paths)
-                defaults = baseline.defaults()
-                if lists := [path for path in error.paths if path not in defaults]:
+                patch = without(patch, error.paths)
+                unedited = baseline.unedited()
+                if lists := [path for path in error.paths if path not in unedited]:
+                    patch = without_stale(patch, lists)
                     self._note_failure(StalePatch.of_fields(lists))
                     conditions = None if self._defers_conditions else conditions
 

@@ -11,9 +11,9 @@ from typing import Any
 
 from opkit._client.transport.retries import is_denied_by_admission, is_transient
 from opkit._core.api.body import Raw, serialize
+from opkit._core.api.patch_fields import Fields, Path, fields_of, patch_of
 from opkit._core.api.patches import would_change
 from opkit._runtime.writer.parse_errors import causes_of, is_parse_error
-from opkit._runtime.writer.patch_fields import Fields, Path, fields_of, patch_of
 from opkit.errors import ApiError
 
 # Enough to find one invalid field among a thousand if the error does not name it.

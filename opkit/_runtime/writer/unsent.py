@@ -15,12 +15,12 @@ from typing import Any
 from opkit._client.transport.retries import is_transient
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.conditions import Conditions, applied, stored
+from opkit._core.api.patch_fields import Path, dotted, without
 from opkit._core.api.patches import merged, same, would_change
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Subject
 from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.writer.baseline import Baseline, StalePatch, replaces_list, without_stale
-from opkit._runtime.writer.patch_fields import Path, dotted, without
 from opkit._runtime.writer.patch_sender import UNSENDABLE, PatchSender
 from opkit._runtime.writer.writer import Writer, version_of
 from opkit.errors import ApiError
@@ -57,8 +57,8 @@ class UnsentPatch:
             return {}, [_VERSION]
         known = baseline.known() if baseline.version is None else current
         missing, newer = _split(patch, known, current)
-        defaults = baseline.defaults() if newer else ()
-        newer = [path for path in newer if path not in defaults]
+        unedited = baseline.unedited() if newer else ()
+        newer = [path for path in newer if path not in unedited]
         # A label or an annotation stands alone, but the fields of a spec belong together.
         missing = without_stale(missing, [path for path in newer if path[:2] not in _INDEPENDENT])
         conditions = self._conditions(stored(known) or [], stored(current) or [])

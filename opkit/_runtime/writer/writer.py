@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from opkit._client.transport.retries import has_unknown_outcome, is_unparsable, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.patch_fields import value_at
 from opkit._core.api.patches import accounts_for_changes, would_change
 from opkit._core.api.protocol import ClusterApi, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector
@@ -30,7 +31,6 @@ from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.writer.field_managers import is_last_writer
 from opkit._runtime.writer.in_flight import InFlight
 from opkit._runtime.writer.parse_errors import as_invalid
-from opkit._runtime.writer.patch_fields import value_at
 from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null
 from opkit.errors import ApiError, Forbidden, NotFound
 

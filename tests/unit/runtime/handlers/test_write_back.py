@@ -278,6 +278,14 @@ def test_items_that_the_model_sorts_keep_their_own_fields(written, hook):
     assert written("assign", Sorted, edit, {"members": members("cab")}) == [{"members": members("ac")}]
 
 
+def test_an_item_without_a_required_field_gains_no_defaults(written):
+    def append(group, _):
+        group.members.append(Member(name="a", number=1))
+
+    (result,) = written("edit_status", Group, append, {"members": [{"controller": "theirs"}]})
+    assert result["members"] == [{"controller": "theirs"}, {"name": "a", **NEW}]
+
+
 def test_a_model_in_another_place_has_its_defaults_and_no_unknown_fields(registry, event_injector):
     @opkit.reconcile(APPS, registry=registry)
     def reconcile(spec: Group, status: Group, patch):

@@ -183,6 +183,44 @@ def test_a_models_defaults_yield_without_a_second_run(start, model, is_assigned)
     assert [call.outcome for call in op.calls()] == ["success"]
 
 
+class Counts(pydantic.BaseModel):
+    ours: int = 0
+    theirs: int = 0
+
+
+class Shared(pydantic.BaseModel):
+    names: dict[str, int] = {}
+    counts: Counts | None = None
+
+
+@pytest.mark.parametrize("counts", [{"counts": {"theirs": 1}}, {}])
+def test_assigning_a_map_or_model_in_edit_status_keeps_concurrent_changes_to_its_other_fields(start, counts):
+    async def reconcile(patch):
+        await asyncio.sleep(1)
+        status = patch.edit_status(Shared)
+        status.names |= {"ours": 1}
+        status.counts = status.counts or Counts()
+        status.counts.ours = 0
+
+    op, db = start(reconcile, status={"names": {"theirs": 1, "gone": 1}, **counts})
+    op.modify_status(db, {"names": {"theirs": 2, "gone": None}, "counts": {"ours": 5, "theirs": 2}})
+    op.advance(5)
+    assert op.get(db).status == {"names": {"ours": 1, "theirs": 2}, "counts": {"ours": 0, "theirs": 2}}
+    assert [call.outcome for call in op.calls()] == ["success"]
+
+
+def test_a_model_inside_the_patch_keeps_concurrent_changes_to_its_other_fields(start):
+    async def reconcile(spec: Shared, patch):
+        await asyncio.sleep(1)
+        spec.names["ours"] = 1
+        patch.spec.update(names=spec.names, counts=spec.counts.model_copy(update={"ours": 1}))
+
+    op, db = start(reconcile, spec={"names": {"theirs": 1}, "counts": {}})
+    op.modify(db, {"spec": {"names": {"theirs": 2}, "counts": {"theirs": 2}}})
+    op.advance(0.55)
+    assert op.get(db).spec == {"names": {"ours": 1, "theirs": 2}, "counts": {"ours": 1, "theirs": 2}}
+
+
 def test_a_field_that_the_handler_sets_wins(start):
     async def reconcile(patch):
         await asyncio.sleep(1)
