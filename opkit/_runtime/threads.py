@@ -196,15 +196,17 @@ class _Interceptor:
         calls, loop = _current.get(), self._loop
         if calls is None or not isinstance(executor, ThreadPoolExecutor | None):
             return type(loop).run_in_executor(loop, executor, func, *args)
+        # A subclass may pickle the function for another interpreter.
+        fenced = in_callers_period(func) if executor is None or type(executor) is ThreadPoolExecutor else func
         if calls._is_closed:
-            return type(loop).run_in_executor(loop, executor, in_callers_period(func), *args)
+            return type(loop).run_in_executor(loop, executor, fenced, *args)
         is_lookup = func in _LOOKUPS
         chosen = executor or self._users_executor or calls._default_executor(is_lookup=is_lookup)
         if is_lookup:
             return type(loop).run_in_executor(loop, chosen, func, *args)
         # A virtual-time loop runs functions in its own threads, because it stops the clock for them.
         submit = getattr(loop, "submit_to_thread", chosen.submit)
-        return calls._track(submit(in_callers_period(func), *args), is_default=executor is None)
+        return calls._track(submit(fenced, *args), is_default=executor is None)
 
 
 def intercept_executor_calls() -> None:
