@@ -50,9 +50,14 @@ class ObjectReadings(list[Reading]):
 class Readings(dict[tuple[Any, ...], ObjectReadings]):
     """Hold the readings of one handler call, by object."""
 
+    is_closed = False
+    """Whether the call has ended. A task that it has started may keep reading forever."""
+
     def named(
         self, api_version: str | None, kind: str | None, namespace: str | None, name: str | None
     ) -> ObjectReadings:
+        if self.is_closed:
+            return ObjectReadings()
         return self.setdefault((api_version, kind, namespace, name), ObjectReadings())
 
     def of(self, body: Mapping[str, Any]) -> ObjectReadings:

@@ -201,6 +201,8 @@ class HandlerCalls:
                 throttled = self._note_refused(run.raw, refusals, started)
                 report = report if others else throttled
         finally:
+            if "_readings" in run.__dict__:
+                run.readings.is_closed = True
             if run.reason is None:  # a delete handler's object is gone, or no longer ours
                 self._results.keep(run, subject)
         if not refusals:

@@ -1,10 +1,13 @@
 """Test that what a handler has not edited in a model is written back as it was read."""
 
+import asyncio
 import copy
 import dataclasses
 import datetime
+import gc
 import random
 import sys
+import weakref
 from typing import Annotated, NotRequired
 
 import pydantic
@@ -332,6 +335,31 @@ def test_a_replaced_built_in_object_changes_only_in_the_edited_field(registry, e
     op.add(APPS, "a")
     op.drain()
     assert op.get(child).spec == before | {"replicas": 5}
+
+
+def test_a_task_that_outlives_its_run_accumulates_no_models(registry, event_injector):
+    @opkit.resource(APPS, registry=registry)
+    class App(opkit.Object):
+        spec: Port
+
+    tasks = []
+    models = []
+
+    async def keep_reading(cluster):
+        for _ in range(5):
+            await asyncio.sleep(1)
+            models.append(weakref.ref((await cluster.get(App, "a")).spec))
+
+    @opkit.reconcile(App, registry=registry)
+    async def reconcile(cluster):
+        tasks.append(asyncio.create_task(keep_reading(cluster)))
+
+    op = event_injector(registry)
+    op.add(APPS, "a", spec={"number": 1})
+    op.advance(3.5)
+    gc.collect()
+    assert [model() for model in models] == [None] * 3
+    op.advance(2)
 
 
 def test_the_work_of_matching_grows_linearly():
