@@ -5,7 +5,7 @@ import queue
 import threading
 
 import pytest
-from kubernetes.client import V1Deployment, V1EnvVar
+from kubernetes.client import ApiClient, CoreV1Api, V1Deployment, V1EnvVar
 
 import opkit
 from tests.e2e.kube.conftest import GROUP
@@ -83,3 +83,32 @@ def test_a_user_edits_the_image_during_each_run(api, namespace, registry, runnin
             env = [{"name": "REVISION", "value": str(number)}]
             eventually(lambda env=env: container().get("env") == env, 30)
             assert container()["image"] == f"web:{number}"
+
+
+@pytest.mark.rule("11.3")
+def test_an_injected_client_stays_blocked_for_a_run_from_an_earlier_period(api, things, registry, running):
+    loops = queue.Queue()
+    leads_again = threading.Event()
+    names = iter(["earlier", "later"])
+
+    @opkit.startup(registry=registry)
+    async def remember_loop():
+        loops.put(asyncio.get_running_loop())
+
+    started = threading.Event()
+
+    @opkit.reconcile(f"things.v1.{GROUP}", registry=registry)
+    def reconcile(namespace, client: ApiClient):
+        started.set()
+        leads_again.wait(30)
+        CoreV1Api(client).create_namespaced_config_map(namespace, {"metadata": {"name": next(names)}})
+
+    path = f"/api/v1/namespaces/{things.namespace}/configmaps"
+    things.create("a")
+    with running(registry) as process:
+        assert started.wait(30)
+        loop = loops.get_nowait()
+        for step in (process.operator.lose_lead, process.operator.gain_lead, leads_again.set):
+            loop.call_soon_threadsafe(step)
+        eventually(lambda: api.get(f"{path}/later").status == 200, 30)
+    assert api.get(f"{path}/earlier").status == 404
