@@ -196,7 +196,7 @@ class _Interceptor:
         calls, loop = _current.get(), self._loop
         if calls is None or not isinstance(executor, ThreadPoolExecutor | None):
             return type(loop).run_in_executor(loop, executor, func, *args)
-        # A subclass may pickle the function for another interpreter.
+        # A subclass may serialize the function for another interpreter.
         fenced = in_callers_period(func) if executor is None or type(executor) is ThreadPoolExecutor else func
         if calls._is_closed:
             return type(loop).run_in_executor(loop, executor, fenced, *args)
