@@ -57,6 +57,8 @@ async def attach(body, status, patch, conditions):
 
 
 def test_a_typed_spec_keeps_a_new_image(event_injector, registry):
+    pytest.importorskip("kubernetes", minversion="37")
+
     @opkit.reconcile(V1Deployment, registry=registry)
     async def reconcile(workload: V1Deployment, patch):
         await asyncio.sleep(1)
