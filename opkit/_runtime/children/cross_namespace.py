@@ -29,6 +29,7 @@ from opkit._runtime.children.failures import Failures
 from opkit._runtime.children.marks import is_cross_namespace, read_marks
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.writer import finalizer_list
+from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound, is_not_leading
 
@@ -200,11 +201,11 @@ class CrossNamespaceChildren:
                 resource = await self._executor.server.resolve(selector)
             except NotFound:
                 continue  # its CRD is not installed
-            for namespace in sorted(self._parent.namespaces, key=str) if resource.namespaced else [None]:
-                try:
-                    listed = await self._list_in(resource, namespace)
-                except ApiError as error:
-                    failures.add({"kind": resource.kind, "metadata": {"namespace": namespace, "name": "*"}}, error)
+            namespaces = sorted(self._parent.namespaces, key=str) if resource.namespaced else [None]
+            results = await map_concurrently(functools.partial(self._list_or_error, resource), namespaces)
+            for namespace, listed in zip(namespaces, results, strict=True):
+                if isinstance(listed, ApiError):
+                    failures.add({"kind": resource.kind, "metadata": {"namespace": namespace, "name": "*"}}, listed)
                     continue
                 if listed is None:
                     is_complete = False
@@ -213,6 +214,12 @@ class CrossNamespaceChildren:
                     if is_cross_namespace(self._owner, raw) and not is_deleting(raw):
                         found[identity(raw)] = (resource, raw)
         return list(found.values()), is_complete
+
+    async def _list_or_error(self, resource: Resource, namespace: str | None) -> Sequence[Raw] | ApiError | None:
+        try:
+            return await self._list_in(resource, namespace)
+        except ApiError as error:
+            return error  # the children in the other namespaces are still deleted
 
     async def _list_in(self, resource: Resource, namespace: str | None) -> Sequence[Raw] | None:
         labels = f"{OWNER_LABEL}={identity(self._owner)}"

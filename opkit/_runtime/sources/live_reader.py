@@ -20,6 +20,7 @@ from opkit._runtime.observers.observer import Write
 from opkit._runtime.sources.overlay import Overlay
 from opkit._runtime.sources.reader import SecondaryReader, both_selectors
 from opkit._runtime.sources.secondary import Dependents
+from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 
 
@@ -54,16 +55,18 @@ class LiveReader(SecondaryReader):
         self._listed_for[uid] = namespaces
         denied = self._denied_for.setdefault(uid, set())
         names = self._dependents.names(primary)
+
+        async def list_in(namespace: Scope, labels: str | None = None) -> None:
+            with self._skip_if_forbidden(primary, namespace, denied):
+                await self._list((namespace, None), snapshot, primary, labels)
+
         if self._dependents.crosses_namespaces and (own := metadata(primary).get("namespace")) and namespaces:
             if self.resource.namespaced:
                 await self._list((own, None), snapshot, primary)
-            for namespace in namespaces:  # not every object of the kind in the whole cluster
-                with self._skip_if_forbidden(primary, namespace, denied):
-                    await self._list((namespace, None), snapshot, primary, f"{OWNER_LABEL}={uid}")
+            # The label avoids listing every object of the kind in the whole cluster.
+            await map_concurrently(lambda namespace: list_in(namespace, f"{OWNER_LABEL}={uid}"), namespaces)
         elif names is None:
-            for namespace in namespaces:
-                with self._skip_if_forbidden(primary, namespace, denied):
-                    await self._list((namespace, None), snapshot, primary)
+            await map_concurrently(list_in, namespaces)
         for name in names or ():
             if name[0] in namespaces:
                 await self._list(name, snapshot)
@@ -77,13 +80,16 @@ class LiveReader(SecondaryReader):
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]:
         if is_refreshed and identity(primary) not in self._unknown:
             return self.read(primary)
-        found: list[Raw] = []
         options = WatchOptions(both_selectors(self.options.label_selector, labels), self.options.field_selector, True)
         denied = self._denied_for.setdefault(identity(primary), set())
-        for namespace in self._namespaces(primary):
+
+        async def list_in(namespace: Scope) -> list[Raw]:
+            found: list[Raw] = []
             with self._skip_if_forbidden(primary, namespace, denied):
                 await self._stream((namespace, None), options, lambda raw: found.extend(self._belonging(raw, primary)))
-        return found
+            return found
+
+        return [raw for found in await map_concurrently(list_in, self._namespaces(primary)) for raw in found]
 
     def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None:
         # A write with an unknown outcome matters only to its own reconcile, because the next one lists again.

@@ -32,6 +32,7 @@ from opkit._runtime.sources.secondary import Name, name_of
 from opkit._runtime.sources.usage_graph import Node
 from opkit._runtime.sources.wait_reports import WaitReports
 from opkit._runtime.writer import finalizer_list
+from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import InMemoryQueue
@@ -183,14 +184,12 @@ class Protector:
         """Return the objects that protect an object, according to the API server. Raises `ApiError`."""
         held = {self._scope_of(finalizer) for finalizer in self.present(raw)}
         watched = [referrers.informer.progress.scopes for referrers in self._referrers if referrers.protects]
+        # In a mass deletion, one list serves all objects that were terminating when it began.
+        async with self._listing:
+            scopes = [scope for scope in sorted(held.union(*watched), key=str) if not self._was_unused(raw, scope)]
+            usages = await map_concurrently(self._list, scopes)
         users: list[Node] = []
-        for scope in sorted(held.union(*watched), key=str):
-            # In a mass deletion, one list serves all objects that were terminating when it began.
-            async with self._listing:
-                began, unused = self._unused.get(scope, (0.0, set()))
-                if identity(raw) in unused and self._now() < began + _URGENT_RECHECK:
-                    continue
-                usage = await self._list(scope)
+        for scope, usage in zip(scopes, usages, strict=True):
             # A deleted namespace takes the operator's Role with it, and must not block every deletion elsewhere.
             is_optional = isinstance(usage.error, Forbidden) and scope not in {None, name_of(raw)[0], *held}
             if usage.error is not None and not is_optional:
@@ -199,6 +198,11 @@ class Protector:
                 raise ApiError(usage.doubt, status=422, reason="Invalid")
             users += usage.users.get(name_of(raw), ())
         return users
+
+    def _was_unused(self, raw: Raw, scope: Scope) -> bool:
+        """Return whether a recent list of a scope has shown no referrer of a terminating object."""
+        began, unused = self._unused.get(scope, (0.0, set()))
+        return identity(raw) in unused and self._now() < began + _URGENT_RECHECK
 
     def _scope_of(self, finalizer: str) -> Scope:
         return None if (end := finalizer.removeprefix(self._prefix)) == _ALL_NAMESPACES else end

@@ -25,6 +25,7 @@ from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.sources.overlay import Overlay, is_removed
 from opkit._runtime.sources.secondary import Dependents, name_of
+from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError, Forbidden, NotSynced, is_not_leading
 
@@ -194,21 +195,22 @@ class SecondaryReader:
         """List from the API server any secondary objects of `primary` that the cache may lack. Raises `ApiError`."""
         uid, namespaces = identity(primary), self._namespaces(primary)
         async with self._refreshing:
-            for query in sorted(self._stale, key=str):
-                if None not in (query[0], *namespaces) and query[0] not in namespaces:
-                    continue
-                if query[0] in self._progress.denied and query[0] in self._denied_namespaces(primary):
-                    continue  # its watch retries the list
-                with self._skip_if_forbidden(primary, query[0], self._denied):
-                    self._stale.discard(query)  # first, because it may become stale again during the request
-                    try:
-                        await self._list(query, self._overlay)
-                    except BaseException:
-                        self._stale.add(query)
-                        raise
+            stale = [query for query in self._stale if None in (query[0], *namespaces) or query[0] in namespaces]
+            await map_concurrently(lambda query: self._list_stale(query, primary), sorted(stale, key=str))
         for query in sorted(self._unknown.get(uid, ()), key=str):
             await self._list(query, self._overlay)
         self._unknown.pop(uid, None)
+
+    async def _list_stale(self, query: _Query, primary: Raw) -> None:
+        if query[0] in self._progress.denied and query[0] in self._denied_namespaces(primary):
+            return  # its watch retries the list
+        with self._skip_if_forbidden(primary, query[0], self._denied):
+            self._stale.discard(query)  # first, because it may become stale again during the request
+            try:
+                await self._list(query, self._overlay)
+            except BaseException:
+                self._stale.add(query)
+                raise
 
     def release(self, uid: str) -> None:
         """Drop the secondary objects that were listed for only one reconcile. This reader lists none."""

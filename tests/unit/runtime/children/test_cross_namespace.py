@@ -343,3 +343,18 @@ def test_a_finalizer_does_not_adopt_the_child_that_an_earlier_owner_orphaned(eve
     op.delete(second)
     op.settle()
     assert (places(op), op.list("apps")) == (["one"], [])
+
+
+@pytest.mark.rule("13.29")
+def test_a_deletion_lists_eight_namespaces_at_a_time(event_injector, registry):
+    op = event_injector(declare(registry), namespaces=["team-*"])
+    for number in range(24):
+        op.add("namespaces", f"team-{number}")
+    app = op.add("apps", "a", namespace="team-0", spec={"targets": ["team-9"]})
+    op.settle()
+    op.fail("list", "secrets").delay(1, n=24)
+    op.delete(app)
+    op.advance(2.5)
+    assert op.exists(app)
+    op.advance(1)
+    assert (op.list("secrets"), op.exists(app)) == ([], False)
