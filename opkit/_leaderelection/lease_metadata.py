@@ -6,16 +6,17 @@ import hashlib
 from collections.abc import Collection, Mapping
 
 from opkit._core.api.body import Raw, metadata
+from opkit._core.api.marks import (
+    ADDRESS_ANNOTATION,
+    DRAINING_ANNOTATION,
+    LAYOUT_ANNOTATION,
+    LEAVING_ANNOTATION,
+    RING_LABEL,
+    SEEN_MAP_ANNOTATION,
+    SERVES_ANNOTATION,
+)
 from opkit._core.sharding import ShardLayout, parse_ranges, ranges
 from opkit._leaderelection.record import annotation_of
-
-GROUP_LABEL = "opkit/ring"
-"""The key of the label that is on all Leases of one sharded operator, with the election's Lease name as value."""
-
-# A replica publishes its shard layout, its resources, the shard map that it has acknowledged, the lost shards that it
-# is still reconciling, its trigger address, and whether it is shutting down.
-_LAYOUT, _SERVES, _SEEN, _KEEPS = "opkit/layout", "opkit/serves", "opkit/seen-map", "opkit/keeps"
-_ADDRESS, _LEAVING = "opkit/address", "opkit/leaving"
 
 _LONGEST_LABEL = 63
 
@@ -24,7 +25,7 @@ def labels(election: str) -> dict[str, str]:
     """Return the labels that mark the Leases of one operator's sharded replicas, given the election's Lease name."""
     if len(election) > _LONGEST_LABEL:
         election = f"{election[:50]}-{hashlib.sha256(election.encode()).hexdigest()[:12]}"
-    return {GROUP_LABEL: election}
+    return {RING_LABEL: election}
 
 
 def selector(election: str) -> str:
@@ -54,39 +55,39 @@ def replica_annotations(
 ) -> dict[str, str | None]:
     """Return the annotations that a sharded replica publishes on its own Lease."""
     return {
-        _LAYOUT: str(layout),
-        _SERVES: ",".join(sorted(serves)),
-        _SEEN: seen,
-        _KEEPS: ranges(draining) or None,
-        _ADDRESS: address,
-        _LEAVING: "true" if is_leaving else None,
+        LAYOUT_ANNOTATION: str(layout),
+        SERVES_ANNOTATION: ",".join(sorted(serves)),
+        SEEN_MAP_ANNOTATION: seen,
+        DRAINING_ANNOTATION: ranges(draining) or None,
+        ADDRESS_ANNOTATION: address,
+        LEAVING_ANNOTATION: "true" if is_leaving else None,
     }
 
 
 def layout_of(body: Raw | None) -> str | None:
-    return annotation_of(body, _LAYOUT)
+    return annotation_of(body, LAYOUT_ANNOTATION)
 
 
 def serves_of(body: Raw | None) -> frozenset[str]:
-    return frozenset(filter(None, (annotation_of(body, _SERVES) or "").split(",")))
+    return frozenset(filter(None, (annotation_of(body, SERVES_ANNOTATION) or "").split(",")))
 
 
 def acknowledged_map_of(body: Raw | None) -> str | None:
     """Return the version of the shard map that a replica has acknowledged in its Lease."""
-    return annotation_of(body, _SEEN)
+    return annotation_of(body, SEEN_MAP_ANNOTATION)
 
 
 def draining_shards_of(body: Raw | None) -> frozenset[int]:
     """Return the reassigned shards whose objects a replica is still reconciling, according to its Lease."""
     try:
-        return parse_ranges(annotation_of(body, _KEEPS) or "")
+        return parse_ranges(annotation_of(body, DRAINING_ANNOTATION) or "")
     except ValueError:
         return frozenset()  # edited manually; the next renewal restores it
 
 
 def address_of(body: Raw | None) -> str | None:
-    return annotation_of(body, _ADDRESS)
+    return annotation_of(body, ADDRESS_ANNOTATION)
 
 
 def is_leaving(body: Raw | None) -> bool:
-    return annotation_of(body, _LEAVING) is not None
+    return annotation_of(body, LEAVING_ANNOTATION) is not None

@@ -10,18 +10,9 @@ import dataclasses
 import datetime
 
 from opkit._core.api.body import Raw, metadata
-
-HOLDER_ANNOTATION = "opkit/holder"
-"""The annotation with the holder's pod UID and container name."""
-
-UNREADY_ANNOTATION = "opkit/unready-holder"
-"""The annotation with the identity of a holder that is not ready."""
-
-SUCCESSOR_ANNOTATION = "opkit/successor"
-"""The annotation with the identity of a ready standby, which asks an unready holder to let the Lease expire."""
-
-SHARD_MAP_ANNOTATION = "opkit/map"
-"""The annotation that stores the assignment of shards to replicas. No single leader acquires a Lease that has it."""
+from opkit._core.api.marks import (
+    HOLDER_ANNOTATION,
+)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -29,6 +29,7 @@ import random
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from opkit._core.api.body import Raw, metadata
+from opkit._core.api.marks import SHARD_MAP_ANNOTATION
 from opkit._core.sharding import (
     InvalidShardMap,
     ShardLayout,
@@ -43,7 +44,7 @@ from opkit._leaderelection import lease_metadata
 from opkit._leaderelection.elector import NEVER, ElectionStatus, ElectionTimings, LeaseRequest, ShardsByResource
 from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.observed_lease import ObservedLease
-from opkit._leaderelection.record import SHARD_MAP_ANNOTATION, LeaseRecord, annotation_of, empty_lease, stamp
+from opkit._leaderelection.record import LeaseRecord, annotation_of, empty_lease, stamp
 from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError
 

@@ -12,6 +12,7 @@ from opkit._apiserver.storage.records import Record
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit._core.api.children import is_anchor
+from opkit._core.api.marks import find_mark
 
 Path = tuple[str, ...]
 
@@ -21,11 +22,11 @@ _TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?
 UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _UID_OR_IP = re.compile(rf"{UID.pattern}|\d{{1,3}}(?:\.\d{{1,3}}){{3}}")
 
-# What the API server allocates or counts, and the progress that opkit and kopf record.
+# What the API server allocates or counts, and the progress that kopf records.
 _ALLOCATED = frozenset({"clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"})
 _BOOKKEEPING = re.compile(
     r"metadata\.(name|namespace|uid|resourceVersion|creationTimestamp)$|status\.kopf\."
-    r"|metadata\.annotations\.(opkit/(external|fields)-|kopf\.|deprecated\.daemonset\.|.*/(last-handled-configuration|touch-dummy|kopf-managed)$)"
+    r"|metadata\.annotations\.(kopf\.|deprecated\.daemonset\.|.*/(last-handled-configuration|touch-dummy|kopf-managed)$)"
 )
 GENERATION = ("metadata", "generation")
 _GENERATE_NAME = ("metadata", "generateName")
@@ -93,10 +94,16 @@ def snapshot(store: ClusterStore, ignore: Collection[str], *, is_strict: bool = 
             path: value
             for path, value in _leaves(_cleaned(body, aliases, is_strict), ())
             if not (_BOOKKEEPING.match(dotted := ".".join(path)) or f"{dotted}.".startswith(prefixes))
+            and not _is_ignored_mark(path)
         }
         for key, body in bodies.items()
         if not is_anchor(body)
     }
+
+
+def _is_ignored_mark(path: Path) -> bool:
+    mark = find_mark(path[1], path[2]) if len(path) == 3 and path[0] == "metadata" else None
+    return mark is not None and not mark.is_compared
 
 
 def _cleaned(value: Any, aliases: Mapping[str, str], is_strict: bool) -> Any:

@@ -23,6 +23,7 @@ from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.storage.records import Record, encode
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
+from opkit._core.api.marks import STORED_VERSION_ANNOTATION
 from opkit.errors import OpkitError
 
 logger = logging.getLogger("opkit.apiserver.state")
@@ -34,9 +35,6 @@ _DELAY = 0.2
 
 # After a crash, clients may have seen versions newer than the file. This gap avoids reusing them.
 _VERSION_GAP = 100_000
-
-# In the file only, this annotation marks a custom object that is not yet in its CRD's storage version.
-_STORED_AS = "opkit/stored-version"
 
 
 class StateError(OpkitError):
@@ -77,7 +75,7 @@ def load(path: Path, store: ClusterStore) -> bool:
 def _take_stored_version(body: Raw) -> str:
     """Remove the annotation that `_line` added to an object, and return its value, or else an empty string."""
     annotations = body["metadata"].get("annotations") or {}
-    version: str = annotations.pop(_STORED_AS, "")
+    version: str = annotations.pop(STORED_VERSION_ANNOTATION, "")
     if version and not annotations:
         del body["metadata"]["annotations"]
     return version
@@ -148,7 +146,7 @@ def _line(kind: Kind, record: Record) -> bytes:
     data = record.data
     if record.stored_as != kind.storage_version:
         body = record.body()
-        body["metadata"].setdefault("annotations", {})[_STORED_AS] = record.stored_as
+        body["metadata"].setdefault("annotations", {})[STORED_VERSION_ANNOTATION] = record.stored_as
         data = encode(body)
     return json.dumps(head).encode()[:-1] + b', "object": ' + data + b"}"
 

@@ -9,31 +9,19 @@ import re
 from typing import Any, overload
 
 from opkit._core.api.body import Raw, metadata, reference
+from opkit._core.api.marks import (
+    ANCHOR_LABEL,
+    FIELDS_PREFIX,
+    GROUP_LABEL,
+    INSTALLATION_LABEL,
+    KEEP_ANNOTATION,
+    OWNER_LABEL,
+    PROVENANCE_ANNOTATION,
+)
 from opkit._core.api.selector import is_label_value
-
-GROUP_LABEL = "opkit/group"
-"""The label that records which `cluster.sync` call manages a child."""
-
-INSTALLATION_LABEL = "opkit/installation"
-"""The label that records which installation manages a child, if its operator has the default name."""
-
-PROVENANCE_ANNOTATION = "opkit/origin"
-"""The annotation that records which operator synced a child, and for which owner."""
-
-KEEP_ANNOTATION = "opkit/keep"
-"""The annotation of a child that is neither pruned nor deleted with its owner."""
-
-FIELDS_PREFIX = "opkit/fields-"
-"""The start of the annotation that records which fields a field manager has applied to a child."""
-
-OWNER_LABEL = "opkit/owner"
-"""The label with the owner's UID, in place of the owner reference of a retained or cross-namespace child."""
 
 CHILDREN_FINALIZER = "opkit/children-of-"
 """The start of the name of the finalizer that deletes cross-namespace children."""
-
-ANCHOR_LABEL = "opkit/anchor"
-"""The label of the child whose owner reference shows whether its owner's deletion is an orphan deletion."""
 
 _MARKS = frozenset({GROUP_LABEL, INSTALLATION_LABEL, OWNER_LABEL, PROVENANCE_ANNOTATION, KEEP_ANNOTATION})
 
@@ -159,6 +147,11 @@ def labeled_owner_of(raw: Raw) -> str | None:
         return None
     provenance = annotation_of(raw, PROVENANCE_ANNOTATION) or ""
     return str(uid) if f":{reference(raw)}:" in provenance and provenance.endswith(f":{uid}") else None
+
+
+def is_kept(raw: Raw) -> bool:
+    """Return whether a child is marked to outlive its owner."""
+    return annotation_of(raw, KEEP_ANNOTATION) is not None
 
 
 def is_anchor(raw: Raw) -> bool:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from opkit._core.api.body import Raw, metadata, reference
-from opkit._core.api.children import labeled_owner_of
+from opkit._core.api.body import Raw, is_deleting, metadata, reference
+from opkit._core.api.children import is_kept, labeled_owner_of
 from opkit.errors import AlreadyExists, AlreadyOwned
 
 
@@ -32,6 +32,19 @@ def references_of(raw: Raw) -> Sequence[Raw]:
 def controlling_uid(raw: Raw) -> str | None:
     """Return the UID in an object's owner label, or else that of its controlling owner."""
     return labeled_owner_of(raw) or (controller_of(raw) or {}).get("uid")
+
+
+def deleting_owner(raw: Raw) -> str | None:
+    """Return the UID of the one owner whose deletion would start that of an object."""
+    if is_deleting(raw) or is_kept(raw):
+        return None
+    owners = {labeled_owner_of(raw), *(owner.get("uid") for owner in references_of(raw))} - {None}
+    return owners.pop() if len(owners) == 1 else None
+
+
+def is_deleted_by_finalizer(raw: Raw) -> bool:
+    """Return whether opkit's finalizer, and not the garbage collector, deletes a child with its owner."""
+    return labeled_owner_of(raw) is not None and not is_kept(raw)
 
 
 def reference_to(raw: Raw, uid: str) -> Raw | None:

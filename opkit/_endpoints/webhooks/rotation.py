@@ -28,6 +28,7 @@ from typing import TYPE_CHECKING
 from cryptography import x509
 
 from opkit._core.api.body import Raw
+from opkit._core.api.marks import CERTIFICATES_ANNOTATION
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._core.timing.clock import Clock
@@ -42,9 +43,6 @@ if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
 logger = logging.getLogger("opkit.webhooks")
-
-MARKER = "opkit/webhook-certificates"
-"""The annotation of a Secret that opkit may overwrite."""
 
 # cert-manager keeps the annotations of a Secret that it takes over.
 _CERT_MANAGER = "cert-manager.io/certificate-name"
@@ -264,7 +262,10 @@ class Rotation:
     async def _write(self, secret: Raw | None, chain: Chain) -> None:
         namespace, name = self._service
         body = secret or {"apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/tls", "metadata": {"name": name}}
-        meta = {**body["metadata"], "annotations": {**(body["metadata"].get("annotations") or {}), MARKER: "auto"}}
+        meta = {
+            **body["metadata"],
+            "annotations": {**(body["metadata"].get("annotations") or {}), CERTIFICATES_ANNOTATION: "auto"},
+        }
         body = {**body, "metadata": meta, "data": {**(body.get("data") or {}), **chain.as_data()}}
         if secret is None:
             await self._cluster.create(_SECRETS, body, namespace, manager=_MANAGER)
@@ -320,7 +321,9 @@ class _Attempt:
 def _is_foreign(secret: Raw) -> bool:
     """Return whether a Secret belongs to someone else. An empty one is taken for a placeholder."""
     annotations = secret["metadata"].get("annotations") or {}
-    return _CERT_MANAGER in annotations or (MARKER not in annotations and any((secret.get("data") or {}).values()))
+    return _CERT_MANAGER in annotations or (
+        CERTIFICATES_ANNOTATION not in annotations and any((secret.get("data") or {}).values())
+    )
 
 
 def _parse(secret: Raw | None) -> tuple[Chain | None, str | None]:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Hashable, Iterator
 from typing import Any
 
 from opkit._core.api.body import Body
-from opkit._core.api.children import ANCHOR_LABEL
+from opkit._core.api.marks import ANCHOR_LABEL
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.api.children import GROUP_LABEL
+from opkit._core.api.marks import GROUP_LABEL
 from opkit._kubemodel import field_sets
 from opkit._kubemodel.field_sets import FieldPath
 from opkit._runtime.writer.field_managers import (

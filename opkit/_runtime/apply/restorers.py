@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw
-from opkit._core.api.children import GROUP_LABEL, PROVENANCE_ANNOTATION, group_of
+from opkit._core.api.children import group_of
+from opkit._core.api.marks import GROUP_LABEL, PROVENANCE_ANNOTATION
 from opkit._kubemodel import field_sets
 from opkit._runtime.apply.field_record import record_key, recorded_part
 from opkit._runtime.writer.field_managers import entries_of, managers_of_annotation, managers_of_label, with_applied

@@ -6,13 +6,7 @@ import dataclasses
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.children import (
-    GROUP_LABEL,
-    INSTALLATION_LABEL,
-    KEEP_ANNOTATION,
-    OWNER_LABEL,
-    PROVENANCE_ANNOTATION,
-)
+from opkit._core.api.marks import GROUP_LABEL, INSTALLATION_LABEL, KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
 from opkit._core.api.owner_references import controller_of, has_same_name, references_of
 from opkit._runtime.children.decisions import Intent, PruneAction, WriteAction, decide_write, needs_origin
 from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Provenance, Relation, owner_name, read_marks

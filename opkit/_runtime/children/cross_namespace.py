@@ -17,7 +17,8 @@ from collections.abc import Sequence
 from typing import Any, Literal
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
-from opkit._core.api.children import ANCHOR_LABEL, CHILDREN_FINALIZER, OWNER_LABEL
+from opkit._core.api.children import CHILDREN_FINALIZER
+from opkit._core.api.marks import ANCHOR_LABEL, OWNER_LABEL
 from opkit._core.api.owner_references import reference_to, references_of
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource

@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable, Sequence
 
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
-from opkit._core.api.children import PROVENANCE_ANNOTATION
+from opkit._core.api.marks import PROVENANCE_ANNOTATION
 from opkit._core.api.owner_references import AlreadyTaken, already_owned, controller_of, has_same_name
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource

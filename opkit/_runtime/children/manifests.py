@@ -8,13 +8,11 @@ from collections.abc import Mapping
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata, reference
-from opkit._core.api.children import (
-    FIELDS_PREFIX,
-    GROUP_LABEL,
-    INSTALLATION_LABEL,
-    KEEP_ANNOTATION,
-    CreateOnly,
-    Retained,
+from opkit._core.api.children import CreateOnly, Retained
+from opkit._core.api.marks import (
+    PARTS,
+    InManifest,
+    find_mark,
 )
 from opkit._core.api.owner_references import already_owned, controller_of, has_same_name
 from opkit._core.api.resource import path_segment
@@ -92,14 +90,15 @@ def _check_target(manifest: Raw, verb: str) -> None:
 
 def _remove_copied_marks(meta: Raw) -> None:
     """Remove the marks that a manifest has from a synced object, and that would get this one pruned or kept."""
-    if isinstance(labels := meta.get("labels"), dict):
-        labels.pop(GROUP_LABEL, None)
-        labels.pop(INSTALLATION_LABEL, None)
-    if isinstance(annotations := meta.get("annotations"), dict):
-        for key in [key for key in annotations if str(key).startswith(FIELDS_PREFIX)]:
-            del annotations[key]
-        if annotations.get(KEEP_ANNOTATION) in (RETAINED, RELEASED):
-            del annotations[KEEP_ANNOTATION]
+    for part in PARTS:
+        if isinstance(values := meta.get(part), dict):
+            meta[part] = {key: value for key, value in values.items() if _may_carry(part, key, value)}
+
+
+def _may_carry(part: str, key: str, value: Any) -> bool:
+    if (mark := find_mark(part, key)) is None or mark.in_manifest is InManifest.ALWAYS:
+        return True
+    return mark.in_manifest is InManifest.WITH_USER_VALUE and value not in (RETAINED, RELEASED)
 
 
 def _is_text(value: Any) -> bool:

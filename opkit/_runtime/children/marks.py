@@ -13,16 +13,8 @@ import re
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.children import (
-    GROUP_LABEL,
-    INSTALLATION_LABEL,
-    KEEP_ANNOTATION,
-    PROVENANCE_ANNOTATION,
-    annotation_of,
-    group_of,
-    installation_of,
-    labeled_owner_of,
-)
+from opkit._core.api.children import annotation_of, group_of, installation_of, labeled_owner_of
+from opkit._core.api.marks import GROUP_LABEL, INSTALLATION_LABEL, KEEP_ANNOTATION, PROVENANCE_ANNOTATION
 from opkit._core.api.owner_references import controller_of, has_same_name, reference_to, references_of
 from opkit._core.config.defaults import UNDECLARED, Defaults
 from opkit._kubemodel import field_sets

@@ -12,7 +12,8 @@ import dataclasses
 from collections.abc import Sequence
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
-from opkit._core.api.children import KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION, annotation_of
+from opkit._core.api.children import annotation_of
+from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
 from opkit._core.api.owner_references import has_same_name, reference_to, references_of
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._kubemodel.field_sets import FieldPath, path_of

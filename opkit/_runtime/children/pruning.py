@@ -13,7 +13,8 @@ import math
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.children import DATA_KINDS, GROUP_LABEL, obsolete_label_value
+from opkit._core.api.children import DATA_KINDS, obsolete_label_value
+from opkit._core.api.marks import GROUP_LABEL
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import cached_metadata
 from opkit._runtime.apply.state import remember

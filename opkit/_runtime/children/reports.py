@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 
 from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.children import INSTALLATION_LABEL, KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
+from opkit._core.api.marks import INSTALLATION_LABEL, KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
 from opkit._core.api.owner_references import AlreadyTaken, already_owned, controller_of
 from opkit._core.config.defaults import NEWEST, DefaultsInEffect
 from opkit._core.safe_text import escape_line

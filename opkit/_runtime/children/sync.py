@@ -11,15 +11,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from opkit._core.api.body import Body, Raw, metadata, reference
-from opkit._core.api.children import (
-    DATA_KINDS,
-    GROUP_LABEL,
-    KEEP_ANNOTATION,
-    CreateOnly,
-    Retained,
-    annotation_of,
-    group_label_value,
-)
+from opkit._core.api.children import DATA_KINDS, CreateOnly, Retained, annotation_of, group_label_value
+from opkit._core.api.marks import GROUP_LABEL, KEEP_ANNOTATION
 from opkit._core.api.resource import Resource
 from opkit._crd.library_objects import is_library_object
 from opkit._runtime.apply.field_record import record_key

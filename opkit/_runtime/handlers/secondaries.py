@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple, Protocol, cast
 
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
-from opkit._core.api.children import OWNER_LABEL
+from opkit._core.api.marks import OWNER_LABEL
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.watch import EVERYTHING, MetadataBody, Watch, WatchOptions, name_parts

@@ -8,7 +8,8 @@ import logging
 from collections.abc import Iterator
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
-from opkit._core.api.children import CHILDREN_FINALIZER, OWNER_LABEL
+from opkit._core.api.children import CHILDREN_FINALIZER
+from opkit._core.api.marks import OWNER_LABEL
 from opkit._core.api.resource import Resource
 from opkit._runtime.resource.foreign_finalizers import edit_command
 

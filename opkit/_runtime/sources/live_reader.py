@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from opkit._core.api.body import Raw, identity, metadata
-from opkit._core.api.children import OWNER_LABEL
+from opkit._core.api.marks import OWNER_LABEL
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import WatchSettings

@@ -12,7 +12,7 @@ import functools
 from collections.abc import Mapping, Sequence
 
 from opkit._core.api.body import finalizers, metadata
-from opkit._core.api.children import labeled_owner_of
+from opkit._core.api.owner_references import is_deleted_by_finalizer
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
 from opkit._core.api.watch import WatchOptions
@@ -77,7 +77,7 @@ class ObjectUsage:
         }
         if not (lineage := waiting_lineage(user, target, owners.get)):
             return False
-        if labeled_owner_of(lineage[-1].raw) is None or not metadata(target.raw).get("namespace"):
+        if not is_deleted_by_finalizer(lineage[-1].raw) or not metadata(target.raw).get("namespace"):
             return True
         return not await has_orphaned_anchor(self._cluster, self._writer, self._operator, target.raw)
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from opkit._core.api.body import Raw, metadata, reference
-from opkit._core.api.children import KEEP_ANNOTATION, annotation_of, labeled_owner_of
+from opkit._core.api.children import is_kept, labeled_owner_of
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.safe_text import safe_repr
 from opkit._runtime.cache.predicates import PredicateChain
@@ -52,7 +52,7 @@ def owners(resource: TrackedResource, *, cross_namespace: bool = False) -> Relat
                 version = owner.get("apiVersion")
                 if version == primary.api_version or str(version or "").rpartition("/")[0] == primary.group:
                     found.append(str(uid))
-        may_be_retained = not found and annotation_of(raw, KEEP_ANNOTATION) is not None
+        may_be_retained = not found and is_kept(raw)
         if (cross_namespace or may_be_retained) and (uid := labeled_owner_of(raw)) is not None:
             found.append(uid)
         return found

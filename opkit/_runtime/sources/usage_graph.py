@@ -6,9 +6,9 @@ import dataclasses
 import re
 from collections.abc import Callable, Iterable
 
-from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
-from opkit._core.api.children import CHILDREN_FINALIZER, KEEP_ANNOTATION, annotation_of, labeled_owner_of
-from opkit._core.api.owner_references import references_of
+from opkit._core.api.body import Raw, finalizers, identity, reference
+from opkit._core.api.children import CHILDREN_FINALIZER
+from opkit._core.api.owner_references import deleting_owner, is_deleted_by_finalizer
 from opkit._core.api.resource import Resource
 
 _IN_USE = re.compile(r"[a-z0-9-]+\.in-use\.[^/]+/.+")
@@ -39,15 +39,6 @@ def in_use_finalizers(raw: Raw) -> list[str]:
     return [name for name in finalizers(raw) if is_in_use_finalizer(name)]
 
 
-def _deleting_owner(raw: Raw) -> str | None:
-    """Return the UID of the one owner whose deletion would start that of an object."""
-    if is_deleting(raw) or annotation_of(raw, KEEP_ANNOTATION) is not None:
-        return None
-    owners = {owner.get("uid") for owner in references_of(raw)}
-    owners = (owners | {labeled_owner_of(raw)}) - {None}
-    return owners.pop() if len(owners) == 1 else None
-
-
 def waiting_lineage(node: Node, ancestor: Node, find: Callable[[str], Node | None]) -> list[Node]:
     """
     Return an object and its owners below an ancestor, if its deletion starts only after the ancestor's finalizers.
@@ -55,12 +46,12 @@ def waiting_lineage(node: Node, ancestor: Node, find: Callable[[str], Node | Non
     Otherwise, return an empty list. `find` returns the object with a UID.
     """
     lineage = [node]
-    while (uid := _deleting_owner(lineage[-1].raw)) != ancestor.uid:
+    while (uid := deleting_owner(lineage[-1].raw)) != ancestor.uid:
         if uid is None or any(member.uid == uid for member in lineage) or (owner := find(uid)) is None:
             return []
         lineage.append(owner)
     present = finalizers(ancestor.raw)
-    if labeled_owner_of(lineage[-1].raw) is None:
+    if not is_deleted_by_finalizer(lineage[-1].raw):
         waits = "foregroundDeletion" not in present
     else:
         waits = any(name.startswith(CHILDREN_FINALIZER) for name in present)

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata
+from opkit._core.api.marks import CLEANUPS_ANNOTATION
 from opkit._core.api.patches import same
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import CRDS
@@ -53,7 +54,7 @@ def _content(raw: Raw, kopf: KopfState | None) -> Raw:
     raw = raw if kopf is None else kopf.without_state(raw)
     meta = {key: value for key, value in metadata(raw).items() if key not in _BOOKKEEPING}
     annotations = meta.get("annotations") or {}
-    meta["annotations"] = {key: text for key, text in annotations.items() if key != kopf_cleanups.ANNOTATION}
+    meta["annotations"] = {key: text for key, text in annotations.items() if key != CLEANUPS_ANNOTATION}
     return {**raw, "metadata": meta}
 
 

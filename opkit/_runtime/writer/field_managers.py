@@ -7,7 +7,7 @@ import json
 from collections.abc import Collection, Iterator
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.api.children import OWNER_LABEL
+from opkit._core.api.marks import OWNER_LABEL
 from opkit._kubemodel import field_sets
 from opkit._kubemodel.field_sets import FieldPath, field, path_of, union
 

@@ -11,6 +11,7 @@ import json
 from collections.abc import Mapping
 
 from opkit._core.api.body import Raw, metadata
+from opkit._core.api.marks import CLEANUPS_ANNOTATION
 
 KOPF_FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
 """The default name of kopf's finalizer."""
@@ -18,13 +19,11 @@ KOPF_FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
 KOPF_MANAGER = "kopf"
 """The field manager that the API server derives from kopf's user agent."""
 
-ANNOTATION = "opkit/cleanups"
-
 
 def recorded_cleanups(raw: Raw) -> dict[str, bool]:
     """Return, by finalizer name, whether an object's cleanup has succeeded. A malformed record counts as empty."""
     try:
-        record = json.loads(metadata(raw)["annotations"][ANNOTATION])
+        record = json.loads(metadata(raw)["annotations"][CLEANUPS_ANNOTATION])
     except (KeyError, TypeError, ValueError, RecursionError):
         return {}
     return {name: done is True for name, done in record.items()} if isinstance(record, dict) else {}
@@ -41,5 +40,8 @@ def recording(raw: Raw, record: Mapping[str, bool]) -> list[Raw]:
     meta, text = metadata(raw), json.dumps(record, separators=(",", ":"), sort_keys=True)
     guard: Raw = {"op": "test", "path": "/metadata/resourceVersion", "value": meta.get("resourceVersion")}
     if not meta.get("annotations"):
-        return [guard, {"op": "add", "path": "/metadata/annotations", "value": {ANNOTATION: text}}]
-    return [guard, {"op": "add", "path": f"/metadata/annotations/{ANNOTATION.replace('/', '~1')}", "value": text}]
+        return [guard, {"op": "add", "path": "/metadata/annotations", "value": {CLEANUPS_ANNOTATION: text}}]
+    return [
+        guard,
+        {"op": "add", "path": f"/metadata/annotations/{CLEANUPS_ANNOTATION.replace('/', '~1')}", "value": text},
+    ]

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from opkit._core.api import quantities
-from opkit._core.api.children import KEEP_ANNOTATION
+from opkit._core.api.marks import KEEP_ANNOTATION
 from opkit.testing._cluster_state import MISSING, Difference, Fields, Key, Path, RandomValues, State, differences
 from opkit.testing._schema_check.results import Problem, Result
 

@@ -6,9 +6,10 @@ import json
 import pytest
 import yaml
 
+from opkit._core.api.marks import SHARD_MAP_ANNOTATION
 from opkit._core.sharding import ShardLayout, ShardMember, balanced, written
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.record import SHARD_MAP_ANNOTATION, LeaseRecord, empty_lease, stamp
+from opkit._leaderelection.record import LeaseRecord, empty_lease, stamp
 from opkit.testing._embedded import EmbeddedCluster
 
 HOUR = datetime.timedelta(hours=1)

@@ -13,10 +13,10 @@ import opkit
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import ClusterStore
 from opkit._cli.supervisor import merging
+from opkit._core.api.marks import SHARD_MAP_ANNOTATION
 from opkit._endpoints import health
 from opkit._endpoints.health import Phase, readiness
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.record import SHARD_MAP_ANNOTATION
 from opkit.testing import FakeEventInjector
 from opkit.testing._virtual_time import VirtualLoop
 

@@ -3,10 +3,10 @@
 import random
 import sys
 
+from opkit._core.api.marks import RING_LABEL
 from opkit._core.sharding import ShardLayout
 from opkit._leaderelection.elector import ElectionTimings
 from opkit._leaderelection.lease_lock import LeaseLock
-from opkit._leaderelection.lease_metadata import GROUP_LABEL
 from opkit._leaderelection.shard_elector import ShardElector
 from tests.unit.leaderelection.world import World
 
@@ -44,7 +44,7 @@ def members(times, count=SHARDS):
 
 
 def is_of_ring(body):
-    return GROUP_LABEL in (body["metadata"].get("labels") or {})
+    return RING_LABEL in (body["metadata"].get("labels") or {})
 
 
 class History:

@@ -254,7 +254,9 @@ def test_empty_secret_is_filled(site, data):
     assert site.secret()["metadata"]["labels"] == {"a": "b"}
 
 
-@pytest.mark.parametrize("annotations", [{}, {rotation.MARKER: "auto", "cert-manager.io/certificate-name": "hook"}])
+@pytest.mark.parametrize(
+    "annotations", [{}, {"opkit/webhook-certificates": "auto", "cert-manager.io/certificate-name": "hook"}]
+)
 @pytest.mark.rule("23.16")
 def test_foreign_secret_is_never_overwritten(site, caplog, annotations):
     site.create_secret({"tls.crt": "aHVudGVyMg=="}, annotations=annotations)

@@ -1,0 +1,119 @@
+"""Define the *marks*: the labels and annotations that opkit writes or reads as its own. All are stored formats."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+from typing import Literal
+
+GROUP_LABEL = "opkit/group"
+"""The `cluster.sync` call that manages a child."""
+INSTALLATION_LABEL = "opkit/installation"
+"""The installation that manages a child, if its operator has the default name."""
+OWNER_LABEL = "opkit/owner"
+"""The owner's UID, in place of the owner reference of a retained or cross-namespace child."""
+ANCHOR_LABEL = "opkit/anchor"
+"""On the child whose owner reference shows whether its owner's deletion is an orphan deletion."""
+PROVENANCE_ANNOTATION = "opkit/origin"
+"""The operator that synced a child, and the owner."""
+KEEP_ANNOTATION = "opkit/keep"
+"""On a child that is neither pruned nor deleted with its owner."""
+FIELDS_PREFIX = "opkit/fields-"
+"""The fields that a field manager has applied to a child."""
+
+EXTERNAL_PREFIX = "opkit/external-"
+"""The record of an external resource."""
+OWNS_PREFIX = "opkit/owns-"
+"""The object's own UID, with which an administrator gives it the right to delete its external resource."""
+CLEANUPS_ANNOTATION = "opkit/cleanups"
+"""The cleanups that have succeeded while kopf's finalizer holds an object."""
+
+HOLDER_ANNOTATION = "opkit/holder"
+"""The Pod UID and container name of a Lease's holder."""
+UNREADY_ANNOTATION = "opkit/unready-holder"
+"""The identity of a holder that is not ready."""
+SUCCESSOR_ANNOTATION = "opkit/successor"
+"""The identity of a ready standby, which asks an unready holder to let the Lease expire."""
+RING_LABEL = "opkit/ring"
+"""The name of the election's Lease, on all Leases of one sharded operator."""
+SHARD_MAP_ANNOTATION = "opkit/map"
+"""The assignment of shards to replicas. No single leader acquires a Lease that has it."""
+LAYOUT_ANNOTATION = "opkit/layout"
+"""A replica's shard layout."""
+SERVES_ANNOTATION = "opkit/serves"
+"""The resources that a replica reconciles."""
+SEEN_MAP_ANNOTATION = "opkit/seen-map"
+"""The version of the shard map that a replica has acknowledged."""
+DRAINING_ANNOTATION = "opkit/keeps"
+"""The lost shards that a replica is still reconciling."""
+ADDRESS_ANNOTATION = "opkit/address"
+"""A replica's address for HTTP triggers."""
+LEAVING_ANNOTATION = "opkit/leaving"
+"""On the Lease of a replica that is shutting down."""
+
+CERTIFICATES_ANNOTATION = "opkit/webhook-certificates"
+"""On a Secret that opkit may overwrite with the webhook's certificates."""
+STORED_VERSION_ANNOTATION = "opkit/stored-version"
+"""In the simulated server's state file only: a custom object's version, if that is not its CRD's storage version."""
+
+Part = Literal["labels", "annotations"]
+PARTS: tuple[Part, ...] = ("labels", "annotations")
+
+
+class InManifest(enum.Enum):
+    """Say whether a handler's manifest may carry a mark."""
+
+    NEVER = enum.auto()
+    WITH_USER_VALUE = enum.auto()
+    """Only with a value that opkit does not write itself."""
+    ALWAYS = enum.auto()
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Mark:
+    """Describe a label or an annotation."""
+
+    part: Part
+    key: str
+    """The key or, if it ends with a dash, the prefix of several."""
+    in_manifest: InManifest = InManifest.ALWAYS
+    is_compared: bool = True
+    """Whether the test tools include it when they compare states. They skip Leases and anchors altogether."""
+
+    def matches(self, key: str) -> bool:
+        """Return whether a key belongs to this mark."""
+        return key.startswith(self.key) if self.key.endswith("-") else key == self.key
+
+
+MARKS = (
+    Mark("labels", GROUP_LABEL, InManifest.NEVER),
+    Mark("labels", INSTALLATION_LABEL, InManifest.NEVER),
+    Mark("labels", OWNER_LABEL),
+    Mark("labels", ANCHOR_LABEL),
+    Mark("annotations", PROVENANCE_ANNOTATION),
+    Mark("annotations", KEEP_ANNOTATION, InManifest.WITH_USER_VALUE),
+    Mark("annotations", FIELDS_PREFIX, InManifest.NEVER, is_compared=False),
+    Mark("annotations", EXTERNAL_PREFIX, is_compared=False),
+    Mark("annotations", OWNS_PREFIX),
+    Mark("annotations", CLEANUPS_ANNOTATION),
+    Mark("annotations", HOLDER_ANNOTATION),
+    Mark("annotations", UNREADY_ANNOTATION),
+    Mark("annotations", SUCCESSOR_ANNOTATION),
+    Mark("labels", RING_LABEL),
+    Mark("annotations", SHARD_MAP_ANNOTATION),
+    Mark("annotations", LAYOUT_ANNOTATION),
+    Mark("annotations", SERVES_ANNOTATION),
+    Mark("annotations", SEEN_MAP_ANNOTATION),
+    Mark("annotations", DRAINING_ANNOTATION),
+    Mark("annotations", ADDRESS_ANNOTATION),
+    Mark("annotations", LEAVING_ANNOTATION),
+    Mark("annotations", CERTIFICATES_ANNOTATION),
+    Mark("annotations", STORED_VERSION_ANNOTATION),
+)
+
+
+def find_mark(part: str, key: object) -> Mark | None:
+    """Return the mark for a key in `metadata.labels` or `metadata.annotations`, or `None` if it is not opkit's."""
+    if not (isinstance(key, str) and key.startswith("opkit/")):
+        return None
+    return next((mark for mark in MARKS if mark.part == part and mark.matches(key)), None)
