@@ -64,9 +64,9 @@ class Matching:
 
     def match_names(self, indexes: Iterable[int], all_old: Iterable[OldItem]) -> None:
         """Pair these new items by name, and by the values that tell apart all the old items with that name."""
-        namesakes = _grouped(all_old, lambda item: item.name)
+        old_by_name = _grouped(all_old, lambda item: item.name)
         for name, new in _grouped((self.new[index] for index in indexes), lambda item: item.name).items():
-            old = namesakes.get(name, [])
+            old = old_by_name.get(name, [])
             group = Matching(new, (item for item in old if item.index in self.old))
             for key in _keys_within_name(old):
                 group._match(key)

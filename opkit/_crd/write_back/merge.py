@@ -116,7 +116,7 @@ class Merge:
         return matching.origins
 
     def _is_new(self, value: Any) -> bool:
-        """Return whether a list item was certainly built anew, so that its name does not make it a stored item."""
+        """Return whether the handler certainly created a list item, so that its name does not make it a stored item."""
         return self._has_readings and not self._is_admission and is_pydantic(value) and serial_of(value) is None
 
 
