@@ -22,7 +22,7 @@ from opkit._core.api.protocol import Mark, Topology, WatchScope
 from opkit._core.api.resolution import resolution_error, unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.timing.backoff import Backoff, RateLimit
-from opkit.errors import ApiError, NotFound
+from opkit.errors import ApiError, Forbidden, NotFound
 
 logger = logging.getLogger("opkit.discovery")
 
@@ -301,7 +301,21 @@ class Discovery:
                 return found[0]
             if len(found) > 1:
                 break
-        raise resolution_error(selector, known, failed | self._incomplete_groups())
+        error = resolution_error(selector, known, failed | self._incomplete_groups())
+        if isinstance(error, NotFound) and selector != _CRDS:
+            await self._confirm_removal(selector)
+        raise error
+
+    async def _confirm_removal(self, selector: ResourceSelector) -> None:
+        """Raise `ApiError` if a resource that was served may still exist. `NotFound` would say that no object does."""
+        earlier = [*self._claims.values(), *(resource for _, resource in self._resolved.values())]
+        if (resource := next(filter(selector.matches_kind, earlier), None)) is None:
+            return
+        # No Role allows reading a CRD, so an operator that has only Roles must trust discovery.
+        if not await self._is_gone(resource, in_this_version=False, if_forbidden=True):
+            message = f"API discovery omits {selector}, but its CRD may still exist; the API server may be starting"
+            raise ApiError(message, status=503, reason="DiscoveryFailed")
+        self._resolved = {key: entry for key, entry in self._resolved.items() if entry[1].kind_key != resource.kind_key}
 
     def _incomplete_groups(self) -> set[str]:
         """Return the API groups in which the discovery of at least one version failed."""
@@ -536,7 +550,7 @@ class Discovery:
             isinstance(found, GroupResources) and resource.version in found.failed
         )
 
-    async def _is_gone(self, resource: Resource, in_this_version: bool) -> bool:
+    async def _is_gone(self, resource: Resource, in_this_version: bool, *, if_forbidden: bool = False) -> bool:
         """
         Return whether the API server confirms that a resource's CRD is deleted or serves no version any more.
 
@@ -547,6 +561,8 @@ class Discovery:
             definition = await self._cluster.get(crds, f"{resource.plural}.{resource.group}")
         except NotFound as error:
             return error.is_about_an_object
+        except Forbidden:
+            return if_forbidden
         except ApiError:
             return False  # unconfirmed
         spec = definition.get("spec") if isinstance(definition, dict) else None

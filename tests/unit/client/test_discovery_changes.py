@@ -477,3 +477,26 @@ def test_without_permission_on_crds_only_the_served_groups_are_polled(scenario):
     scenario.server.watching["customresourcedefinitions"] = scenario.server.refuses
     scenario.follow(ResourceSelector.parse("webs")).go(900)
     assert {name for name, at in scenario.server.asked if at > 60} == {"customresourcedefinitions", "example.com"}
+
+
+@pytest.mark.parametrize("is_watched", [False, True])
+@pytest.mark.parametrize(
+    ("crd", "status"),
+    [
+        pytest.param(Server.definition("v1"), 503, id="served"),
+        pytest.param(NotFound("unknown path"), 503, id="unconfirmed"),
+        pytest.param(NotFound("gone", details={"name": "webs.example.com"}), 404, id="deleted"),
+        pytest.param(Forbidden("no"), 404, id="only Roles"),
+    ],
+)
+def test_a_known_kind_that_discovery_omits_is_checked_against_its_crd(scenario, is_watched, crd, status):
+    if is_watched:
+        scenario.follow(NAMED)
+    else:
+        scenario.loop.run_until_complete(scenario.discovery.resolve(FLOATING))
+    scenario.server.found["example.com"] = []
+    scenario.server.definitions["webs.example.com"] = crd
+    scenario.loop.call_soon(scenario.discovery.mark_stale, "example.com")
+    with pytest.raises(ApiError) as raised:
+        scenario.loop.run_until_complete(scenario.discovery.resolve(FLOATING))
+    assert raised.value.status == status
