@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import asyncio
 import collections
-import contextlib
 import logging
 from collections.abc import Iterable
 
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.children import DATA_KINDS
 from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import Resource
 from opkit._kubemodel.field_sets import FieldPath
 from opkit._runtime.apply.creators import without_creators
 from opkit._runtime.apply.no_op_applies import kind_model
@@ -31,7 +31,8 @@ from opkit._runtime.writer.field_managers import (
     transferred,
     with_sole_owner,
 )
-from opkit.errors import Forbidden, NotFound
+from opkit._runtime.writer.outages import Outages
+from opkit.errors import ApiError, Forbidden, NotFound
 
 logger = logging.getLogger("opkit.objects")
 
@@ -46,6 +47,7 @@ class ManagerMigration:
         self._cluster = cluster
         self._operator = operator
         self._current = {field_manager(operator, name) for name in controllers}
+        self._schema_outages = Outages()
         self._reported: set[str] = set()
         self._taken: collections.OrderedDict[tuple[str, str], float] = collections.OrderedDict()
         """By child UID and field manager: when the manager last took the child's fields from an earlier name."""
@@ -95,12 +97,26 @@ class ManagerMigration:
             return False
         model = kind_model(request.resource)
         if model.needs_schema:
-            with contextlib.suppress(Forbidden, NotFound):
-                model = kind_model(request.resource, await self._cluster.schema(request.resource))
+            # A later run could not tell that the child was adopted, and would take no fields at all.
+            model = kind_model(request.resource, await self._read_schema(request.resource, may_wait=not has_adopted))
         entries = without_restorers(live, request.body, request.manager, restorers, model.with_defaults)
         if entries is not None:
             await write_managed_fields(self._cluster, request, live, entries)
         return entries is not None
+
+    async def _read_schema(self, resource: Resource, *, may_wait: bool) -> Raw | None:
+        """Return a kind's schema, or `None` if the server has none to give. A restorer then keeps the defaults."""
+        try:
+            schema = await self._cluster.schema(resource)
+        except (Forbidden, NotFound) as error:
+            self._schema_outages.note_failure(resource)
+            if may_wait and not self._schema_outages.is_lasting(resource):
+                # A handler would take NotFound for a missing CRD.
+                message = f"can't read the OpenAPI schema of {resource} to take over a restored child: {error}"
+                raise ApiError(message, status=503, reason="DiscoveryFailed") from error
+            return None
+        self._schema_outages.note_success(resource)
+        return schema
 
     def _without_creators(self, request: ApplyRequest, live: Raw) -> list[Raw] | None:
         def is_ours(name: str) -> bool:

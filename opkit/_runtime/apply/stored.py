@@ -20,7 +20,9 @@ async def read_stored(server: ClusterApi, resource: Resource, body: Raw, fence: 
             # An apply must work with the patch permission alone. An empty patch returns the object unchanged.
             fence()
             return await server.patch(resource, metadata(body)["name"], metadata(body).get("namespace"), {})
-    except NotFound:
+    except NotFound as error:
+        if not error.is_about_an_object:
+            raise
         return None
 
 

@@ -75,6 +75,7 @@ class CrossNamespaceChildren:
         self._owner = parent.raw
         self._executor = executor
         self._author = executor.state.author
+        self._label_selector = f"{OWNER_LABEL}={identity(parent.raw)}"
 
     def check_watched(self, child: Raw) -> None:
         """Raise `ApiError` for a child that could be neither repaired nor found again."""
@@ -197,53 +198,59 @@ class CrossNamespaceChildren:
         """
         is_complete = True
         found: dict[str, tuple[Resource, Raw]] = {}
-        for selector in dict.fromkeys(owned.resource for owned in self._parent.owned if owned != ANCHORS):
-            try:
-                resource = await self._executor.server.resolve(selector)
-            except NotFound:
-                continue  # its CRD is not installed
+        for resource in await self._owned_resources():
             namespaces = sorted(self._parent.namespaces, key=str) if resource.namespaced else [None]
-            results = await map_concurrently(functools.partial(self._list_or_error, resource), namespaces)
+            results = await map_concurrently(functools.partial(self._list_in, resource), namespaces)
+            # If every list fails, the cause is not a deleted namespace.
+            has_access = not all(isinstance(listed, ApiError) for listed in results)
             for namespace, listed in zip(namespaces, results, strict=True):
-                if isinstance(listed, ApiError):
-                    failures.add({"kind": resource.kind, "metadata": {"namespace": namespace, "name": "*"}}, listed)
-                    continue
-                if listed is None:
+                if not isinstance(listed, ApiError):
+                    for raw in listed:
+                        if is_cross_namespace(self._owner, raw) and not is_deleting(raw):
+                            found[identity(raw)] = (resource, raw)
+                elif has_access and await self._may_skip(resource, namespace, listed):
+                    self._warn_of_skip(resource, namespace)
                     is_complete = False
-                    continue
-                for raw in listed:
-                    if is_cross_namespace(self._owner, raw) and not is_deleting(raw):
-                        found[identity(raw)] = (resource, raw)
+                else:
+                    failures.add({"kind": resource.kind, "metadata": {"namespace": namespace, "name": "*"}}, listed)
         return list(found.values()), is_complete
 
-    async def _list_or_error(self, resource: Resource, namespace: str | None) -> Sequence[Raw] | ApiError | None:
-        try:
-            return await self._list_in(resource, namespace)
-        except ApiError as error:
-            return error  # the children in the other namespaces are still deleted
+    async def _owned_resources(self) -> list[Resource]:
+        """Return the resources in `owns`, except those whose CRD is not installed."""
+        resources: list[Resource] = []
+        for selector in dict.fromkeys(owned.resource for owned in self._parent.owned if owned != ANCHORS):
+            try:
+                resources.append(await self._executor.server.resolve(selector))
+            except NotFound:
+                # A starting API server omits kinds too, but only a deleted CRD takes the known children with it.
+                known = await self._parent.find(self._label_selector)
+                resources += dict.fromkeys(resource for resource, _ in known if selector.matches_kind(resource))
+        return resources
 
-    async def _list_in(self, resource: Resource, namespace: str | None) -> Sequence[Raw] | None:
-        labels = f"{OWNER_LABEL}={identity(self._owner)}"
+    async def _list_in(self, resource: Resource, namespace: str | None) -> Sequence[Raw] | ApiError:
         try:
-            return await self._executor.writer.cancellable(
-                functools.partial(self._executor.server.list, resource, namespace, labels)
-            )
-        except Forbidden as error:
-            # A deleted namespace takes the operator's Role with it, and must not block every deletion elsewhere.
-            is_needed = namespace is None or is_not_leading(error)
-            if is_needed or any(
-                metadata(raw).get("namespace") == namespace for _, raw in await self._parent.find(labels)
-            ):
-                raise
+            return await self._executor.writer.list_live(resource, namespace, self._label_selector)
+        except ApiError as error:
+            if not error.status or is_not_leading(error):
+                raise  # the other lists would fail too
+            return error
+
+    async def _may_skip(self, resource: Resource, namespace: str | None, error: ApiError) -> bool:
+        """Return whether a namespace seems to be gone with the operator's Role, which must not block every deletion."""
+        if not (isinstance(error, Forbidden) and self._executor.writer.forbidden_lists.is_lasting(resource, namespace)):
+            return False
+        known = await self._parent.find(self._label_selector)
+        return all(metadata(raw).get("namespace") != namespace for _, raw in known)
+
+    def _warn_of_skip(self, resource: Resource, namespace: str | None) -> None:
         logger.warning(
             "Any %s of %s in the namespace %s are left behind, because the operator may not list them. If that "
             "namespace was deleted, remove it from --watch-namespace. Otherwise, you can find them by the label %s.",
             resource.kind_name,
             reference(self._owner),
             namespace,
-            labels,
+            self._label_selector,
         )
-        return None
 
     def _anchor_name(self, uid: str) -> str:
         return _anchor_name(self._author.operator, uid)

@@ -119,7 +119,6 @@ class Linker:
                 referring.resource.kind_name,
                 coordinator=referring.coordinator if self._mode.has_watches else None,
                 settings=runtime.settings,
-                cluster=runtime.cluster,
                 writer=runtime.writer,
                 reports=self._wait_reports,
                 wake=referenced.kind.queue_finalizers,

@@ -316,6 +316,10 @@ class Watches:
         progress.set_synced(scope.namespace, stream.is_synced)
         if scope.namespace is not None:
             progress.set_denied(scope.namespace, state.is_denied and not stream.is_synced)
+        if scope.namespace in progress.denied:
+            self._runtime.writer.forbidden_lists.note_failure(scope.resource, scope.namespace)
+        elif stream.is_synced and state.problem is None:
+            self._runtime.writer.forbidden_lists.note_success(scope.resource, scope.namespace)
         if state.problem is not None and (served.finalizers.declared or served.kind.has_in_use_finalizers):
             served.kind.lost_roles.report(scope.resource, state.problem)
         if stream.is_synced and state.problem is None:

@@ -13,7 +13,7 @@ from opkit._runtime.sources.protection import Protector
 from opkit._runtime.sources.references import ReferenceIndex
 from opkit._runtime.sources.secondary import Name, name_of
 from opkit._runtime.writer.writer import Writer
-from opkit.errors import ApiError, NotSynced, PermanentError
+from opkit.errors import ApiError, NotFound, NotSynced, PermanentError
 
 # A reference may change while a finalizer is added. The `Protector` follows any later change.
 _PASSES = 3
@@ -74,7 +74,9 @@ class Protections:
         except ValueError:  # the name comes from a spec, and may be invalid
             return None
         except ApiError as error:
-            if error.status not in (400, 404):
+            # While the watch works, an unknown path means a starting API server, and not a deleted CRD.
+            is_unknown_path = isinstance(error, NotFound) and not error.is_about_an_object
+            if error.status not in (400, 404) or (is_unknown_path and progress.is_watching(name[0])):
                 raise
             return None
         return raw if informer.options.selects(raw) else None

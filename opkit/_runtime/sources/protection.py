@@ -19,7 +19,6 @@ import weakref
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting
-from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.operator_name import dns_label
 from opkit._core.config.settings import Settings
@@ -72,6 +71,8 @@ class _Usage:
     doubt: str | None = None
     """The reason why any other name may be in use too."""
     error: ApiError | None = None
+    is_role_gone: bool = False
+    """Whether the error is a 403 that has lasted."""
 
 
 class Protector:
@@ -84,7 +85,6 @@ class Protector:
         *,
         coordinator: Coordinator | None,
         settings: Settings,
-        cluster: ClusterApi,
         writer: Writer,
         reports: WaitReports,
         wake: Callable[[Raw], None],
@@ -101,7 +101,6 @@ class Protector:
         self._prefix = f"{dns_label(settings.name)}.in-use.{referring_kind}/"
         self._coordinator = coordinator
         self._settings = settings
-        self._cluster = cluster
         self._writer = writer
         self._reports = reports
         self._wake = wake
@@ -191,7 +190,7 @@ class Protector:
         users: list[Node] = []
         for scope, usage in zip(scopes, usages, strict=True):
             # A deleted namespace takes the operator's Role with it, and must not block every deletion elsewhere.
-            is_optional = isinstance(usage.error, Forbidden) and scope not in {None, name_of(raw)[0], *held}
+            is_optional = usage.is_role_gone and scope not in {None, name_of(raw)[0], *held}
             if usage.error is not None and not is_optional:
                 raise usage.error
             if usage.doubt and scope in held:
@@ -342,11 +341,13 @@ class Protector:
         for tracked in dict.fromkeys(one.resource for one in relevant):
             resource = tracked.current
             try:
-                found = await self._writer.cancellable(functools.partial(self._cluster.list, resource, scope))
+                found = await self._writer.list_live(resource, scope)
             except ApiError as error:
                 is_served = any(one.informer.progress.scopes for one in relevant if one.resource is tracked)
                 if is_served or not isinstance(error, NotFound):  # otherwise discovery confirms that the CRD is gone
                     usage.error = error
+                    is_lasting = self._writer.forbidden_lists.is_lasting(resource, scope)
+                    usage.is_role_gone = isinstance(error, Forbidden) and is_lasting
                 continue
             self._note_uses(usage, [one for one in relevant if one.resource is tracked], found)
         if usage.error is None:

@@ -30,9 +30,10 @@ from opkit._runtime.cache.store import EVERYONE, WrittenBy
 from opkit._runtime.observers.observer import Observer, Write
 from opkit._runtime.writer.field_managers import is_last_writer
 from opkit._runtime.writer.in_flight import InFlight
+from opkit._runtime.writer.outages import Outages
 from opkit._runtime.writer.parse_errors import as_invalid
 from opkit._runtime.writer.unset_fields import UnsetFields, may_have_null
-from opkit.errors import ApiError, Forbidden, NotFound
+from opkit.errors import ApiError, Forbidden, NotFound, is_not_leading
 
 if TYPE_CHECKING:
     from opkit._client.injected.writes import ClientWrite
@@ -208,6 +209,7 @@ class _SharedState:
         self.counts = counts
         self.pruned_status_fields: set[tuple[object, ...]] = set()
         self.unset = UnsetFields(cluster)
+        self.forbidden_lists = Outages()
         self.listeners: list[_Listener] = []
         self.skip_listeners: list[_SkipListener] = []
         self.in_flight = InFlight(leader_state)
@@ -237,6 +239,11 @@ class Writer:
     def unset(self) -> UnsetFields:
         """Return what removes unset fields from manifests."""
         return self._shared.unset
+
+    @property
+    def forbidden_lists(self) -> Outages:
+        """Return the record of the lists that the API server denies."""
+        return self._shared.forbidden_lists
 
     @property
     def listeners(self) -> list[_Listener]:
@@ -395,6 +402,17 @@ class Writer:
             raise ObjectGone.was(raw) from error
         if identity(found) != identity(raw):
             raise ObjectGone.was(raw)
+        return found
+
+    async def list_live(self, resource: Resource, namespace: str | None, labels: str | None = None) -> Sequence[Raw]:
+        """List objects from the API server, and update `forbidden_lists`. Raises `ApiError`."""
+        try:
+            found = await self.cancellable(lambda: self._shared.cluster.list(resource, namespace, labels))
+        except Forbidden as error:
+            if not is_not_leading(error):
+                self.forbidden_lists.note_failure(resource, namespace)
+            raise
+        self.forbidden_lists.note_success(resource, namespace)
         return found
 
     async def get_or_list(self, resource: Resource, raw: Raw) -> Raw:

@@ -1,0 +1,35 @@
+"""
+Tell a brief 403 or 404 from one that lasts, where opkit must eventually go on without a read.
+
+A deleted namespace takes the operator's Role with it. But an API server that is starting, or a RoleBinding that is
+being replaced, gives the same response for a moment.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from opkit._core.api.resource import Resource
+
+# Seconds for which a read must keep failing.
+_LASTING = 10.0
+
+
+class Outages:
+    """Record since when one type of read has been failing, for each kind and namespace."""
+
+    def __init__(self) -> None:
+        self._since: dict[tuple[str, str | None], float] = {}
+
+    def note_failure(self, resource: Resource, namespace: str | None = None) -> None:
+        """Record that a read has failed."""
+        self._since.setdefault((resource.kind_name, namespace), asyncio.get_running_loop().time())
+
+    def note_success(self, resource: Resource, namespace: str | None = None) -> None:
+        """Record that a read has succeeded, which ends its outage."""
+        self._since.pop((resource.kind_name, namespace), None)
+
+    def is_lasting(self, resource: Resource, namespace: str | None = None) -> bool:
+        """Return whether a read has been failing for too long to wait for it."""
+        since = self._since.get((resource.kind_name, namespace))
+        return since is not None and asyncio.get_running_loop().time() - since >= _LASTING
