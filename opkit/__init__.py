@@ -96,7 +96,7 @@ if TYPE_CHECKING:
     from opkit._leaderelection.shard_ownership import Sharder, Shards
     from opkit._runtime.handlers.blocking_cluster import BlockingCluster
     from opkit._runtime.handlers.cluster import Cluster
-    from opkit._runtime.handlers.external.argument import BlockingExternal, External
+    from opkit._runtime.handlers.external import BlockingExternal, External
     from opkit._runtime.handlers.patch import Patch
     from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping, UserInfo
     from opkit._runtime.operator import Operator, OperatorStatistics, Pending
@@ -209,7 +209,7 @@ _ON_DEMAND = {
     "Leadership": "opkit._leaderelection.leadership",
     "PodIdentity": "opkit._leaderelection.pod_identity",
     **dict.fromkeys(("Operator", "OperatorStatistics", "Pending"), "opkit._runtime.operator"),
-    **dict.fromkeys(("BlockingExternal", "External"), "opkit._runtime.handlers.external.argument"),
+    **dict.fromkeys(("BlockingExternal", "External"), "opkit._runtime.handlers.external"),
     **dict.fromkeys(("Column", "Scale", "column", "scale"), "opkit._crd.columns"),
     **dict.fromkeys(("Sharder", "Shards"), "opkit._leaderelection.shard_ownership"),
     "Patch": "opkit._runtime.handlers.patch",

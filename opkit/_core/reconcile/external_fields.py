@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Mapping
 from typing import Any
 
-from opkit._core.api.intents import stored_intent
+from opkit._core.api.external_records import stored_record
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -26,4 +26,4 @@ class ExternalFields:
 
     def holds_id(self, raw: Mapping[str, Any], field: str) -> bool:
         """Return whether a status field is known to hold an ID."""
-        return field in self.names or stored_intent(raw, field) is not None
+        return field in self.names or stored_record(raw, field) is not None

@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection
 
 from opkit import _tracing
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.intents import INTENT_PREFIX
+from opkit._core.api.external_records import INTENT_PREFIX
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import OnLeave, Settings
@@ -45,7 +45,7 @@ _SWEEP = "sweep "
 _KEPT_RECHECK = 30.0
 
 
-def _has_intent(raw: Raw) -> bool:
+def _has_external_record(raw: Raw) -> bool:
     return any(key.startswith(INTENT_PREFIX) for key in metadata(raw).get("annotations") or ())
 
 
@@ -195,7 +195,7 @@ class SelectorExit:
         if only is not None and not only:
             return None
         # A handler that takes `external` from `**kwargs` is unknown at startup, so only the object shows its use.
-        is_kept = self._keeps_external and _has_intent(raw) and bool(self._finalizers.of(raw))
+        is_kept = self._keeps_external and _has_external_record(raw) and bool(self._finalizers.of(raw))
         if is_kept and not is_deleting(raw):
             due = self._now() + _KEPT_RECHECK
             return Request(request.key, due, RESYNC_ONLY, body=request.body, low_priority=request.low_priority)

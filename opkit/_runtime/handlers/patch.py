@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, Self, TypeVar, cast
 
 from opkit._core.api.body import Raw, clone, map_at
-from opkit._core.api.intents import is_set, stored_id
+from opkit._core.api.external_records import is_set, stored_id
 from opkit._core.api.patch_fields import Path, fields_of, value_at
 from opkit._core.api.patches import combined, merged, same
 from opkit._core.api.placeholder import dump_as_dict

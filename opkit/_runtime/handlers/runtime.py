@@ -12,15 +12,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.protocol import ClusterApi
-from opkit._core.api.resource import Resource
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
 from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.children.state import ChildrenState
-from opkit._runtime.handlers.external_attempts import Attempts
-from opkit._runtime.handlers.external_peers import Peers
+from opkit._runtime.external.state import ExternalState
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
 from opkit._runtime.handlers.run import current_run
 from opkit._runtime.handlers.values import Memo
@@ -64,13 +62,13 @@ class Runtime:
     kopf: KopfHost | None = None
     """The host of the operator's kopf handlers, if it has any."""
     defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
-    attempts: Attempts = dataclasses.field(default_factory=Attempts)
-    peers: dict[Resource, Peers] = dataclasses.field(default_factory=dict)
+    external: ExternalState = dataclasses.field(init=False)
     _client_writes: collections.deque[tuple[ClientWrite, WrittenBy | None]] = dataclasses.field(
         default_factory=collections.deque
     )
 
     def __post_init__(self) -> None:
+        self.external = ExternalState(self.cluster, self.loop, self.clock, self.random, self.settings, self.events)
         self.writer.listeners.append(lambda write, response, written_by: _note_own_write(write.body, response))
 
     def record(self, write: ClientWrite) -> None:

@@ -19,10 +19,11 @@ from opkit._crd.objects import Object, body_of
 from opkit._registry.plan.parts import ControllerPlan, Handler
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.targets import HandledObject
+from opkit._runtime.external.caller import Caller
+from opkit._runtime.external.steps import without_foreign_ids
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster
-from opkit._runtime.handlers.external.argument import BlockingExternal, External
-from opkit._runtime.handlers.external.caller import Caller
+from opkit._runtime.handlers.external import BlockingExternal, External
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -124,7 +125,7 @@ class HandlerTools:
     async def hide_foreign_ids(self, run: Run, handler: Handler) -> None:
         """Remove the IDs of other objects' external resources from the body that a finalizer or delete handler gets."""
         if self._is_cleanup(handler):
-            run.raw = await self._caller(run, handler).without_foreign_ids()
+            run.raw = await without_foreign_ids(self._caller(run, handler))
 
     def _is_cleanup(self, handler: Handler) -> bool:
         return handler is not self._plan.reconcile and handler is not self._plan.on_invalid
@@ -137,7 +138,7 @@ class HandlerTools:
             manager=self._selector.field_manager,
             writer=self._runtime.writer.for_run(),
             unsent=self._kind.unsent,
-            runtime=self._runtime,
+            state=self._runtime.external,
             fields=self.external_fields,
             used_fields=run.used_external_fields,
             namespaces=self._selection.namespaces,

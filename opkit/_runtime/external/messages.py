@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from typing import Any
 
 from opkit._core.api.body import metadata
-from opkit._core.api.intents import Intent, Phase, intent_key, token_of
+from opkit._core.api.external_records import ExternalRecord, Phase, record_key, token_of
 from opkit._core.reconcile.report import Subject
 from opkit._core.safe_text import safe_repr
-from opkit._runtime.handlers.external_peers import Peer
+from opkit._runtime.external.peers import Peer
 from opkit.errors import shortened
 
 
@@ -34,19 +34,26 @@ class Messages:
             f"If not, run: {self._unmark}. Either takes effect within a minute"
         )
 
-    def not_restored(self, intent: Intent) -> str:
+    def not_restored(self, record: ExternalRecord) -> str:
         """Describe a restored object that waits for its ID."""
         return (
             f"this object was restored without status.{self.field}, so opkit creates no second external resource. "
-            f"Store the ID from the backup{self._former_token(intent)}: {self._store}. "
+            f"Store the ID from the backup{self._former_token(record)}: {self._store}. "
             f"To create a new, empty resource instead, run: {self._unmark}. Either takes effect within a minute"
         )
 
-    def never_restored(self, intent: Intent) -> str:
+    def never_restored(self, record: ExternalRecord) -> str:
         """Describe a restored object that is deleted before it has got its ID."""
         return (
             f"This object was restored without status.{self.field}, "
-            f"so the external resource{self._former_token(intent)} is not deleted with it"
+            f"so the external resource{self._former_token(record)} is not deleted with it"
+        )
+
+    def not_found_yet(self, grace: float) -> str:
+        """Describe an attempt whose resource may yet appear."""
+        return (
+            f"an earlier attempt may have created the resource for status.{self.field}, but find() does not see it; "
+            f"it counts as missing once find() has seen nothing for {grace:g} s"
         )
 
     def too_new(self) -> str:
@@ -56,9 +63,9 @@ class Messages:
             "if the handler has deleted it, pass grace=0 to forget()"
         )
 
-    def copied(self, intent: Intent) -> str:
+    def copied(self, record: ExternalRecord) -> str:
         """Describe a copy that gets a resource of its own."""
-        source = shown(intent.path or intent.uid)
+        source = shown(record.path or record.uid)
         return f"This object is a copy of {source} without status.{self.field}, so it gets a new external resource"
 
     def shared(self, value: Any) -> str:
@@ -95,10 +102,10 @@ class Messages:
             f"finalizers don't get status.{self.field}, because {reason}"
         )
 
-    def _former_token(self, intent: Intent) -> str:
-        if intent.phase not in (Phase.CREATING, Phase.CREATED):
+    def _former_token(self, record: ExternalRecord) -> str:
+        if record.phase not in (Phase.CREATING, Phase.CREATED):
             return ""
-        return f" (token {token_of(intent.uid, self.field, intent.serial)}, according to the annotation)"
+        return f" (token {token_of(record.uid, self.field, record.serial)}, according to the annotation)"
 
     @property
     def _target(self) -> str:
@@ -113,4 +120,4 @@ class Messages:
 
     @property
     def _unmark(self) -> str:
-        return f"`kubectl annotate {self._target} {intent_key(self.field)}-`"
+        return f"`kubectl annotate {self._target} {record_key(self.field)}-`"

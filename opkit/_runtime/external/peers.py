@@ -9,7 +9,7 @@ from collections.abc import Collection
 from typing import Any, NamedTuple
 
 from opkit._core.api.body import Raw, identity, is_deleting, reference
-from opkit._core.api.intents import Intent, stored_id, stored_intent
+from opkit._core.api.external_records import ExternalRecord, stored_id, stored_record
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import CRDS, Resource
 from opkit._core.timing.clock import Clock
@@ -25,16 +25,16 @@ class Peer(NamedTuple):
 
     path: str
     value: Any
-    intent: Intent | None
-    is_own_intent: bool
+    record: ExternalRecord | None
+    is_own_record: bool
     is_deleting: bool
 
     @classmethod
     def of(cls, raw: Raw, field: str) -> Peer:
         """Describe an object by one of its status fields."""
-        intent = stored_intent(raw, field)
-        is_own_intent = intent is not None and intent.is_for(raw)
-        return cls(reference(raw), stored_id(raw, field), intent, is_own_intent, is_deleting(raw))
+        record = stored_record(raw, field)
+        is_own_record = record is not None and record.is_for(raw)
+        return cls(reference(raw), stored_id(raw, field), record, is_own_record, is_deleting(raw))
 
 
 class _Listing(NamedTuple):

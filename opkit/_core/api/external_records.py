@@ -46,7 +46,7 @@ class Phase(enum.StrEnum):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Intent:
+class ExternalRecord:
     """Represent the annotation of one status field. Any editor of the object can change it, so it contains no ID."""
 
     uid: str
@@ -66,7 +66,7 @@ class Intent:
     grace: float = GRACE
 
     @classmethod
-    def parse(cls, text: str) -> Intent:
+    def parse(cls, text: str) -> ExternalRecord:
         """Parse an annotation. A missing or malformed part gets its default."""
         uid, stamp, nonce, *words = [*text.split(" "), "", ""]
         parts = dict(word.split("=", 1) for word in words if "=" in word)
@@ -119,22 +119,22 @@ def digest_of(value: Any) -> str:
     return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
 
 
-def intent_key(field: str) -> str:
+def record_key(field: str) -> str:
     """Return the name of the annotation for a status field."""
     return f"opkit/{group_label_value(f'external-{field}')}"
 
 
-def stored_intent(raw: Mapping[str, Any], field: str) -> Intent | None:
+def stored_record(raw: Mapping[str, Any], field: str) -> ExternalRecord | None:
     """Return the annotation for a status field, even if it was written for another object."""
-    text = ((raw.get("metadata") or {}).get("annotations") or {}).get(intent_key(field))
-    return Intent.parse(text) if text and isinstance(text, str) else None
+    text = ((raw.get("metadata") or {}).get("annotations") or {}).get(record_key(field))
+    return ExternalRecord.parse(text) if text and isinstance(text, str) else None
 
 
-def last_applied_without_intent(raw: Raw, field: str) -> str | None:
+def last_applied_without_record(raw: Raw, field: str) -> str | None:
     """Return kubectl's record of the last apply without a field's annotation, or `None` if that is not in it."""
     try:
         applied = json.loads(raw["metadata"]["annotations"][LAST_APPLIED])
-        del applied["metadata"]["annotations"][intent_key(field)]
+        del applied["metadata"]["annotations"][record_key(field)]
     except (KeyError, TypeError, ValueError, RecursionError):
         return None
     return json.dumps(applied, separators=(",", ":"), ensure_ascii=False) + "\n"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
-from opkit._core.api.intents import Intent
+from opkit._core.api.external_records import ExternalRecord
 
 _Field = tuple[str, str]
 """The UID of an object, and the name of a status field."""
@@ -30,14 +30,14 @@ class Attempts:
     """Store the attempts by their field and annotation. The annotation alone could be copied to another object."""
 
     def __init__(self) -> None:
-        self._attempts: dict[tuple[_Field, Intent | None], Attempt] = {}
+        self._attempts: dict[tuple[_Field, ExternalRecord | None], Attempt] = {}
 
-    def of(self, field: _Field, intent: Intent | None) -> Attempt:
+    def of(self, field: _Field, record: ExternalRecord | None) -> Attempt:
         """Return an attempt, which is added if it is unknown."""
-        if (field, intent) not in self._attempts and len(self._attempts) >= _MAX_REMEMBERED:
+        if (field, record) not in self._attempts and len(self._attempts) >= _MAX_REMEMBERED:
             del self._attempts[next(iter(self._attempts))]
-        return self._attempts.setdefault((field, intent), Attempt())
+        return self._attempts.setdefault((field, record), Attempt())
 
-    def forget(self, field: _Field, intent: Intent | None) -> None:
+    def forget(self, field: _Field, record: ExternalRecord | None) -> None:
         """Forget an attempt whose outcome is now stored in its object."""
-        self._attempts.pop((field, intent), None)
+        self._attempts.pop((field, record), None)

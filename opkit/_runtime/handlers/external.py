@@ -2,21 +2,46 @@
 
 from __future__ import annotations
 
+import asyncio
 import datetime
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
-from opkit._core.api.intents import GRACE
+from opkit._core.api.external_records import GRACE
 from opkit._core.reconcile.results import seconds
 from opkit._registry.declarations.signature import takes_one_argument
-from opkit._runtime.handlers.external.caller import Caller
-from opkit._runtime.handlers.external.status_field import StatusField
-from opkit._runtime.handlers.external.steps import Function, InLoop, InThread, Steps
+from opkit._runtime.external.caller import Caller
+from opkit._runtime.external.steps import Function, Steps
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
 from opkit._runtime.handlers.run import Calls
 
+T = TypeVar("T")
+
 Seconds = float | datetime.timedelta
+
+
+class _InLoop:
+    """Run the steps for an async handler."""
+
+    async def step(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        return await coroutine
+
+    async def call(self, function: Function, token: str) -> Any:
+        return await result if inspect.isawaitable(result := function(token)) else result
+
+
+class _InThread:
+    """Run the steps for a synchronous handler, in its thread."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+
+    async def step(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        return wait_for(coroutine, self._loop)
+
+    async def call(self, function: Function, token: str) -> Any:
+        return wait_for(result, self._loop) if inspect.iscoroutine(result := function(token)) else result
 
 
 def _checked(grace: Seconds, **functions: object) -> float:
@@ -84,8 +109,8 @@ class External:
         """
         period = _checked(grace, create=create, find=find)
         _check_adopt(adopt, find)
-        steps = Steps(InLoop(), StatusField(self._caller, field), find, period)
-        return self._calls.note("external.create_once", steps.create_once(create, adopt=adopt))
+        steps = Steps(_InLoop(), self._caller, field, find)
+        return self._calls.note("external.create_once", steps.create_once(create, period, adopt=adopt))
 
     def lookup(
         self, field: str, *, find: Callable[[str], Awaitable[object] | object] | None = None, grace: Seconds = GRACE
@@ -96,8 +121,8 @@ class External:
         An unknown outcome is resolved as in `create_once`, so the finalizer stays until that is done. A finalizer also
         gets `None` if the ID was copied from another object, so that deleting a copy keeps the original's resource.
         """
-        steps = Steps(InLoop(), StatusField(self._caller, field), find, _checked(grace, find=find))
-        return self._calls.note("external.lookup", steps.lookup())
+        steps = Steps(_InLoop(), self._caller, field, find)
+        return self._calls.note("external.lookup", steps.lookup(_checked(grace, find=find)))
 
     def forget(self, field: str, *, grace: Seconds | None = None) -> Coroutine[Any, Any, None]:
         """
@@ -106,7 +131,8 @@ class External:
         Raises `OutcomeUnknown` within `grace` seconds of the creation, when the service may not show the resource yet.
         The default is the value that `create_once` had. Pass 0 if the handler has deleted the resource itself.
         """
-        return self._calls.note("external.forget", StatusField(self._caller, field).clear(seconds(grace, "grace")))
+        steps = Steps(_InLoop(), self._caller, field)
+        return self._calls.note("external.forget", steps.forget(seconds(grace, "grace")))
 
 
 class BlockingExternal:
@@ -131,33 +157,33 @@ class BlockingExternal:
             return external.create_once(field, create, find=find, grace=grace, adopt=adopt)
         period = _checked(grace, create=create, find=find)
         _check_adopt(adopt, find)
-        return _complete(self._steps(field, find, period).create_once(create, adopt=adopt))
+        return _complete(self._steps(field, find).create_once(create, period, adopt=adopt))
 
     def lookup(self, field: str, *, find: Function | None = None, grace: Seconds = GRACE) -> Any:
         if (external := self._if_awaited()) is not None:
             return external.lookup(field, find=find, grace=grace)
-        return _complete(self._steps(field, find, _checked(grace, find=find)).lookup())
+        return _complete(self._steps(field, find).lookup(_checked(grace, find=find)))
 
     def forget(self, field: str, *, grace: Seconds | None = None) -> None:
         if (external := self._if_awaited()) is not None:
             return cast(None, external.forget(field, grace=grace))
-        return wait_for(StatusField(self._caller, field).clear(seconds(grace, "grace")), self._caller.runtime.loop)
+        return _complete(self._steps(field).forget(seconds(grace, "grace")))
 
     def _if_awaited(self) -> External | None:
         """Return the async variant if the caller is a coroutine that a synchronous decorator has returned."""
-        if not in_loop_thread(self._caller.runtime.loop):
+        if not in_loop_thread(self._caller.state.loop):
             return None
         if not self._calls.may_await:
             raise RuntimeError("a synchronous handler's `external` can't be used in the event loop; make it async")
         return External(self._caller, self._calls)
 
-    def _steps(self, field: str, find: Function | None, grace: float) -> Steps:
-        return Steps(InThread(self._caller), StatusField(self._caller, field), find, grace)
+    def _steps(self, field: str, find: Function | None = None) -> Steps:
+        return Steps(_InThread(self._caller.state.loop), self._caller, field, find)
 
 
-def _complete(steps: Coroutine[Any, Any, Any]) -> Any:
+def _complete(steps: Coroutine[Any, Any, T]) -> T:
     try:
         steps.send(None)
     except StopIteration as end:
-        return end.value
+        return cast(T, end.value)
     raise AssertionError("unreachable: no step suspends in a thread")

@@ -1,0 +1,36 @@
+"""Describe the handler call that uses `external`."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+from collections.abc import Collection
+
+from opkit._core.reconcile.external_fields import ExternalFields
+from opkit._core.reconcile.report import Subject
+from opkit._runtime.cache.store import WrittenBy
+from opkit._runtime.external.state import ExternalState
+from opkit._runtime.writer.own_writes import OwnWrite
+from opkit._runtime.writer.unsent import UnsentPatches
+from opkit._runtime.writer.writer import Writer
+
+
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+class Caller:
+    """Describe the handler call that uses `external`."""
+
+    subject: Subject
+    own_writes: list[OwnWrite]
+    written_by: WrittenBy
+    manager: str
+    writer: Writer
+    unsent: UnsentPatches
+    state: ExternalState
+    fields: ExternalFields
+    used_fields: set[str]
+    """The fields that this call has passed to `external`."""
+    namespaces: Collection[str | None]
+    """The namespaces in which the resource is watched."""
+    started: datetime.datetime
+    is_cleanup: bool
+    """Whether the handler is a finalizer or a delete handler."""

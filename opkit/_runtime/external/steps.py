@@ -1,0 +1,180 @@
+"""
+Order the API requests and the calls of the user's functions for `create_once` and `lookup`.
+
+The steps are written once, as coroutines. For a synchronous handler, each blocks its thread instead of suspending, so
+that the user's functions run in that thread and the API requests in the event loop.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from typing import Any, NoReturn, Protocol, TypeVar
+
+from opkit._core.api.body import Raw
+from opkit._core.api.external_records import digest_of, is_set, stored_id, token_of
+from opkit._core.safe_text import safe_repr
+from opkit._runtime.external import waits
+from opkit._runtime.external.caller import Caller
+from opkit._runtime.external.decisions import Absence, CreateAction, DeleteAction, decide_creation, decide_deletion
+from opkit._runtime.external.evidence import EvidenceReader
+from opkit._runtime.external.executor import Executor, State, as_id
+from opkit._runtime.external.reports import Reports
+from opkit._runtime.writer.own_writes import as_known
+from opkit.errors import NotCreated, OpkitError, Throttled
+
+T = TypeVar("T")
+
+Function = Callable[[str], Any]
+
+
+class _Runner(Protocol):
+    async def step(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Run one of opkit's steps in the event loop."""
+
+    async def call(self, function: Function, token: str) -> Any:
+        """Call one of the user's functions."""
+
+
+async def without_foreign_ids(caller: Caller) -> Raw:
+    """Return the handled object without the IDs of resources that it must not delete, and warn about each."""
+    raw = caller.subject.body
+    if not isinstance(raw.get("status"), dict):
+        return raw
+    status = dict(raw["status"])
+    for field in raw["status"]:
+        if stored_id(raw, field) is not None and caller.fields.holds_id(raw, field):
+            evidence = await EvidenceReader(caller, field).for_deletion(raw)
+            if decide_deletion(evidence) is DeleteAction.KEEP:
+                Reports(caller, field).kept(status.pop(field), evidence)
+    return {**raw, "status": status}
+
+
+class Steps:
+    """Carry out one call of `external`."""
+
+    def __init__(self, runner: _Runner, caller: Caller, field: str, find: Function | None = None) -> None:
+        if not isinstance(field, str) or not field:
+            raise TypeError(f'external takes the name of a status field, such as "id", not {safe_repr(field)}')
+        caller.fields.names.add(field)
+        caller.used_fields.add(field)
+        self._step = runner.step
+        self._call = runner.call
+        self._caller = caller
+        self._field = field
+        self._find_function = find
+        self._reader = EvidenceReader(caller, field)
+        self._reports = Reports(caller, field)
+        self._executor = Executor(caller, field, self._reader, self._reports)
+
+    async def create_once(self, create: Function, grace: float, *, adopt: bool) -> Any:
+        """Return the object's ID, after finding or creating the resource if there is none."""
+        state = await self._step(self._executor.read(may_create=True))
+        if state.absence is None:
+            if self._caller.is_cleanup and await self._id_to_delete(state.value) != state.value:
+                raise OpkitError(f"status.{self._field} names another object's resource; use lookup() in a finalizer")
+            return state.value
+        action = self._decide(state.absence, adopt=adopt)
+        if (found := await self._search(action, state, grace)) is None:
+            return await self._create(create, state.absence, grace)
+        if action is CreateAction.ADOPT:
+            await self._step(self._executor.check_current())
+        if (stored := await self._store_found(found)) is None:
+            raise waits.for_user(self._reports.messages.taken())
+        return stored
+
+    async def lookup(self, grace: float) -> Any:
+        """Return the object's ID, or `None`. A finalizer gets only the ID of a resource that it may delete."""
+        is_cleanup = self._caller.is_cleanup
+        state = await self._step(self._executor.read(may_create=False))
+        value = state.value
+        action = None if state.absence is None else self._decide(state.absence, adopt=False)
+        if action is CreateAction.WAIT_FOR_STATUS:
+            if not is_cleanup:
+                await self._step(self._wait_for_status())
+            await self._in_loop(self._reports.never_restored, self._executor.record)
+        elif action is not None and (found := await self._search(action, state, grace)) is not None:
+            value = await self._store_found(found)
+            if value is None:
+                await self._in_loop(self._reports.taken)
+        return await self._id_to_delete(value) if is_cleanup and value is not None else value
+
+    async def forget(self, grace: float | None) -> None:
+        """Clear the ID, so that the next creation uses a new token."""
+        await self._step(self._executor.clear(grace))
+
+    def _decide(self, absence: Absence, *, adopt: bool) -> CreateAction:
+        return decide_creation(absence, adopt=adopt, has_find=self._find_function is not None)
+
+    async def _search(self, action: CreateAction, state: State, grace: float) -> Any:
+        """Return what `find` sees, if it is needed. Raises `OutcomeUnknown` while a resource may yet appear."""
+        if action is CreateAction.WAIT_FOR_USER:
+            raise waits.for_user(self._reports.messages.unknown_outcome(self._executor.token))
+        if action not in (CreateAction.ADOPT, CreateAction.RECOVER):
+            return None
+        found = await self._find(self._executor.token)
+        # Only a call that began after the grace period shows that the resource is missing.
+        if found is None and action is CreateAction.RECOVER and max(state.missing_for, 0.0) < grace:
+            waited = await self._in_loop(self._executor.note_missing)
+            raise waits.for_service(self._reports.messages.not_found_yet(grace), grace - waited)
+        return found
+
+    async def _create(self, create: Function, absence: Absence, grace: float) -> Any:
+        if self._decide(absence, adopt=False) is CreateAction.WAIT_FOR_STATUS:
+            await self._step(self._wait_for_status())
+        await self._step(self._executor.begin(grace, is_copy=absence is Absence.COPY))
+        try:
+            created = await self._call(create, self._executor.token)
+        except (NotCreated, Throttled):  # not in a group, where another task may have created something
+            await self._step(self._executor.cancel())
+            raise
+        return await self._step(self._executor.store(created))
+
+    async def _wait_for_status(self) -> NoReturn:
+        record = self._executor.record
+        assert record is not None
+        await self._executor.take_restored_record(record)
+        raise waits.for_status(self._reports.messages.not_restored(record), self._executor.note_missing())
+
+    async def _store_found(self, found: Any) -> Any:
+        """Store and return a result of `find`, or return `None` if it may be another object's resource."""
+        if (stored := await self._step(self._store_unless_taken(found))) is not None:
+            return stored
+        # If only this object's token finds it, it is another resource with an equal ID.
+        unused_token = token_of(self._executor.token, self._field)
+        return None if await self._find(unused_token) == found else await self._step(self._executor.store(found))
+
+    async def _store_unless_taken(self, found: Any) -> Any:
+        async with self._reader.peers.adoption:
+            return None if await self._is_taken(found) else await self._executor.store(found)
+
+    async def _is_taken(self, found: Any) -> bool:
+        return bool(await self._reader.holders(self._executor.body, found))
+
+    async def _id_to_delete(self, value: Any) -> Any:
+        """Return the ID of the resource that the object owns, which a copied status may have overwritten."""
+        evidence = await self._step(self._reader.for_deletion(self._executor.body))
+        action = decide_deletion(evidence)
+        if action is DeleteAction.DELETE or (action is DeleteAction.DELETE_IF_FOUND and await self._is_found(value)):
+            return value
+        # `without_foreign_ids` has reported an ID that the handler's body lacks.
+        if stored_id(as_known(self._caller.subject.body, self._caller.own_writes), self._field) is not None:
+            await self._in_loop(self._reports.kept, value, evidence)
+        if self._executor.own_digest in (None, digest_of(value)):
+            return None
+        found = await self._find(self._executor.token)
+        if digest_of(found) != self._executor.own_digest or await self._step(self._is_taken(found)):
+            return None
+        return found
+
+    async def _is_found(self, value: Any) -> bool:
+        return self._find_function is None or await self._find(self._executor.token) == value
+
+    async def _find(self, token: str) -> Any:
+        found = None if self._find_function is None else await self._call(self._find_function, token)
+        return as_id(found) if is_set(found) else None
+
+    async def _in_loop(self, function: Callable[..., T], *arguments: Any) -> T:
+        async def call() -> T:
+            return function(*arguments)
+
+        return await self._step(call())
