@@ -17,11 +17,10 @@ import uuid
 from collections.abc import Mapping
 from typing import Any
 
-from opkit._core.api.body import Raw, identity, reference
+from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.children import group_label_value
+from opkit._core.api.marks import EXTERNAL_PREFIX, OWNS_PREFIX
 from opkit._core.api.watch import LAST_APPLIED
-
-INTENT_PREFIX = "opkit/external-"
 
 GRACE = 60.0
 """The default seconds that a service may take to show a new resource."""
@@ -41,8 +40,15 @@ class Phase(enum.StrEnum):
     """The ID comes from an earlier object with the same name in the same cluster."""
     SHARED = "shared"
     """The ID comes from an object that may still exist, so the resource must not be deleted."""
+    UNCONFIRMED = "unconfirmed"
+    """Nothing shows where the ID comes from. This is stored as `shared` with a flag, so that 0.3.0 keeps it too."""
     REJECTED = "rejected"
     FORGOTTEN = "forgotten"
+
+    @property
+    def keeps_resource(self) -> bool:
+        """Return whether an object in this phase uses a resource without the right to delete it."""
+        return self in (Phase.SHARED, Phase.UNCONFIRMED)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -60,7 +66,7 @@ class ExternalRecord:
     digest: str | None = None
     """The hash of the ID of the object's own resource."""
     shared: str | None = None
-    """The hash of the ID of the object from which this one was copied."""
+    """The hash of an ID that the object may not delete, such as that of the object from which it was copied."""
     serial: int = 0
     """The number of resources that this object has replaced."""
     grace: float = GRACE
@@ -73,11 +79,12 @@ class ExternalRecord:
         time = _LONG_AGO
         with contextlib.suppress(ValueError):
             time = datetime.datetime.strptime(stamp, _TIME_FORMAT).replace(tzinfo=datetime.UTC)
+        phase = next((phase for phase in Phase if phase == parts.get("phase")), Phase.CREATING)
         return cls(
             uid=uid,
             time=time,
             nonce=nonce,
-            phase=next((phase for phase in Phase if phase == parts.get("phase")), Phase.CREATING),
+            phase=Phase.UNCONFIRMED if phase is Phase.SHARED and "unconfirmed" in parts else phase,
             path=parts.get("object"),
             crd=parts.get("crd"),
             digest=parts.get("digest"),
@@ -88,7 +95,8 @@ class ExternalRecord:
 
     def __str__(self) -> str:
         parts = {
-            "phase": self.phase,
+            "phase": Phase.SHARED if self.phase.keeps_resource else self.phase,
+            "unconfirmed": "true" if self.phase is Phase.UNCONFIRMED else None,
             "object": self.path,
             "crd": self.crd,
             "digest": self.digest,
@@ -98,6 +106,11 @@ class ExternalRecord:
         }
         words = [f"{key}={value}" for key, value in parts.items() if value]
         return " ".join([self.uid, self.time.strftime(_TIME_FORMAT), self.nonce, *words])
+
+    @property
+    def current_digest(self) -> str | None:
+        """Return the hash of the ID to which the phase refers."""
+        return self.shared if self.phase.keeps_resource else self.digest
 
     def is_for(self, raw: Raw) -> bool:
         """Return whether the annotation was written for an object, and not copied or restored to it."""
@@ -119,15 +132,47 @@ def digest_of(value: Any) -> str:
     return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
 
 
+def _key(prefix: str, field: str) -> str:
+    domain, _, start = prefix.partition("/")
+    return f"{domain}/{group_label_value(start + field)}"
+
+
 def record_key(field: str) -> str:
     """Return the name of the annotation for a status field."""
-    return f"opkit/{group_label_value(f'external-{field}')}"
+    return _key(EXTERNAL_PREFIX, field)
 
 
 def stored_record(raw: Mapping[str, Any], field: str) -> ExternalRecord | None:
     """Return the annotation for a status field, even if it was written for another object."""
     text = ((raw.get("metadata") or {}).get("annotations") or {}).get(record_key(field))
     return ExternalRecord.parse(text) if text and isinstance(text, str) else None
+
+
+def mark_key(field: str) -> str:
+    """Return the name of the annotation with which a user gives an object the right to delete a field's resource."""
+    return _key(OWNS_PREFIX, field)
+
+
+def stored_mark(raw: Raw, field: str) -> Any:
+    """Return the value of a field's mark, or `None`."""
+    return (metadata(raw).get("annotations") or {}).get(mark_key(field))
+
+
+def is_marked(raw: Raw, field: str) -> bool:
+    """Return whether an object has a mark with its own UID, which no copy or restore can carry."""
+    return bool(stored_mark(raw, field) == identity(raw))
+
+
+def changes_right_to_delete(new: Raw, old: Raw) -> bool:
+    """Return whether an update has added a mark for an ID in the status, or has removed its record."""
+    if metadata(new).get("annotations") == metadata(old).get("annotations") or not isinstance(new.get("status"), dict):
+        return False
+    return any(
+        stored_mark(new, field) not in (None, stored_mark(old, field))
+        or (stored_record(new, field) is None and stored_record(old, field) is not None)
+        for field, value in new["status"].items()
+        if is_set(value)
+    )
 
 
 def last_applied_without_record(raw: Raw, field: str) -> str | None:

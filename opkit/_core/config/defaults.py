@@ -26,6 +26,8 @@ class Defaults:
     """Whether the requests of injected clients have the timeouts of `cluster`."""
     lists_all_namespaces: bool
     """Whether `cluster.list` covers all namespaces in the handler of a namespaced object."""
+    imports_without_mark: bool
+    """Whether an ID that opkit has not recorded gives an object the right to delete its external resource."""
 
 
 UNDECLARED = Defaults(
@@ -36,6 +38,7 @@ UNDECLARED = Defaults(
     handler_timeout=None,
     limits_client_requests=False,
     lists_all_namespaces=True,
+    imports_without_mark=True,
 )
 NEWEST = Defaults(
     version="0.4",
@@ -45,6 +48,7 @@ NEWEST = Defaults(
     handler_timeout=600.0,
     limits_client_requests=True,
     lists_all_namespaces=False,
+    imports_without_mark=False,
 )
 DECLARABLE = (NEWEST,)
 

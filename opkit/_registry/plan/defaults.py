@@ -35,5 +35,6 @@ def defaults_lines(defaults: Defaults) -> Iterator[str]:
         "handler timeout": f"{defaults.handler_timeout:g} s" if defaults.handler_timeout else "none",
         "injected client timeout": "as for cluster" if defaults.limits_client_requests else "the library's own",
         "cluster.list": "all namespaces" if defaults.lists_all_namespaces else "the object's namespace",
+        "an unrecorded external ID": "imported" if defaults.imports_without_mark else "used, but not deleted",
     }
     yield from (f"  {subject}: {behavior}" for subject, behavior in rows.items())

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, metadata
+from opkit._core.api.external_records import changes_right_to_delete
 from opkit._core.config.settings import ReconcileStrategy
 
 # Metadata fields whose changes trigger no reconcile by default.
@@ -31,7 +32,7 @@ def by_resource_version(new: Raw, old: Raw, finalizers: Collection[str] = ()) ->
 
 def by_generation(new: Raw, old: Raw, finalizers: Collection[str] = ()) -> bool:
     """
-    Accept changes to an object's spec, its deletion state or our finalizers.
+    Accept changes to an object's spec, its deletion state, our finalizers or its right to delete an external resource.
 
     Every update is accepted for Pods, and for kinds without a generation, such as ConfigMaps.
     """
@@ -46,7 +47,7 @@ def by_generation(new: Raw, old: Raw, finalizers: Collection[str] = ()) -> bool:
     # The reconcile restores a missing finalizer.
     if _misses_any(now, finalizers) or _misses_any(before, finalizers):
         return True
-    return advances_deletion(new, old)
+    return advances_deletion(new, old) or changes_right_to_delete(new, old)
 
 
 def ignored_parts(new: Raw, old: Raw) -> tuple[str, ...]:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection
 
 from opkit import _tracing
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.external_records import INTENT_PREFIX
+from opkit._core.api.marks import EXTERNAL_PREFIX
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import OnLeave, Settings
@@ -46,7 +46,7 @@ _KEPT_RECHECK = 30.0
 
 
 def _has_external_record(raw: Raw) -> bool:
-    return any(key.startswith(INTENT_PREFIX) for key in metadata(raw).get("annotations") or ())
+    return any(key.startswith(EXTERNAL_PREFIX) for key in metadata(raw).get("annotations") or ())
 
 
 class SelectorExit:

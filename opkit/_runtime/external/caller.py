@@ -8,7 +8,7 @@ from collections.abc import Collection
 
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.reconcile.report import Subject
-from opkit._runtime.cache.store import WrittenBy
+from opkit._runtime.cache.store import Store, WrittenBy
 from opkit._runtime.external.state import ExternalState
 from opkit._runtime.writer.own_writes import OwnWrite
 from opkit._runtime.writer.unsent import UnsentPatches
@@ -31,6 +31,10 @@ class Caller:
     """The fields that this call has passed to `external`."""
     namespaces: Collection[str | None]
     """The namespaces in which the resource is watched."""
+    stores: Collection[Store]
+    """The caches of the kind's controllers."""
     started: datetime.datetime
     is_cleanup: bool
     """Whether the handler is a finalizer or a delete handler."""
+    is_gone: bool
+    """Whether the handler is a delete handler whose object is not known to exist."""

@@ -1,34 +1,19 @@
-"""
-Decide whose an external resource is, without I/O (rules 24.2 and 24.9 to 24.12).
-
-Only the status gives an object an ID. The annotation can make the object wait, or keep it from deleting the resource.
-"""
+"""Decide whether to create, adopt or delete an external resource, without I/O (rules 24.4 to 24.14)."""
 
 from __future__ import annotations
 
 import dataclasses
-import datetime
 import enum
 from collections.abc import Collection, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
-from opkit._core.api.body import Raw, identity, reference
-from opkit._core.api.external_records import ExternalRecord, Phase, digest_of
-from opkit._runtime.external.peers import Peer
+from opkit._core.api.external_records import Phase
+from opkit._runtime.external.listing import Peer
+from opkit._runtime.external.phases import CREATORS, Absence, is_another_id
+from opkit.errors import ApiError
 
-_CREATORS = (Phase.CREATING, Phase.CREATED)
-
-
-class Absence(enum.Enum):
-    """Say why an object's status has no ID."""
-
-    NEW = enum.auto()
-    COPY = enum.auto()
-    """The annotation comes from an object with another name."""
-    FORGOTTEN = enum.auto()
-    UNKNOWN_OUTCOME = enum.auto()
-    NOT_RESTORED = enum.auto()
-    """An earlier object with this name had a resource, whose token this one must not use."""
+# A list that is forbidden for this many seconds has lost its Role, and is not just waiting for a new one.
+_ROLE_LOST_AFTER = 30.0
 
 
 class CreateAction(enum.Enum):
@@ -50,6 +35,42 @@ class DeleteAction(enum.Enum):
     DELETE_IF_FOUND = enum.auto()
     """Others have the ID too. A record can be forged, so `find` must confirm it, if there is such a function."""
     KEEP = enum.auto()
+    RETRY = enum.auto()
+
+
+class AdoptAction(enum.Enum):
+    """Say whether a result of `find` becomes the object's ID."""
+
+    STORE = enum.auto()
+    STORE_IF_OWN = enum.auto()
+    """Others have the ID. If only this object's token finds it, it is another resource with an equal ID."""
+    RETRY = enum.auto()
+
+
+class Presence(enum.Enum):
+    """Say whether a namespace or a CRD exists."""
+
+    EXISTS = enum.auto()
+    MAYBE_GONE = enum.auto()
+    """It is terminating, or RBAC does not allow reading it."""
+    GONE = enum.auto()
+
+
+class Gap(NamedTuple):
+    """Describe a failed list of one namespace, or of the whole cluster."""
+
+    namespace: str | None
+    error: ApiError
+    presence: Presence | None = None
+    """The state of the namespace or CRD, if its deletion could explain the error."""
+    forbidden_for: float = 0.0
+
+
+class Usage(NamedTuple):
+    """Describe the other objects that have an ID. For a forbidden namespace, they come from the cache."""
+
+    holders: Sequence[Peer] = ()
+    gaps: Sequence[Gap] = ()
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -58,7 +79,9 @@ class DeletionEvidence:
 
     phase: Phase
     owners: Sequence[Peer] = ()
+    gaps: Sequence[Gap] = ()
     is_stored_by_operator: bool = False
+    needs_proof: bool = False
 
 
 def decide_creation(absence: Absence, *, adopt: bool, has_find: bool) -> CreateAction:
@@ -71,100 +94,56 @@ def decide_creation(absence: Absence, *, adopt: bool, has_find: bool) -> CreateA
     return CreateAction.WAIT_FOR_STATUS if absence is Absence.NOT_RESTORED else CreateAction.CREATE
 
 
+def decide_adoption(usage: Usage, *, is_creator: bool, needs_proof: bool) -> AdoptAction:
+    """Return whether to store a result of `find`. `is_creator` means that the object has tried to create a resource."""
+    if usage.holders:
+        return AdoptAction.STORE_IF_OWN
+    gaps = open_gaps(usage.gaps)
+    if not gaps or (is_creator and all(_is_final(gap, even_if_exists=not needs_proof) for gap in gaps)):
+        return AdoptAction.STORE
+    return AdoptAction.RETRY
+
+
 def decide_deletion(evidence: DeletionEvidence) -> DeleteAction:
     """Return whether an object may delete its resource."""
-    if evidence.phase is Phase.SHARED:
+    if evidence.phase.keeps_resource:
         return DeleteAction.KEEP
-    if not evidence.owners:
-        return DeleteAction.DELETE
-    if takes_precedence(evidence.phase, evidence.owners) and evidence.is_stored_by_operator:
-        return DeleteAction.DELETE_IF_FOUND
-    return DeleteAction.KEEP
+    if evidence.owners and not (takes_precedence(evidence.phase, evidence.owners) and evidence.is_stored_by_operator):
+        return DeleteAction.KEEP
+    is_creator = evidence.phase is Phase.CREATED
+    gaps = open_gaps(evidence.gaps)
+    if not all(_is_final(gap, even_if_exists=is_creator and not evidence.needs_proof) for gap in gaps):
+        return DeleteAction.RETRY
+    if gaps and not is_creator:  # its creator may be in that namespace
+        return DeleteAction.KEEP
+    return DeleteAction.DELETE_IF_FOUND if evidence.owners else DeleteAction.DELETE
 
 
-def absence(raw: Raw, record: ExternalRecord | None, other_uids: Collection[str] = ()) -> Absence:
-    """Return why an object has no ID. `other_uids` is needed only for an annotation without the object's name."""
-    if record is None or record.phase is Phase.REJECTED:
-        return Absence.NEW
-    if record.phase is Phase.FORGOTTEN:
-        return Absence.FORGOTTEN if record.is_for(raw) else Absence.NEW
-    if not record.is_for(raw):
-        is_copy = record.uid in other_uids if record.path is None else record.path != reference(raw)
-        return Absence.COPY if is_copy else Absence.NOT_RESTORED
-    if record.phase in _CREATORS:
-        return Absence.UNKNOWN_OUTCOME
-    return Absence.NEW if record.phase is Phase.IMPORTED else Absence.NOT_RESTORED
+def open_gaps(gaps: Sequence[Gap]) -> list[Gap]:
+    """Return the failed lists that could have had objects."""
+    return [gap for gap in gaps if gap.presence is not Presence.GONE]
 
 
-def serial_of(raw: Raw, record: ExternalRecord | None) -> int:
-    """Return the serial number of an object's current token."""
-    if record is None or not record.is_for(raw):
-        return 0
-    return record.serial + (record.phase is Phase.FORGOTTEN)
+def _is_final(gap: Gap, *, even_if_exists: bool) -> bool:
+    """Return whether to stop waiting for a list. The deletion of a namespace removes the operator's Role for good."""
+    may_skip = gap.presence is Presence.MAYBE_GONE or (gap.presence is Presence.EXISTS and even_if_exists)
+    return may_skip and gap.forbidden_for >= _ROLE_LOST_AFTER
 
 
-def shared_digest(raw: Raw, record: ExternalRecord | None) -> str | None:
-    """Return the hash of the ID that a new attempt must remember as another object's, in case it is restored later."""
-    if record is None:
-        return None
-    return record.shared if record.is_for(raw) or record.phase is Phase.SHARED else record.digest
+def co_owners(holders: Collection[Peer], value: Any) -> list[Peer]:
+    """Return the objects that have an ID, unless they are known to have copied it."""
+    return [peer for peer in holders if not _is_copy(peer, value)]
 
 
-def is_up_to_date(raw: Raw, record: ExternalRecord | None, value: Any) -> bool:
-    """Return whether the annotation already describes an object and the ID in its status."""
-    if record is None or not record.is_for(raw) or record.phase in (Phase.CREATING, Phase.REJECTED, Phase.FORGOTTEN):
+def _is_copy(peer: Peer, value: Any) -> bool:
+    record = peer.record
+    if record is None or peer.is_marked:
         return False
-    return digest_of(value) == (record.shared if record.phase is Phase.SHARED else record.digest)
-
-
-def updated(
-    raw: Raw, record: ExternalRecord | None, value: Any, crd: str | None, now: datetime.datetime
-) -> ExternalRecord:
-    """Return the annotation for an object that has an ID."""
-    phase = _phase(raw, record, value, crd)
-    own = record if record is not None and record.is_for(raw) else ExternalRecord(identity(raw), now)
-    if own.phase is Phase.CREATING and own.path is not None:
-        # The grace period begins when `create` has returned. The annotation has whole seconds, so round up.
-        own = dataclasses.replace(own, time=now + datetime.timedelta(microseconds=999_999))
-    own = dataclasses.replace(own, phase=phase, path=reference(raw), crd=crd, time=own.time.replace(microsecond=0))
-    if phase is Phase.SHARED:
-        return dataclasses.replace(own, shared=digest_of(value))
-    return dataclasses.replace(own, digest=digest_of(value))
-
-
-def _phase(raw: Raw, record: ExternalRecord | None, value: Any, crd: str | None) -> Phase:
-    if record is None:
-        return Phase.IMPORTED
-    if digest_of(value) == record.shared:
-        return Phase.SHARED
-    if record.is_for(raw) and record.phase is Phase.CREATING:
-        return Phase.CREATED
-    if _is_another_id(record, value):
-        return Phase.IMPORTED
-    if record.is_for(raw):
-        return Phase.IMPORTED if record.phase in (Phase.REJECTED, Phase.FORGOTTEN) else record.phase
-    # A name is unique within a cluster, so this proves that the original is gone.
-    is_successor = record.path == reference(raw) and crd is not None and record.crd == crd
-    return Phase.RESTORED if is_successor and record.phase is not Phase.SHARED else Phase.SHARED
-
-
-def _is_another_id(record: ExternalRecord, value: Any) -> bool:
-    """Return whether a value certainly names another resource. A dict or a list may only have been updated."""
-    recorded = record.shared if record.phase is Phase.SHARED else record.digest
-    return recorded not in (None, digest_of(value)) and not isinstance(value, dict | list)
-
-
-def co_owners(holders: Collection[Peer]) -> list[Peer]:
-    """Return the objects that have the same ID, unless they are known to have copied it."""
-    return [peer for peer in holders if not _is_copy(peer)]
-
-
-def _is_copy(peer: Peer) -> bool:
-    if peer.record is None:
-        return False
-    if digest_of(peer.value) == peer.record.shared:
+    if record.phase is Phase.UNCONFIRMED and record.path == peer.path:
+        return False  # it may be the creator, and have lost its record
+    if peer.digest == record.shared:
         return True
-    return peer.record.path not in (None, peer.path) and not _is_another_id(peer.record, peer.value)
+    return record.path not in (None, peer.path) and not is_another_id(record, value)
 
 
 def takes_precedence(phase: Phase, owners: Collection[Peer]) -> bool:
@@ -177,12 +156,4 @@ def takes_precedence(phase: Phase, owners: Collection[Peer]) -> bool:
 
 
 def _is_creator(peer: Peer) -> bool:
-    return peer.record is not None and peer.is_own_record and peer.record.phase in _CREATORS
-
-
-def remaining_grace(record: ExternalRecord, grace: float | None, now: datetime.datetime) -> float:
-    """Return the seconds for which the service may still hide a new resource."""
-    period = record.grace if grace is None else grace
-    if record.phase is not Phase.CREATED or period == 0:
-        return 0.0
-    return max(0.0, period - (now - record.time).total_seconds())
+    return peer.record is not None and peer.record.is_for(peer.stub) and peer.record.phase in CREATORS

@@ -13,10 +13,13 @@ from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.external_records import (
     ExternalRecord,
     Phase,
+    is_marked,
     is_set,
     last_applied_without_record,
+    mark_key,
     record_key,
     stored_id,
+    stored_mark,
     stored_record,
     token_of,
 )
@@ -25,10 +28,11 @@ from opkit._core.api.watch import LAST_APPLIED
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json
 from opkit._runtime.cache.freshness import UNKNOWN
-from opkit._runtime.external import decisions, waits
+from opkit._runtime.cache.progress import version_number
+from opkit._runtime.external import phases, waits
 from opkit._runtime.external.caller import Caller
-from opkit._runtime.external.decisions import Absence
 from opkit._runtime.external.evidence import EvidenceReader
+from opkit._runtime.external.phases import Absence
 from opkit._runtime.external.reports import Reports
 from opkit._runtime.writer.baseline import Baseline
 from opkit._runtime.writer.own_writes import as_known
@@ -75,7 +79,7 @@ class Executor:
     @property
     def token(self) -> str:
         """Return the token of the current resource, or of the next one."""
-        return token_of(identity(self.body), self.name, decisions.serial_of(self.body, self.record))
+        return token_of(identity(self.body), self.name, phases.serial_of(self.body, self.record))
 
     @property
     def own_digest(self) -> str | None:
@@ -104,19 +108,29 @@ class Executor:
         since = math.inf if attempt.missing_since is None else attempt.missing_since
         return State(None, Absence.NEW if attempt.is_void else absence, self._caller.state.clock.now() - since)
 
-    async def _update_record(self) -> None:
-        """Make the annotation describe the stored ID, so that a copy or a restore of the object is recognized."""
+    async def _update_record(self, result: Any = None) -> None:
+        """Make the record describe the stored ID. `result` is the one that `create` or `find` has just returned."""
         for _ in range(_TRIES):
-            earlier = self.record
             if (value := self._value()) is None:
                 return
-            self._attempts.forget(self._key, earlier)
-            if self._caller.is_cleanup or (record := await self._reader.current_record(self.body)) == earlier:
-                return
-            if await self._annotate(record):
-                self._reports.record_changed(earlier, record, value)
+            self._attempts.forget(self._key, self.record)
+            if self._caller.is_cleanup or await self._record_id(value, is_result=value == result):
                 return
         raise Conflict(f"{reference(self.body)} keeps changing, so {record_key(self.name)} is not updated yet")
+
+    async def _record_id(self, value: Any, *, is_result: bool) -> bool:
+        """Write the record for an ID if it differs. Return `False` if the object has changed meanwhile."""
+        before = self.body
+        has_mark = is_marked(before, self.name)
+        record = await self._reader.current_record(before, value, is_result=is_result)
+        if record != self.record or has_mark:
+            # A mark that stayed would also apply to any later ID.
+            if not await self._annotate(record, removes_mark=has_mark):
+                return False
+            self._reports.record_changed(before, record, value, is_result=is_result)
+        if record.phase.keeps_resource and stored_mark(self.body, self.name) is not None:
+            self._reports.invalid_mark()
+        return True
 
     def note_missing(self) -> float:
         """Note that the resource or its ID is still missing, and return the seconds since that was first noted."""
@@ -132,7 +146,7 @@ class Executor:
         if changed != restored:
             await self._annotate(changed)
 
-    async def begin(self, grace: float, *, is_copy: bool) -> None:
+    async def begin(self, grace: float, absence: Absence) -> None:
         """Record the attempt to create the resource. Raises `Conflict` if the reason for that may be outdated."""
         caller = self._caller
         earlier = self.record
@@ -143,11 +157,13 @@ class Executor:
             nonce=f"{caller.state.random.getrandbits(32):08x}",
             path=reference(self.body),
             crd=await self._reader.crd_uid(),
-            shared=decisions.shared_digest(self.body, earlier),
-            serial=decisions.serial_of(self.body, earlier),
+            shared=phases.shared_digest(self.body, earlier),
+            serial=phases.serial_of(self.body, earlier),
             grace=grace,
         )
         record = ExternalRecord.parse(str(record))  # with the precision of the annotation
+        self._check_unchanged((earlier,))
+        self._reports.creating(absence, earlier)  # first, because the new record no longer shows the reason
         try:
             for _ in range(_TRIES):
                 self._check_unchanged((earlier, record))
@@ -163,8 +179,6 @@ class Executor:
                 f"nothing was created for status.{self.name}, because the API server drops the annotation "
                 f"{record_key(self.name)}; exempt it from the admission webhook or policy that removes it"
             )
-        if is_copy and earlier is not None:
-            self._reports.copied(earlier)
 
     async def check_current(self) -> None:
         """Read the object again, and raise `Conflict` if the reason to adopt a resource may be outdated."""
@@ -218,6 +232,15 @@ class Executor:
         except ApiError as error:
             logger.debug("Failed to remove %s from %s: %s", record_key(self.name), reference(self.body), error)
 
+    async def store_found(self, value: Any) -> Any:
+        """Write a result of `find` to the status, and return the stored value."""
+        record = self.record
+        is_creating = record is not None and record.is_for(self.body) and record.phase is Phase.CREATING
+        # The record comes first, or a kill would leave an ID that gives no right.
+        if self._caller.state.needs_proof and not is_creating and not await self._record_id(value, is_result=True):
+            raise Conflict(f"{reference(self.body)} has changed during the run, so nothing was adopted for it yet")
+        return await self.store(value)
+
     async def store(self, result: Any) -> Any:
         """Write the result of `create` or `find` to the status, and return the stored value."""
         caller = self._caller
@@ -231,16 +254,20 @@ class Executor:
         patch = {"status": {self.name: value}}
         baseline = Baseline(subject.body, caller.own_writes)
         caller.unsent.add(UnsentPatch(subject, baseline, patch, None, caller.written_by, caller.manager))
+        version = UNKNOWN
         try:
             stored = await self._store(value)
+            version = version_number(self.body) or UNKNOWN
         except Exception as error:
             if not (isinstance(error, ApiError) and is_transient(error)):
                 caller.unsent.release(subject)
                 self._reports.not_stored(value, describe(error))
             raise
+        finally:
+            self._reader.peers.require(self.body, caller.namespaces, version)
         caller.unsent.release(subject)
         self._attempts.forget(self._key, record)
-        await self._update_record()
+        await self._update_record(value)
         return stored
 
     async def _store(self, value: Any) -> Any:
@@ -261,9 +288,9 @@ class Executor:
             return
         await self._refresh()
         if self._value() == known:
-            record = await self._reader.current_record(self.body)
+            record = await self._reader.current_record(self.body, known)
             # From the start of the run, because the handler may have asked the service at any time since then.
-            remaining = decisions.remaining_grace(record, grace, self._caller.started)
+            remaining = phases.remaining_grace(record, grace, self._caller.started)
             if remaining and not self._caller.is_cleanup:
                 await self._update_record()
                 raise waits.for_service(self._reports.messages.too_new(), remaining)
@@ -272,13 +299,15 @@ class Executor:
                 return
         raise Conflict(f"{reference(self.body)} has changed during the run, so status.{self.name} is kept")
 
-    async def _annotate(self, record: ExternalRecord | None) -> bool:
+    async def _annotate(self, record: ExternalRecord | None, *, removes_mark: bool = False) -> bool:
         # After kubectl has restored a backup, applying the original manifest would remove the annotation.
         applied = last_applied_without_record(self.body, self.name)
         if applied and not await self._write({"metadata": {"annotations": {LAST_APPLIED: applied}}}, manager=_KUBECTL):
             return False
-        text = None if record is None else str(record)
-        return await self._write({"metadata": {"annotations": {record_key(self.name): text}}})
+        annotations = {record_key(self.name): None if record is None else str(record)}
+        if removes_mark:
+            annotations[mark_key(self.name)] = None
+        return await self._write({"metadata": {"annotations": annotations}})
 
     async def _write(self, patch: Raw, subresource: str | None = None, *, manager: str | None = None) -> bool:
         """Patch the object if it is as last read. Otherwise read it again, and return `False`."""
@@ -298,7 +327,6 @@ class Executor:
                 raise
             await self._refresh()
             return False
-        self._reader.peers.note(self.body, self.name)
         return True
 
     async def _refresh(self) -> None:

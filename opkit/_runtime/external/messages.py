@@ -6,17 +6,23 @@ import dataclasses
 from collections.abc import Sequence
 from typing import Any
 
-from opkit._core.api.body import metadata
-from opkit._core.api.external_records import ExternalRecord, Phase, record_key, token_of
+from opkit._core.api.body import identity, metadata
+from opkit._core.api.external_records import ExternalRecord, Phase, mark_key, record_key, token_of
 from opkit._core.reconcile.report import Subject
 from opkit._core.safe_text import safe_repr
-from opkit._runtime.external.peers import Peer
-from opkit.errors import shortened
+from opkit._runtime.external.decisions import DeletionEvidence, Gap, open_gaps
+from opkit.errors import Forbidden, shortened
 
 
 def shown(value: Any) -> str:
     """Return an ID, or text from an annotation, as it appears in a message."""
     return shortened(safe_repr(value), 200)
+
+
+def _places(gaps: Sequence[Gap]) -> str:
+    if gaps[0].namespace is None:
+        return "in the cluster"
+    return f"in the namespace {gaps[0].namespace}" + (f" and {len(gaps) - 1} more" if len(gaps) > 1 else "")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -25,13 +31,15 @@ class Messages:
 
     subject: Subject
     field: str
+    needs_mark: bool
+    """Whether only the mark imports a resource or hands it over."""
 
     def unknown_outcome(self, token: str) -> str:
         """Describe an attempt whose result can't be looked up."""
         return (
             f"an earlier attempt may have created the resource for status.{self.field}, with the token {token}, "
-            f"and there is no find= function to look for it. If it exists, store it: {self._store}. "
-            f"If not, run: {self._unmark}. Either takes effect within a minute"
+            f"and there is no find= function to look for it. If it exists, store it: {self._import}. "
+            f"If not, run: {self._remove_record}. Either takes effect within a minute"
         )
 
     def not_restored(self, record: ExternalRecord) -> str:
@@ -39,7 +47,7 @@ class Messages:
         return (
             f"this object was restored without status.{self.field}, so opkit creates no second external resource. "
             f"Store the ID from the backup{self._former_token(record)}: {self._store}. "
-            f"To create a new, empty resource instead, run: {self._unmark}. Either takes effect within a minute"
+            f"To create a new, empty resource instead, run: {self._remove_record}. Either takes effect within a minute"
         )
 
     def never_restored(self, record: ExternalRecord) -> str:
@@ -73,7 +81,37 @@ class Messages:
         return (
             f"status.{self.field} was copied or restored from an object that may still exist, in this or another "
             f"cluster. This object uses the external resource {shown(value)}, but will not delete it. "
-            f"To hand it over to this object, run: {self._unmark}"
+            f"To hand it over to this object, run: {self._mark if self.needs_mark else self._remove_record}"
+        )
+
+    def unconfirmed(self, value: Any) -> str:
+        """Describe an ID without a record."""
+        return (
+            f"No record shows that this object owns the external resource {shown(value)}: another client has set "
+            f"status.{self.field}, or removed the annotation {record_key(self.field)}. This object uses the resource, "
+            f"but will not delete it. If no other object owns it, in any cluster, run: {self._mark}"
+        )
+
+    def assumed(self, value: Any) -> str:
+        """Describe an import or a handover that nobody may have intended."""
+        return (
+            f"{self.imported(value)}: an ID in status.{self.field} without the annotation {record_key(self.field)} "
+            "counts as an import or a handover, so deleting this object will now delete the resource. If that is not "
+            "intended, as after `kubectl replace` of a copy, put the annotation back from a backup"
+        )
+
+    def invalid_mark(self) -> str:
+        """Describe a mark that has no effect."""
+        return (
+            f"The annotation {mark_key(self.field)} is ignored, because its value is not this object's UID. "
+            f"To let this object delete its external resource, run: {self._mark}"
+        )
+
+    def cleared(self) -> str:
+        """Describe an object that gets a second resource."""
+        return (
+            f"status.{self.field} was cleared, and opkit can't recover an imported ID, so this object gets a new "
+            "external resource. The earlier one may still exist, and will not be deleted"
         )
 
     def imported(self, value: Any) -> str:
@@ -91,16 +129,45 @@ class Messages:
         """Describe a result of `find` that is another object's. It names neither, as they may be another tenant's."""
         return (
             f"find() returned an ID that another object has in status.{self.field}, so it is not adopted. Choose "
-            f"another name for the resource, or store the ID if this object should have it: {self._store}"
+            f"another name for the resource, or store the ID if this object should have it: {self._import}"
         )
 
-    def kept(self, value: Any, owners: Sequence[Peer]) -> str:
+    def kept(self, value: Any, evidence: DeletionEvidence) -> str:
         """Describe a resource that is not deleted with an object."""
-        reason = f"{owners[0].path} has the same ID" if owners else "it was copied or restored from another object"
+        if evidence.owners:
+            reason = f"{evidence.owners[0].path} has the same ID"
+        elif gaps := open_gaps(evidence.gaps):
+            reason = f"an object {_places(gaps)} may have the same ID, and the operator may not list them"
+        elif evidence.phase is Phase.UNCONFIRMED:
+            reason = f"no record shows that it owns the resource. Until its finalizers have run, {self._mark} adds one"
+        else:
+            reason = "it was copied or restored from another object"
         return (
             f"The external resource {shown(value)} is not deleted with this object: "
             f"finalizers don't get status.{self.field}, because {reason}"
         )
+
+    def unlisted(self, gaps: Sequence[Gap]) -> str:
+        """Describe the failed lists for which a deletion or an adoption waits."""
+        return (
+            f"opkit can't check whether another object has the resource of status.{self.field}, so it is neither "
+            f"deleted nor adopted yet. {self._failed_list(gaps)}"
+        )
+
+    def skipped(self, gaps: Sequence[Gap]) -> str:
+        """Describe the failed lists without which a deletion proceeds."""
+        return (
+            f"Finalizers get status.{self.field} without a complete check for other objects with that ID, because the "
+            f"namespace, its Role or the CRD is gone. {self._failed_list(gaps)}"
+        )
+
+    def _failed_list(self, gaps: Sequence[Gap]) -> str:
+        first = gaps[0]
+        text = f"Failed to list {self.subject.resource.kind_name} {_places(gaps)}: {first.error}"
+        if not isinstance(first.error, Forbidden):
+            return text
+        alternative = ", or remove the namespace from --watch-namespace" if first.namespace else ""
+        return f"{text}. Allow the operator to list them{alternative}"
 
     def _former_token(self, record: ExternalRecord) -> str:
         if record.phase not in (Phase.CREATING, Phase.CREATED):
@@ -119,5 +186,15 @@ class Messages:
         return f"`kubectl patch {self._target} --subresource status --type merge -p '{patch}'`"
 
     @property
-    def _unmark(self) -> str:
+    def _import(self) -> str:
+        return f"{self._store}, and then {self._mark}" if self.needs_mark else self._store
+
+    @property
+    def _mark(self) -> str:
+        # Flux removes the fields of kubectl's own field managers.
+        mark = f"{mark_key(self.field)}={identity(self.subject.body)}"
+        return f"`kubectl annotate {self._target} {mark} --overwrite --field-manager=handover`"
+
+    @property
+    def _remove_record(self) -> str:
         return f"`kubectl annotate {self._target} {record_key(self.field)}-`"

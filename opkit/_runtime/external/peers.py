@@ -1,94 +1,191 @@
-"""Read from the API server which cluster this is, and which other objects name the same external resource."""
+"""
+List the objects of a kind, to find those that name the same external resource (rule 24.15).
+
+The cache would lack the objects outside this process's selectors and shards. A list for each deletion would be
+quadratic, so a short watch brings the last list up to date instead.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
-from collections.abc import Collection
-from typing import Any, NamedTuple
+import datetime
+import math
+from collections.abc import Callable, Collection
+from typing import NamedTuple
 
-from opkit._core.api.body import Raw, identity, is_deleting, reference
-from opkit._core.api.external_records import ExternalRecord, stored_id, stored_record
-from opkit._core.api.protocol import ClusterApi, is_optional_request
-from opkit._core.api.resource import CRDS, Resource
+from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.protocol import ClusterApi, EventType, Mark, WatchScope
+from opkit._core.api.resource import Resource
 from opkit._core.timing.clock import Clock
-from opkit._runtime.writer.writer import Writer
-from opkit.errors import Forbidden, NotFound
+from opkit._runtime.cache.progress import Scope, version_number
+from opkit._runtime.external.listing import Listing, Peer
+from opkit._runtime.writer.concurrency import map_concurrently
+from opkit.errors import ApiError, Forbidden
 
-# Without reuse, deleting a namespace would list all objects once for each of them.
-_REUSE_SECONDS = 30.0
+FEW = 10
+"""A list of this many objects costs less than the requests that could replace it."""
 
+# The evidence includes every change that is older than this many seconds.
+_MAX_AGE = 30.0
 
-class Peer(NamedTuple):
-    """Describe one object's relation to its external resource."""
+# Seconds after which an unused list is not continued, because etcd may have been restored meanwhile.
+_MAX_IDLE = 300.0
 
-    path: str
-    value: Any
-    record: ExternalRecord | None
-    is_own_record: bool
-    is_deleting: bool
+_WATCH_TIMEOUT = 2.0
 
-    @classmethod
-    def of(cls, raw: Raw, field: str) -> Peer:
-        """Describe an object by one of its status fields."""
-        record = stored_record(raw, field)
-        is_own_record = record is not None and record.is_for(raw)
-        return cls(reference(raw), stored_id(raw, field), record, is_own_record, is_deleting(raw))
+# Between two lists of other namespaces: this multiple of a list's duration, and at most this many seconds.
+_PAUSE_FACTOR = 50
+_MAX_PAUSE = 1.0
 
 
-class _Listing(NamedTuple):
-    expires: float
-    by_uid: dict[str, Peer]
+class FailedList(NamedTuple):
+    """Describe a namespace, or the whole cluster, whose objects could not be listed."""
+
+    namespace: Scope
+    error: ApiError
+    forbidden_for: float
+    """The seconds for which each request has been forbidden."""
+
+
+class Lists(NamedTuple):
+    """Hold the results for all watched namespaces."""
+
+    listings: list[Listing]
+    failures: list[FailedList]
+    is_reused: bool
 
 
 class Peers:
-    """List the objects of one resource. The cache would lack those outside this process's selectors and shards."""
+    """Share the lists of one resource among the calls that concern one status field."""
 
-    def __init__(self, resource: Resource, cluster: ClusterApi, clock: Clock) -> None:
+    def __init__(self, resource: Resource, field: str, cluster: ClusterApi, clock: Clock) -> None:
         self.adoption = asyncio.Lock()
         """Held from the check that no object has an ID until it is stored."""
+        self._reading = asyncio.Lock()
         self._resource = resource
+        self._field = field
         self._cluster = cluster
         self._clock = clock
-        self._listings: dict[str, _Listing] = {}
-        self._crd_uid: str | None = None
-        self._crd_expires = -1.0
+        self._listings: dict[Scope, Listing] = {}
+        self._written: dict[Scope, float] = {}
+        self._forbidden_since: dict[Scope, float] = {}
 
-    async def crd_uid(self, writer: Writer) -> str | None:
-        """Return the UID of the resource's CRD, or `None` if there is none, or RBAC does not allow reading it."""
-        if self._clock.now() >= self._crd_expires:
-            name = f"{self._resource.plural}.{self._resource.group}"
-            previous = is_optional_request.set(True)
+    def require(self, raw: Raw, namespaces: Collection[Scope], version: float) -> None:
+        """Make later results include the write that has given an object this resource version."""
+        scope = scope_of(raw, namespaces)
+        self._written[scope] = max(version, self._written.get(scope, 0))
+
+    async def read(self, raw: Raw, namespaces: Collection[Scope], *, is_gone: bool, may_reuse: bool = True) -> Lists:
+        """Return the objects as they were at a recent moment, at which `raw` already had its present state."""
+        async with self._reading:
+            earlier = {scope: self._listings[scope] for scope in namespaces if may_reuse and scope in self._listings}
+            self._listings = dict(earlier)
+            own_scope = scope_of(raw, namespaces)
+            state = None if is_gone else Peer.of(raw, self._field)
+            since = version_number(raw) or math.inf
+            results = [await self._update_own(own_scope, raw, state)] if own_scope in namespaces else []
+            listing = self._listings.get(own_scope)
+            if state is not None and listing is not None and listing.by_uid.get(state.uid) == state:
+                since = listing.unchanged_since[state.uid]
+            results += await self._update_others(sorted(set(namespaces) - {own_scope}, key=str), since)
+            return Lists(
+                listings=list(self._listings.values()),
+                failures=[failure for failure in results if failure is not None],
+                is_reused=any(self._listings.get(scope) is listing for scope, listing in earlier.items()),
+            )
+
+    async def _update_own(self, scope: Scope, raw: Raw, state: Peer | None) -> FailedList | None:
+        """Update the list that has the object. The event of its own change shows that a watch has caught up."""
+        version = version_number(raw) or math.inf
+
+        def shows_object(listing: Listing) -> bool:
+            return listing.by_uid.get(identity(raw)) == state and (state is not None or listing.version >= version)
+
+        def is_enough(listing: Listing) -> bool:
+            return shows_object(listing) and (self._is_recent(listing) or _has_just_changed(raw, self._clock.wall()))
+
+        is_shown = scope in self._listings and shows_object(self._listings[scope])
+        return await self._update(scope, is_enough, 0 if is_shown else version)
+
+    async def _update_others(self, scopes: list[Scope], version: float) -> list[FailedList | None]:
+        """Update the lists of other namespaces. No event would show that their watches have reached a version."""
+
+        def is_enough(listing: Listing) -> bool:
+            return listing.version >= version and self._is_recent(listing)
+
+        known = [self._listings[scope] for scope in scopes if scope in self._listings]
+        # The pause lets the objects that change meanwhile share the next lists.
+        if pause := _pause([listing for listing in known if not is_enough(listing)], self._clock.now()):
+            await self._clock.sleep(pause)
+        return await map_concurrently(lambda scope: self._update(scope, is_enough, 0), scopes)
+
+    async def _update(self, scope: Scope, is_enough: Callable[[Listing], bool], until: float) -> FailedList | None:
+        """Apply the events up to the resource version `until` to a list, and list again if that is not enough."""
+        listing = self._listings.pop(scope, None)  # a failure or a cancellation must leave nothing to reuse
+        until = max(until, self._written.pop(scope, 0))
+        if listing is None or not await self._catch_up(scope, listing, until) or not is_enough(listing):
             try:
-                with contextlib.suppress(Forbidden, NotFound):
-                    self._crd_uid = identity(await writer.cancellable(lambda: self._cluster.get(CRDS, name)))
-            finally:
-                is_optional_request.reset(previous)
-            self._crd_expires = self._clock.now() + _REUSE_SECONDS
-        return self._crd_uid
+                listing = await self._list(scope, listing)
+            except ApiError as error:
+                now = self._clock.now()
+                since = self._forbidden_since.setdefault(scope, now) if isinstance(error, Forbidden) else now
+                return FailedList(scope, error, now - since)
+        listing.last_used = self._clock.now()
+        self._listings[scope] = listing
+        self._forbidden_since.pop(scope, None)
+        return None
 
-    async def others(
-        self, raw: Raw, field: str, namespaces: Collection[str | None], writer: Writer, *, may_reuse: bool = True
-    ) -> dict[str, Peer]:
-        """Return the other objects by UID, from a recent list that already shows `raw` in its present state."""
-        listing = self._listings.get(field)
-        if not (
-            may_reuse
-            and listing is not None
-            and self._clock.now() < listing.expires
-            and listing.by_uid.get(identity(raw)) == Peer.of(raw, field)
-        ):
-            listing = _Listing(self._clock.now() + _REUSE_SECONDS, {})
-            for namespace in sorted(namespaces, key=str):
-                # A deleted Role must not block the other namespaces, nor a deleted CRD the delete handlers.
-                with contextlib.suppress(Forbidden, NotFound):
-                    bodies = await writer.cancellable(functools.partial(self._cluster.list, self._resource, namespace))
-                    listing.by_uid.update({identity(body): Peer.of(body, field) for body in bodies})
-            self._listings[field] = listing
-        return {uid: peer for uid, peer in listing.by_uid.items() if uid != identity(raw)}
+    async def _catch_up(self, scope: Scope, listing: Listing, until: float) -> bool:
+        """Watch until a list has reached a resource version, if that is worthwhile. Return whether it has."""
+        if self._clock.now() - listing.last_used > _MAX_IDLE:
+            return False
+        if 0 < listing.version < until < math.inf and len(listing.by_uid) > FEW:
+            batches = self._cluster.watch(WatchScope(self._resource, scope), since=str(listing.version))
+            with contextlib.suppress(ApiError, TimeoutError):  # the caller lists instead
+                async with asyncio.timeout(_WATCH_TIMEOUT), contextlib.aclosing(batches):
+                    async for batch in batches:
+                        for event in () if isinstance(batch, Mark) else batch:
+                            listing.apply(event)
+                        if listing.version >= until:
+                            break
+        return listing.version >= until
 
-    def note(self, raw: Raw, field: str) -> None:
-        """Add the response to a write to the list that may be reused."""
-        if (listing := self._listings.get(field)) is not None and self._clock.now() < listing.expires:
-            listing.by_uid[identity(raw)] = Peer.of(raw, field)
+    async def _list(self, scope: Scope, earlier: Listing | None) -> Listing:
+        listing = Listing(self._field, self._clock.now())
+        # Unlike `list`, this gives the list's resource version, in a bookmark that precedes any watch request.
+        async with contextlib.aclosing(self._cluster.watch(WatchScope(self._resource, scope))) as batches:
+            async for batch in batches:
+                for event in () if isinstance(batch, Mark) else batch:
+                    listing.apply(event)
+                    if event[0] == EventType.BOOKMARK:
+                        listing.finish(self._clock.now(), earlier)
+                        return listing
+        raise ApiError(f"the list of {self._resource} ended early", status=502)
+
+    def _is_recent(self, listing: Listing) -> bool:
+        return self._clock.now() - listing.started < _MAX_AGE
+
+
+def scope_of(raw: Raw, namespaces: Collection[Scope]) -> Scope:
+    """Return the namespace of the list that has an object, or `None` for a cluster-wide one."""
+    return None if None in namespaces else metadata(raw).get("namespace")
+
+
+def _has_just_changed(raw: Raw, now: datetime.datetime) -> bool:
+    """Return whether an object was just created or deleted, so that any list that shows this is recent."""
+    meta = metadata(raw)
+    try:
+        age = now - datetime.datetime.fromisoformat(meta.get("deletionTimestamp") or meta["creationTimestamp"])
+    except (KeyError, TypeError, ValueError):
+        return False
+    grace: int = meta.get("deletionGracePeriodSeconds") or 0
+    return abs(age.total_seconds() + grace) < _MAX_AGE / 2  # the other half allows for clock skew
+
+
+def _pause(outdated: Collection[Listing], now: float) -> float:
+    """Return the seconds to wait before these lists are repeated."""
+    if sum(len(listing.by_uid) for listing in outdated) <= FEW:
+        return 0.0
+    due = max(listing.started + min(_PAUSE_FACTOR * listing.duration, _MAX_PAUSE) for listing in outdated)
+    return max(0.0, due - now)

@@ -5,14 +5,24 @@ from __future__ import annotations
 import logging
 from typing import Any
 
-from opkit._core.api.body import identity
-from opkit._core.api.external_records import ExternalRecord, Phase, token_of
+from opkit._core.api.body import Raw, identity
+from opkit._core.api.external_records import (
+    ExternalRecord,
+    Phase,
+    is_marked,
+    mark_key,
+    stored_id,
+    stored_record,
+    token_of,
+)
 from opkit._runtime.external.caller import Caller
 from opkit._runtime.external.decisions import DeletionEvidence
 from opkit._runtime.external.messages import Messages, shown
+from opkit._runtime.external.phases import Absence
 
 logger = logging.getLogger("opkit.objects")
 
+_IMPORTED = "ExternalResourceImported"
 _KEPT = "ExternalResourceKept"
 
 
@@ -20,29 +30,49 @@ class Reports:
     """Report on one status field of the handled object, in the event loop's thread."""
 
     def __init__(self, caller: Caller, field: str) -> None:
-        self.messages = Messages(caller.subject, field)
+        self.messages = Messages(caller.subject, field, caller.state.needs_proof)
         self._caller = caller
         self._field = field
 
-    def record_changed(self, earlier: ExternalRecord | None, record: ExternalRecord, value: Any) -> None:
-        """Report that the object has gained or lost the right to delete a resource."""
-        body = self._caller.subject.body
-        before = earlier.phase if earlier is not None and earlier.is_for(body) else None
-        if before is Phase.CREATED and record.phase is not Phase.CREATED:
-            token = token_of(identity(body), self._field, record.serial)
+    def record_changed(self, before: Raw, record: ExternalRecord, value: Any, *, is_result: bool) -> None:
+        """Report that the object has gained or lost the right to delete a resource. `before` is its earlier body."""
+        earlier = stored_record(before, self._field)
+        phase_before = earlier.phase if earlier is not None and earlier.is_for(before) else None
+        if phase_before is record.phase:
+            return
+        if phase_before is Phase.CREATED:
+            token = token_of(identity(before), self._field, record.serial)
             self._post("ExternalIDChanged", self.messages.replaced(value, token))
-        if before is not Phase.IMPORTED and record.phase is Phase.IMPORTED:
-            self._post("ExternalResourceImported", self.messages.imported(value), "Normal")
-        if before is not Phase.SHARED and record.phase is Phase.SHARED:
+        if record.phase is Phase.SHARED:
             self._post("ExternalResourceShared", self.messages.shared(value))
+        elif record.phase is Phase.UNCONFIRMED:
+            self._post("ExternalResourceUnconfirmed", self.messages.unconfirmed(value))
+        elif record.phase is Phase.IMPORTED and (is_result or self._has_annotation(before)):
+            self._post(_IMPORTED, self.messages.imported(value), "Normal")
+        elif record.phase is Phase.IMPORTED:
+            self._assumed(value)
 
-    def copied(self, record: ExternalRecord) -> None:
-        """Warn that a copy gets a resource of its own."""
-        self._post("ExternalResourceNotCopied", self.messages.copied(record))
+    def creating(self, absence: Absence, earlier: ExternalRecord | None) -> None:
+        """Warn about a new resource for an object that a user may expect to have one already."""
+        if absence is Absence.CLEARED:
+            self._post("ExternalIDCleared", self.messages.cleared())
+        elif absence is Absence.COPY and earlier is not None:
+            self._post("ExternalResourceNotCopied", self.messages.copied(earlier))
+
+    def deleting(self, raw: Raw, evidence: DeletionEvidence) -> None:
+        """Warn if a finalizer or delete handler gets an ID without a record, or despite a failed list."""
+        if not self._has_annotation(raw):
+            self._assumed(stored_id(raw, self._field))
+        if evidence.gaps:
+            self._post("ExternalCheckIncomplete", self.messages.skipped(evidence.gaps))
+
+    def invalid_mark(self) -> None:
+        """Warn about a mark that has no effect."""
+        self._post("ExternalMarkIgnored", self.messages.invalid_mark())
 
     def kept(self, value: Any, evidence: DeletionEvidence) -> None:
         """Warn that a resource is not deleted with the object."""
-        self._post(_KEPT, self.messages.kept(value, evidence.owners))
+        self._post(_KEPT, self.messages.kept(value, evidence))
 
     def never_restored(self, record: ExternalRecord) -> None:
         """Warn that a restored object is deleted without its resource."""
@@ -56,6 +86,17 @@ class Reports:
         """Log an ID that would otherwise be lost."""
         message = "The external resource %s is not stored in status.%s: %s"
         logger.error(message, shown(value), self._field, reason, extra=self._caller.subject.log_fields())
+
+    def _has_annotation(self, raw: Raw) -> bool:
+        return stored_record(raw, self._field) is not None or is_marked(raw, self._field)
+
+    def _assumed(self, value: Any) -> None:
+        advice = self._caller.state.defaults.advise_once(
+            "imports_without_mark",
+            goal="make each handover explicit",
+            option=f"use the annotation {mark_key(self._field)} for it",
+        )
+        self._post(_IMPORTED, f"{self.messages.assumed(value)}. {advice}".rstrip())
 
     def _post(self, reason: str, message: str, type: str = "Warning") -> None:
         caller = self._caller

@@ -8,6 +8,7 @@ import random
 
 from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
+from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import Settings
 from opkit._core.timing.clock import Clock
 from opkit._runtime.external.attempts import Attempts
@@ -25,11 +26,19 @@ class ExternalState:
     random: random.Random
     settings: Settings
     events: EventRecorder
+    defaults: DefaultsInEffect
     attempts: Attempts = dataclasses.field(default_factory=Attempts)
-    _peers: dict[Resource, Peers] = dataclasses.field(default_factory=dict)
+    crd_uids: dict[Resource, tuple[str | None, float]] = dataclasses.field(default_factory=dict)
+    """The UID of each resource's CRD, and when to read it again."""
+    _peers: dict[tuple[Resource, str], Peers] = dataclasses.field(default_factory=dict)
 
-    def peers(self, resource: Resource) -> Peers:
-        """Return the reader of a resource's objects."""
-        if resource not in self._peers:
-            self._peers[resource] = Peers(resource, self.cluster, self.clock)
-        return self._peers[resource]
+    @property
+    def needs_proof(self) -> bool:
+        """Return whether only a record or a mark gives an object the right to delete a resource."""
+        return not self.defaults.values.imports_without_mark
+
+    def peers(self, resource: Resource, field: str) -> Peers:
+        """Return the shared lists of a resource's objects, for one status field."""
+        if (resource, field) not in self._peers:
+            self._peers[resource, field] = Peers(resource, field, self.cluster, self.clock)
+        return self._peers[resource, field]

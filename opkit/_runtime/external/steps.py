@@ -7,17 +7,28 @@ that the user's functions run in that thread and the API requests in the event l
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, NoReturn, Protocol, TypeVar
 
 from opkit._core.api.body import Raw
 from opkit._core.api.external_records import digest_of, is_set, stored_id, token_of
+from opkit._core.reconcile.missing_evidence import MissingEvidence
 from opkit._core.safe_text import safe_repr
 from opkit._runtime.external import waits
 from opkit._runtime.external.caller import Caller
-from opkit._runtime.external.decisions import Absence, CreateAction, DeleteAction, decide_creation, decide_deletion
+from opkit._runtime.external.decisions import (
+    AdoptAction,
+    CreateAction,
+    DeleteAction,
+    Gap,
+    decide_adoption,
+    decide_creation,
+    decide_deletion,
+    open_gaps,
+)
 from opkit._runtime.external.evidence import EvidenceReader
 from opkit._runtime.external.executor import Executor, State, as_id
+from opkit._runtime.external.phases import Absence
 from opkit._runtime.external.reports import Reports
 from opkit._runtime.writer.own_writes import as_known
 from opkit.errors import NotCreated, OpkitError, Throttled
@@ -42,11 +53,25 @@ async def without_foreign_ids(caller: Caller) -> Raw:
         return raw
     status = dict(raw["status"])
     for field in raw["status"]:
-        if stored_id(raw, field) is not None and caller.fields.holds_id(raw, field):
+        if _has_known_id(caller, field):
+            reports = Reports(caller, field)
             evidence = await EvidenceReader(caller, field).for_deletion(raw)
-            if decide_deletion(evidence) is DeleteAction.KEEP:
-                Reports(caller, field).kept(status.pop(field), evidence)
+            action = decide_deletion(evidence)
+            if action is DeleteAction.RETRY:
+                raise _missing(reports, evidence.gaps)
+            if action is DeleteAction.KEEP:
+                reports.kept(status.pop(field), evidence)
+            else:
+                reports.deleting(raw, evidence)
     return {**raw, "status": status}
+
+
+def _has_known_id(caller: Caller, field: str) -> bool:
+    return stored_id(caller.subject.body, field) is not None and caller.fields.holds_id(caller.subject.body, field)
+
+
+def _missing(reports: Reports, gaps: Sequence[Gap]) -> MissingEvidence:
+    return MissingEvidence(reports.messages.unlisted(open_gaps(gaps)))
 
 
 class Steps:
@@ -55,6 +80,7 @@ class Steps:
     def __init__(self, runner: _Runner, caller: Caller, field: str, find: Function | None = None) -> None:
         if not isinstance(field, str) or not field:
             raise TypeError(f'external takes the name of a status field, such as "id", not {safe_repr(field)}')
+        self._was_checked = _has_known_id(caller, field)
         caller.fields.names.add(field)
         caller.used_fields.add(field)
         self._step = runner.step
@@ -78,7 +104,7 @@ class Steps:
             return await self._create(create, state.absence, grace)
         if action is CreateAction.ADOPT:
             await self._step(self._executor.check_current())
-        if (stored := await self._store_found(found)) is None:
+        if (stored := await self._store_found(found, action)) is None:
             raise waits.for_user(self._reports.messages.taken())
         return stored
 
@@ -93,7 +119,7 @@ class Steps:
                 await self._step(self._wait_for_status())
             await self._in_loop(self._reports.never_restored, self._executor.record)
         elif action is not None and (found := await self._search(action, state, grace)) is not None:
-            value = await self._store_found(found)
+            value = await self._store_found(found, action)
             if value is None:
                 await self._in_loop(self._reports.taken)
         return await self._id_to_delete(value) if is_cleanup and value is not None else value
@@ -121,7 +147,7 @@ class Steps:
     async def _create(self, create: Function, absence: Absence, grace: float) -> Any:
         if self._decide(absence, adopt=False) is CreateAction.WAIT_FOR_STATUS:
             await self._step(self._wait_for_status())
-        await self._step(self._executor.begin(grace, is_copy=absence is Absence.COPY))
+        await self._step(self._executor.begin(grace, absence))
         try:
             created = await self._call(create, self._executor.token)
         except (NotCreated, Throttled):  # not in a group, where another task may have created something
@@ -135,26 +161,36 @@ class Steps:
         await self._executor.take_restored_record(record)
         raise waits.for_status(self._reports.messages.not_restored(record), self._executor.note_missing())
 
-    async def _store_found(self, found: Any) -> Any:
+    async def _store_found(self, found: Any, action: CreateAction) -> Any:
         """Store and return a result of `find`, or return `None` if it may be another object's resource."""
-        if (stored := await self._step(self._store_unless_taken(found))) is not None:
+        stored = await self._step(self._store_unless_taken(found, is_creator=action is CreateAction.RECOVER))
+        if stored is not None:
             return stored
-        # If only this object's token finds it, it is another resource with an equal ID.
         unused_token = token_of(self._executor.token, self._field)
-        return None if await self._find(unused_token) == found else await self._step(self._executor.store(found))
+        return None if await self._find(unused_token) == found else await self._step(self._executor.store_found(found))
 
-    async def _store_unless_taken(self, found: Any) -> Any:
+    async def _store_unless_taken(self, found: Any, *, is_creator: bool) -> Any:
         async with self._reader.peers.adoption:
-            return None if await self._is_taken(found) else await self._executor.store(found)
+            is_taken = await self._is_taken(found, is_creator=is_creator)
+            return None if is_taken else await self._executor.store_found(found)
 
-    async def _is_taken(self, found: Any) -> bool:
-        return bool(await self._reader.holders(self._executor.body, found))
+    async def _is_taken(self, found: Any, *, is_creator: bool) -> bool:
+        """Return whether another object has an ID. Raises `MissingEvidence` if that is unknown."""
+        usage = await self._reader.usage(self._executor.body, found)
+        action = decide_adoption(usage, is_creator=is_creator, needs_proof=self._caller.state.needs_proof)
+        if action is AdoptAction.RETRY:
+            raise _missing(self._reports, usage.gaps)
+        return action is AdoptAction.STORE_IF_OWN
 
     async def _id_to_delete(self, value: Any) -> Any:
         """Return the ID of the resource that the object owns, which a copied status may have overwritten."""
         evidence = await self._step(self._reader.for_deletion(self._executor.body))
         action = decide_deletion(evidence)
+        if action is DeleteAction.RETRY:
+            raise _missing(self._reports, evidence.gaps)
         if action is DeleteAction.DELETE or (action is DeleteAction.DELETE_IF_FOUND and await self._is_found(value)):
+            if not self._was_checked:
+                await self._in_loop(self._reports.deleting, self._executor.body, evidence)
             return value
         # `without_foreign_ids` has reported an ID that the handler's body lacks.
         if stored_id(as_known(self._caller.subject.body, self._caller.own_writes), self._field) is not None:
@@ -162,7 +198,7 @@ class Steps:
         if self._executor.own_digest in (None, digest_of(value)):
             return None
         found = await self._find(self._executor.token)
-        if digest_of(found) != self._executor.own_digest or await self._step(self._is_taken(found)):
+        if digest_of(found) != self._executor.own_digest or await self._step(self._is_taken(found, is_creator=True)):
             return None
         return found
 

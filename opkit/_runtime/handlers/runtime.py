@@ -68,7 +68,9 @@ class Runtime:
     )
 
     def __post_init__(self) -> None:
-        self.external = ExternalState(self.cluster, self.loop, self.clock, self.random, self.settings, self.events)
+        self.external = ExternalState(
+            self.cluster, self.loop, self.clock, self.random, self.settings, self.events, self.defaults
+        )
         self.writer.listeners.append(lambda write, response, written_by: _note_own_write(write.body, response))
 
     def record(self, write: ClientWrite) -> None:

@@ -13,7 +13,7 @@ from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.results import seconds
-from opkit._core.reconcile.triggers import Trigger
+from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._crd.library_objects import KubernetesModel
 from opkit._crd.objects import Object, body_of
 from opkit._registry.plan.parts import ControllerPlan, Handler
@@ -142,8 +142,10 @@ class HandlerTools:
             fields=self.external_fields,
             used_fields=run.used_external_fields,
             namespaces=self._selection.namespaces,
+            stores=self._kind.primary_stores,
             started=self.now(),
             is_cleanup=self._is_cleanup(handler),
+            is_gone=run.reason not in (None, DeleteReason.LEFT_SELECTOR),
         )
 
     def _parent(self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite]) -> Parent:

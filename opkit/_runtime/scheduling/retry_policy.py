@@ -12,6 +12,7 @@ import logging
 import random
 
 from opkit._core.api.body import Raw, metadata
+from opkit._core.reconcile.missing_evidence import MissingEvidence
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.retry import Retry
@@ -65,7 +66,7 @@ class RetryPolicy:
             return _postponed(request, now + report.throttled_for)
         if report.outcome is not Outcome.FAILURE:
             return None
-        if request.attempt > _DELETE_RETRIES:
+        if request.attempt > _DELETE_RETRIES and not isinstance(report.error, MissingEvidence):
             logger.warning("The delete handler failed and will not be retried: %s", report.why)
             return None
         again = self.after_failed_check(request, request.attempt, now, rng)
