@@ -11,7 +11,6 @@ from typing import Any, overload
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.marks import (
     ANCHOR_LABEL,
-    FIELDS_PREFIX,
     GROUP_LABEL,
     INSTALLATION_LABEL,
     KEEP_ANNOTATION,
@@ -22,8 +21,6 @@ from opkit._core.api.selector import is_label_value
 
 CHILDREN_FINALIZER = "opkit/children-of-"
 """The start of the name of the finalizer that deletes cross-namespace children."""
-
-_MARKS = frozenset({GROUP_LABEL, INSTALLATION_LABEL, OWNER_LABEL, PROVENANCE_ANNOTATION, KEEP_ANNOTATION})
 
 DATA_KINDS = frozenset(
     {
@@ -106,11 +103,6 @@ def retain(manifest: object) -> Retained | None:
     ```
     """
     return manifest if manifest is None or isinstance(manifest, Retained) else Retained(manifest)
-
-
-def is_mark(key: str) -> bool:
-    """Return whether a label or an annotation is one of those that `cluster.sync` adds to a child."""
-    return key in _MARKS or key.startswith(FIELDS_PREFIX)
 
 
 @functools.lru_cache(maxsize=1024)

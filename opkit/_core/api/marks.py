@@ -64,9 +64,11 @@ class InManifest(enum.Enum):
     """Say whether a handler's manifest may carry a mark."""
 
     NEVER = enum.auto()
+    """Only `cluster.replace` and `cluster.patch` can write it, unless it is copied."""
     WITH_USER_VALUE = enum.auto()
     """Only with a value that opkit does not write itself."""
-    ALWAYS = enum.auto()
+    UNLESS_COPIED = enum.auto()
+    """Not from the owner or the handled object. Any other may be part of a restore or a clone."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -76,7 +78,7 @@ class Mark:
     part: Part
     key: str
     """The key or, if it ends with a dash, the prefix of several."""
-    in_manifest: InManifest = InManifest.ALWAYS
+    in_manifest: InManifest = InManifest.UNLESS_COPIED
     is_compared: bool = True
     """Whether the test tools include it when they compare states. They skip Leases and anchors altogether."""
 

@@ -55,6 +55,12 @@ def reference_to(raw: Raw, uid: str) -> Raw | None:
     return None
 
 
+def qualified_kind(raw: Raw) -> str:
+    """Return the kind and the API group of an object, as in `Deployment.apps`."""
+    group = str(raw.get("apiVersion")).rpartition("/")[0]
+    return f"{raw.get('kind')}.{group}".removesuffix(".")
+
+
 def has_same_name(one: Raw, other: Raw) -> bool:
     """Return whether two owner references have the same API group, kind and name."""
     if one == other:

@@ -15,8 +15,8 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw
-from opkit._core.api.children import annotation_of, is_mark
-from opkit._core.api.marks import FIELDS_PREFIX
+from opkit._core.api.children import annotation_of
+from opkit._core.api.marks import FIELDS_PREFIX, find_mark
 
 # These are part of the stored format. A port's number and a mount's path identify it, although it has a name too.
 _ITEM_KEYS = ("mountPath", "devicePath", "containerPort", "port", "name", "ip", "topologyKey", "type", "key", "id")
@@ -60,7 +60,8 @@ def recorded_part(live: Raw, manager: str) -> Raw:
 def _content(body: Raw) -> Raw:
     content = {name: value for name, value in body.items() if name not in _UNRECORDED}
     for part in ("labels", "annotations"):
-        if values := {key: value for key, value in (body["metadata"].get(part) or {}).items() if not is_mark(key)}:
+        given = body["metadata"].get(part) or {}
+        if values := {key: value for key, value in given.items() if find_mark(part, key) is None}:
             content.setdefault("metadata", {})[part] = values
     return content
 

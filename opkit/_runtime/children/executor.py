@@ -6,6 +6,7 @@ import dataclasses
 import functools
 import logging
 from collections.abc import Callable, Sequence
+from typing import Any
 
 from opkit._core.api.body import Body, Raw, identity, metadata, reference
 from opkit._core.api.marks import PROVENANCE_ANNOTATION
@@ -16,10 +17,11 @@ from opkit._runtime.apply.no_op_applies import CachedApply, OwnedCache
 from opkit._runtime.apply.request import ApplyRequest, Planner
 from opkit._runtime.apply.restorers import PROVENANCE_PATH
 from opkit._runtime.apply.sender import Sender
-from opkit._runtime.apply.stored import get_if_allowed
+from opkit._runtime.apply.stored import get_if_allowed, read_stored
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.children.claims import Claim, detaching_changes
+from opkit._runtime.children.copied_marks import CopiedMarks
 from opkit._runtime.children.decisions import PruneAction, WriteAction
 from opkit._runtime.children.manifests import encode_string_data
 from opkit._runtime.children.marks import Marks, Relation
@@ -28,7 +30,7 @@ from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.children.targets import HandledObject, Targets, unmask_own_conflict
 from opkit._runtime.writer.field_managers import with_sole_owner
 from opkit._runtime.writer.writer import Writer, version_of
-from opkit.errors import AlreadyExists, ApiError, NotFound
+from opkit.errors import AlreadyExists, ApiError, Forbidden, NotFound
 
 logger = logging.getLogger("opkit.objects")
 
@@ -56,6 +58,18 @@ class Executor:
                 )
         except NotFound:
             return None
+
+    async def with_own_marks(self, resource: Resource, copies: CopiedMarks, payload: Any) -> Any:
+        """Return the body of a replace or a JSON patch with the stored object's marks in place of copied ones."""
+        if copies.removed_from(payload) == payload:
+            return payload
+        read = functools.partial(read_stored, self.server, resource, copies.target, self.writer.check_leading)
+        try:
+            stored = await self.writer.cancellable(read)
+        except Forbidden:  # a replace must work with the update permission alone
+            meta = metadata(copies.target)
+            stored = next(iter(self.writer.cached(resource, meta["name"], meta.get("namespace"))), None)
+        return payload if stored is None else dataclasses.replace(copies, stored=stored).removed_from(payload)
 
     async def create(self, resource: Resource, manifest: Raw, *, has_owner: bool = False) -> Body:
         """Create an object. Raises `AlreadyExists`, which is also `AlreadyOwned` for another controlling owner."""

@@ -46,7 +46,7 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
         raise TypeError(f"cluster.{verb}(): metadata must be a dict, not a {type(meta).__name__}")
     _check_target(manifest, verb)
     if verb != "replace":
-        _remove_copied_marks(meta)
+        _remove_sync_marks(meta)
     return manifest
 
 
@@ -88,7 +88,7 @@ def _check_target(manifest: Raw, verb: str) -> None:
         path_segment(meta["name"], "name")
 
 
-def _remove_copied_marks(meta: Raw) -> None:
+def _remove_sync_marks(meta: Raw) -> None:
     """Remove the marks that a manifest has from a synced object, and that would get this one pruned or kept."""
     for part in PARTS:
         if isinstance(values := meta.get(part), dict):
@@ -96,7 +96,7 @@ def _remove_copied_marks(meta: Raw) -> None:
 
 
 def _may_carry(part: str, key: str, value: Any) -> bool:
-    if (mark := find_mark(part, key)) is None or mark.in_manifest is InManifest.ALWAYS:
+    if (mark := find_mark(part, key)) is None or mark.in_manifest is InManifest.UNLESS_COPIED:
         return True
     return mark.in_manifest is InManifest.WITH_USER_VALUE and value not in (RETAINED, RELEASED)
 

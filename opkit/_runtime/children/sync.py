@@ -17,6 +17,7 @@ from opkit._core.api.resource import Resource
 from opkit._crd.library_objects import is_library_object
 from opkit._runtime.apply.field_record import record_key
 from opkit._runtime.children.claims import Claim, has_same_marks
+from opkit._runtime.children.copied_marks import CopiedMarks
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.decisions import Intent, WriteAction, decide_write
 from opkit._runtime.children.definitions import Definitions
@@ -155,6 +156,7 @@ class ChildSync:
                 raise TypeError(f"cluster.sync(): metadata.{part} must be a dict, not a {type(values).__name__}")
         resource = await self._resource_of(manifest)
         namespace = self._executor.targets.place(resource, meta)
+        manifest = CopiedMarks([parent.raw], manifest, is_child=True).removed_from(manifest)
         # All children of a cluster-scoped object are outside its namespace.
         is_strict = adopt is None and parent.crosses_namespaces and not parent.resource.namespaced
         intent = Intent(

@@ -34,6 +34,7 @@ from opkit._runtime.apply.state import ApplyState
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.children.claims import Claim
+from opkit._runtime.children.copied_marks import CopiedMarks
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.decisions import Intent
 from opkit._runtime.children.executor import Executor
@@ -393,6 +394,7 @@ class Cluster:
         if resource is not None:
             raise ValueError("cluster.create(): resource= is only for subresources; remove it, or add subresource=")
         target = await self._complete(prepared, owner)
+        prepared = self._copied_marks(prepared, owner).removed_from(prepared)
         return await self._executor.create(target, prepared, has_owner=owner is not None)
 
     async def _post(self, request: Raw, subresource: str, resource: AnyResource | None) -> Body:
@@ -518,6 +520,7 @@ class Cluster:
     ) -> Body:
         prepared = manifest_of(body, "apply")
         target = await self._complete(prepared, owner)
+        prepared = self._copied_marks(prepared, owner).removed_from(prepared)
         # A manifest may also name the handled object in an owner reference of its own.
         named = dict(body_of(owner)) if owner is not None else self._handled.raw if self._handled is not None else None
         claim = None
@@ -585,7 +588,9 @@ class Cluster:
         prepared = manifest_of(body, "replace")
         if self._readings and (readings := self._readings.of(prepared)):
             prepared = restored_body(take_snapshot(body), prepared, readings)
-        return await self._executor.replace(await self._complete(prepared, None), prepared)
+        target = await self._complete(prepared, None)
+        prepared = await self._executor.with_own_marks(target, self._copied_marks(prepared), prepared)
+        return await self._executor.replace(target, prepared)
 
     def delete(
         self,
@@ -704,6 +709,7 @@ class Cluster:
                 readings = self._readings.named(target.api_version, target.kind, where, name)
                 payload = restored_patch(snapshot, wanted, readings)
                 readings.is_patched = True
+            payload = await self._patch_without_copied_marks(target, name, where, payload)
             send_patch: Send = functools.partial(self._writer.patch, target, name, where, **options)
             if subresource is not None:
                 request = functools.partial(send_patch, payload, type=type, subresource=subresource)
@@ -714,6 +720,21 @@ class Cluster:
 
         with unmask_own_conflict(wanted):
             return await self._request(resource, send)
+
+    async def _patch_without_copied_marks(
+        self, resource: Resource, name: str, namespace: str | None, patch: Any
+    ) -> Any:
+        cached: Raw = next(iter(self._writer.cached(resource, name, namespace)), {})
+        meta = {**metadata(cached), "name": name, "namespace": namespace}
+        copies = self._copied_marks({"apiVersion": resource.api_version, "kind": resource.kind, "metadata": meta})
+        if isinstance(patch, list):
+            return await self._executor.with_own_marks(resource, copies, patch)
+        return copies.removed_from(patch)
+
+    def _copied_marks(self, target: Raw, owner: AnyBody | None = None) -> CopiedMarks:
+        handled = self._handled.raw if self._handled is not None else self._subject
+        owning = dict(body_of(owner)) if owner is not None else None
+        return CopiedMarks([source for source in (handled, owning) if source is not None], target)
 
     async def _request_if_present(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T | None:
         """Send an API request as `_request` does, but return `None` if the object or its CRD is missing."""
