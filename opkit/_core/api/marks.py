@@ -16,6 +16,8 @@ ANCHOR_LABEL = "opkit/anchor"
 """On the child whose owner reference shows whether its owner's deletion is an orphan deletion."""
 PROVENANCE_ANNOTATION = "opkit/origin"
 """The operator that synced a child, and the owner."""
+OWNER_KIND_ANNOTATION = "opkit/owner-kind"
+"""That owner's kind and API group. Releases up to 0.3.0 could not read a group in `opkit/origin`."""
 KEEP_ANNOTATION = "opkit/keep"
 """On a child that is neither pruned nor deleted with its owner."""
 FIELDS_PREFIX = "opkit/fields-"
@@ -93,6 +95,7 @@ MARKS = (
     Mark("labels", OWNER_LABEL),
     Mark("labels", ANCHOR_LABEL),
     Mark("annotations", PROVENANCE_ANNOTATION),
+    Mark("annotations", OWNER_KIND_ANNOTATION, is_compared=False),  # older children lack it
     Mark("annotations", KEEP_ANNOTATION, InManifest.WITH_USER_VALUE),
     Mark("annotations", FIELDS_PREFIX, InManifest.NEVER, is_compared=False),
     Mark("annotations", EXTERNAL_PREFIX, is_compared=False),

@@ -6,18 +6,30 @@ import dataclasses
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.marks import GROUP_LABEL, INSTALLATION_LABEL, KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
-from opkit._core.api.owner_references import controller_of, has_same_name, references_of
+from opkit._core.api.children import annotation_of
+from opkit._core.api.marks import (
+    GROUP_LABEL,
+    INSTALLATION_LABEL,
+    KEEP_ANNOTATION,
+    OWNER_KIND_ANNOTATION,
+    OWNER_LABEL,
+    PROVENANCE_ANNOTATION,
+)
+from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, references_of
 from opkit._runtime.children.decisions import Intent, PruneAction, WriteAction, decide_write, needs_origin
 from opkit._runtime.children.marks import RELEASED, RETAINED, Marks, Provenance, Relation, owner_name, read_marks
 
 _OWNING = (WriteAction.OWN, WriteAction.ADOPT)
+
+ORIGIN_KEYS = (PROVENANCE_ANNOTATION, OWNER_KIND_ANNOTATION)
+"""The annotations that together name a child's owner."""
 
 _COMPARED = (
     ("labels", GROUP_LABEL),
     ("labels", INSTALLATION_LABEL),
     ("labels", OWNER_LABEL),
     ("annotations", PROVENANCE_ANNOTATION),
+    ("annotations", OWNER_KIND_ANNOTATION),
     ("annotations", KEEP_ANNOTATION),
 )
 
@@ -56,10 +68,11 @@ class Claim:
         """Return the manifest of a `cluster.apply` with `opkit/origin` if the child needs it, and otherwise without."""
         if not self.may_record_origin or not isinstance(given := manifest["metadata"].get("annotations") or {}, dict):
             return manifest
-        annotations = {key: value for key, value in given.items() if key != PROVENANCE_ANNOTATION}
+        annotations = {key: value for key, value in given.items() if key not in ORIGIN_KEYS}
         if stored is None or needs_origin(stored, action):
             uid = "" if action is WriteAction.RELEASE else self.reference["uid"]
             annotations[PROVENANCE_ANNOTATION] = self.origin_of(manifest, uid)
+            annotations[OWNER_KIND_ANNOTATION] = qualified_kind(self.owner)
         if annotations == given:
             return manifest
         meta = {key: value for key, value in manifest["metadata"].items() if key != "annotations"}
@@ -69,10 +82,10 @@ class Claim:
         """Return the value of a child's `opkit/origin`."""
         return str(Provenance(self.author.operator, reference(child), owner_name(self.owner, child), uid))
 
-    def marked(self, manifest: Raw, action: WriteAction, keep: str | None = None) -> Raw:
+    def marked(self, manifest: Raw, action: WriteAction, stored: Raw | None, keep: str | None = None) -> Raw:
         """Return a manifest with the marks for an action. `keep` is the stored value of `opkit/keep`."""
         meta = dict(manifest["metadata"])
-        for part, wanted in self._marks(manifest, action, keep).items():
+        for part, wanted in self._marks(manifest, action, stored, keep).items():
             if wanted and isinstance(given := meta.get(part) or {}, dict):  # the server reports another type
                 values = meta[part] = given | wanted
                 for key, value in wanted.items():
@@ -91,7 +104,7 @@ class Claim:
         is_marked = marks.group is not None or marks.keep is not None or self.intent.is_cross_namespace
         if not is_marked and action in _OWNING and not (action is WriteAction.ADOPT and self.intent.adopt):
             return changes  # a child that `sync` did not write stays unlabeled, and so is never pruned
-        for part, wanted in self._marks(live, action, marks.keep).items():
+        for part, wanted in self._marks(live, action, live, marks.keep).items():
             stored = metadata(live).get(part) or {}
             if changed := {key: value for key, value in wanted.items() if stored.get(key) != value}:
                 changes[part] = changed
@@ -125,7 +138,7 @@ class Claim:
             return list(references_of(child))
         return [other for other in references_of(child) if not has_same_name(other, self.reference)]
 
-    def _marks(self, child: Raw, action: WriteAction, keep: str | None) -> dict[str, _Values]:
+    def _marks(self, child: Raw, action: WriteAction, stored: Raw | None, keep: str | None) -> dict[str, _Values]:
         intent = self.intent
         if action in _OWNING:
             keep = None
@@ -137,7 +150,7 @@ class Claim:
             return {} if keep is None else {"annotations": {KEEP_ANNOTATION: keep}}
         if action is WriteAction.USE:
             labels: _Values = dict.fromkeys((GROUP_LABEL, INSTALLATION_LABEL, OWNER_LABEL))
-            return {"labels": labels, "annotations": {PROVENANCE_ANNOTATION: None, KEEP_ANNOTATION: keep}}
+            return {"labels": labels, "annotations": {**dict.fromkeys(ORIGIN_KEYS), KEEP_ANNOTATION: keep}}
         has_owner_label = intent.is_retained or (intent.is_cross_namespace and action in _OWNING)
         uid = self.reference["uid"] if has_owner_label or action is not WriteAction.RELEASE else ""
         labels = {
@@ -145,10 +158,19 @@ class Claim:
             INSTALLATION_LABEL: self.author.installation,
             OWNER_LABEL: uid if has_owner_label else None,
         }
-        return {
-            "labels": labels,
-            "annotations": {PROVENANCE_ANNOTATION: self.origin_of(child, uid), KEEP_ANNOTATION: keep},
-        }
+        origin = self.origin_of(child, uid)
+        # An owner reference has the API group too, so such a child is not rewritten only to add it.
+        omits_kind = action is WriteAction.OWN and not has_owner_label and _has_only_origin(stored or {}, origin)
+        kind = None if omits_kind else qualified_kind(self.owner)
+        annotations = {PROVENANCE_ANNOTATION: origin, OWNER_KIND_ANNOTATION: kind, KEEP_ANNOTATION: keep}
+        return {"labels": labels, "annotations": annotations}
+
+
+def _has_only_origin(stored: Raw, origin: str) -> bool:
+    """Return whether a child has this origin without its owner's kind, as releases up to 0.3.0 wrote it."""
+    return (
+        annotation_of(stored, OWNER_KIND_ANNOTATION) is None and annotation_of(stored, PROVENANCE_ANNOTATION) == origin
+    )
 
 
 def has_same_marks(manifest: Raw, cached: Raw) -> bool:
@@ -170,6 +192,7 @@ def detaching_changes(live: Raw, owner: Raw, action: PruneAction, marks: Marks) 
         changes["annotations"] = {KEEP_ANNOTATION: RELEASED if marks.keep is None else marks.keep}
         if marks.provenance is not None:
             changes["annotations"][PROVENANCE_ANNOTATION] = str(marks.provenance._replace(uid=""))
+            changes["annotations"][OWNER_KIND_ANNOTATION] = qualified_kind(owner)
     elif marks.has_reference:
         changes["labels"][GROUP_LABEL] = None
     return changes

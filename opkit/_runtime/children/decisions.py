@@ -69,7 +69,8 @@ def decide_write(marks: Marks, intent: Intent, is_terminating: bool | None = Non
     else:
         is_attached = marks.has_reference and (marks.controller is Relation.OWNER or not intent.controls)
         is_ours = is_attached or marks.synced_for in _SAME_NAME or marks.controller in _SAME_NAME
-    if not is_ours:
+    needs_proof = intent.adopt is False or not intent.defaults.adopts_existing
+    if not is_ours or (marks.may_be_other_kind and needs_proof):
         return _decide_foreign(marks, intent, is_terminating)
     if _stays_kept(marks, intent):
         return WriteAction.RELEASE

@@ -1,7 +1,7 @@
 """
 Read the marks by which opkit recognizes a child (invariant 6).
 
-`read_marks` is the only function that interprets them, including those of earlier releases. The annotation
+`read_marks` interprets them for each write and deletion, including those of earlier releases. The annotation
 `opkit/origin` identifies a child by names, which a restore keeps. UIDs and `managedFields` only add to that.
 """
 
@@ -14,8 +14,14 @@ from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.children import annotation_of, group_of, installation_of, labeled_owner_of
-from opkit._core.api.marks import GROUP_LABEL, INSTALLATION_LABEL, KEEP_ANNOTATION, PROVENANCE_ANNOTATION
-from opkit._core.api.owner_references import controller_of, has_same_name, reference_to, references_of
+from opkit._core.api.marks import (
+    GROUP_LABEL,
+    INSTALLATION_LABEL,
+    KEEP_ANNOTATION,
+    OWNER_KIND_ANNOTATION,
+    PROVENANCE_ANNOTATION,
+)
+from opkit._core.api.owner_references import controller_of, has_same_name, qualified_kind, reference_to, references_of
 from opkit._core.config.defaults import UNDECLARED, Defaults
 from opkit._kubemodel import field_sets
 from opkit._runtime.apply.restorers import PROVENANCE_PATH
@@ -38,7 +44,7 @@ class Relation(enum.Enum):
     NONE = enum.auto()
     OWNER = enum.auto()
     PREDECESSOR = enum.auto()
-    """An object with the owner's kind, namespace and name, but not its UID, or the original of a cloned owner."""
+    """An object with the owner's API group, kind, namespace and name but not its UID, or a cloned owner's original."""
     OTHER = enum.auto()
 
 
@@ -62,6 +68,8 @@ class Marks:
 
     controller: Relation = Relation.NONE
     """Its controlling owner, by owner reference or by the label `opkit/owner`."""
+    may_be_other_kind: bool = False
+    """Whether that label is from an operator with another name, which has not recorded its owner's API group."""
     has_reference: bool = False
     """Whether it has any owner reference to the owner."""
     synced_for: Relation = Relation.NONE
@@ -119,11 +127,15 @@ def read_marks(live: Raw, operator: str, owner: Raw, defaults: Defaults = UNDECL
         if not (is_copy and defaults.recognizes_clones and marks.controller is Relation.NONE):
             marks.synced_for = _synced_by_earlier_release(marks, live, owner)
         return marks
-    recorded = _relation(provenance.owner == owner_name(owner, live), provenance.uid, owner)
+    recorded = _relation_of_provenance(provenance, live, owner)
     marks.is_from_other_namespace = provenance.owner.count("/") > 1
     if labeled_owner_of(live) is not None:
         if marks.is_from_other_namespace or marks.controller is Relation.NONE:
             marks.controller = recorded
+            has_kind = annotation_of(live, OWNER_KIND_ANNOTATION) is not None
+            marks.may_be_other_kind = (
+                recorded is Relation.PREDECESSOR and provenance.operator != operator and not has_kind
+            )
         if not marks.is_from_other_namespace and marks.keep is None:
             marks.keep = RETAINED  # nothing else has the label where a reference is possible
     has_second_mark = marks.group or marks.keep is not None or marks.is_from_other_namespace or marks.has_reference
@@ -172,10 +184,13 @@ def _relation_of_reference(found: Raw | None, owner: Raw) -> Relation:
     return Relation.PREDECESSOR if has_same_name(found, {**owner, "name": metadata(owner)["name"]}) else Relation.OTHER
 
 
-def _relation(has_name: bool, uid: str, owner: Raw) -> Relation:
-    if not has_name:
+def _relation_of_provenance(provenance: Provenance, live: Raw, owner: Raw) -> Relation:
+    if provenance.owner != owner_name(owner, live):
         return Relation.OTHER
-    return Relation.OWNER if uid == identity(owner) else Relation.PREDECESSOR
+    if provenance.uid == identity(owner):
+        return Relation.OWNER
+    is_same_kind = annotation_of(live, OWNER_KIND_ANNOTATION) in (None, qualified_kind(owner))
+    return Relation.PREDECESSOR if is_same_kind else Relation.OTHER
 
 
 def _add_managed_fields(marks: Marks, live: Raw, operator: str, manager: str, uid: str) -> None:

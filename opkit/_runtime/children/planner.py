@@ -19,10 +19,9 @@ from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._kubemodel.field_sets import FieldPath, path_of
 from opkit._runtime.apply.field_record import with_record
 from opkit._runtime.apply.request import IF_ABSENT, ApplyRequest, Attempt, Planner, Uncached
-from opkit._runtime.apply.restorers import PROVENANCE_PATH
 from opkit._runtime.apply.state import remember
 from opkit._runtime.cache.progress import version_number
-from opkit._runtime.children.claims import Claim
+from opkit._runtime.children.claims import ORIGIN_KEYS, Claim
 from opkit._runtime.children.decisions import WriteAction, decide_write, is_origin_evidence
 from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.owner_changes import has_changed
@@ -68,7 +67,7 @@ class ChildPlanner(Planner):
         if live is None:
             return Attempt(claim.with_origin(request.body), IF_ABSENT)
         action, marks = await self.decide(live)
-        body = claim.with_origin(claim.marked(request.body, action, marks.keep), action, marks)
+        body = claim.with_origin(claim.marked(request.body, action, live, marks.keep), action, marks)
         if action is WriteAction.USE:
             body = with_record(body, request.manager, is_wanted=False) if request.is_complete else body
             return Attempt(body, _pinned(live), live)
@@ -149,9 +148,9 @@ def _obsolete_marks(live: Raw, body: Raw, claim: Claim) -> list[FieldPath]:
     for part, key in (("labels", OWNER_LABEL), ("annotations", KEEP_ANNOTATION)) if claim.intent.group else ():
         if key in (metadata(live).get(part) or ()) and key not in metadata(body)[part]:
             paths.append(path_of("metadata", part, key))
-    if claim.may_record_origin and (origin := annotation_of(body, PROVENANCE_ANNOTATION)):
-        is_outdated = annotation_of(live, PROVENANCE_ANNOTATION) not in (None, origin)
-        paths += [PROVENANCE_PATH] if is_outdated else []  # an apply without force would conflict on it
+    for key in ORIGIN_KEYS if claim.may_record_origin else ():
+        if (wanted := annotation_of(body, key)) and annotation_of(live, key) not in (None, wanted):
+            paths.append(path_of("metadata", "annotations", key))  # an apply without force would conflict on it
     return paths
 
 

@@ -9,8 +9,15 @@ from collections.abc import Callable, Iterator
 
 from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.marks import INSTALLATION_LABEL, KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
-from opkit._core.api.owner_references import AlreadyTaken, already_owned, controller_of
+from opkit._core.api.children import annotation_of
+from opkit._core.api.marks import (
+    INSTALLATION_LABEL,
+    KEEP_ANNOTATION,
+    OWNER_KIND_ANNOTATION,
+    OWNER_LABEL,
+    PROVENANCE_ANNOTATION,
+)
+from opkit._core.api.owner_references import AlreadyTaken, already_owned, controller_of, qualified_kind
 from opkit._core.config.defaults import NEWEST, DefaultsInEffect
 from opkit._core.safe_text import escape_line
 from opkit._runtime.children.claims import Claim
@@ -31,7 +38,7 @@ def describe(raw: Raw) -> str:
 def rejection(live: Raw, marks: Marks, claim: Claim) -> AlreadyOwned:
     """Return the error for an object that must not be written."""
     owner = describe(claim.owner)
-    recorded = escape_line(marks.provenance.owner[:400]).replace("/", " ", 1) if marks.provenance else ""
+    recorded = _recorded_owner(live, marks, claim.owner)
     if claim.intent.is_cross_namespace:
         detail = f"opkit did not create it for {owner}; give the child another name"
         if marks.synced_for is Relation.PREDECESSOR and is_deleting(claim.owner):
@@ -50,6 +57,16 @@ def rejection(live: Raw, marks: Marks, claim: Claim) -> AlreadyOwned:
         mark = f"{PROVENANCE_ANNOTATION}={claim.origin_of(live, '')}"
         detail += f". If it is this owner's, as after kubectl replace, annotate it with {mark}"
     return AlreadyTaken(f"{describe(live)} already exists, and {detail}", details={"name": metadata(live).get("name")})
+
+
+def _recorded_owner(live: Raw, marks: Marks, owner: Raw) -> str:
+    """Describe the owner that a child's marks name, with its API group if the kind alone would look like ours."""
+    if marks.provenance is None:
+        return ""
+    kind, _, name = marks.provenance.owner.partition("/")
+    qualified = annotation_of(live, OWNER_KIND_ANNOTATION) or kind
+    is_other_group = kind == owner.get("kind") and qualified != qualified_kind(owner)
+    return escape_line(f"{qualified if is_other_group else kind} {name}"[:400])
 
 
 def advise(defaults: DefaultsInEffect, action: WriteAction, live: Raw, claim: Claim, operator: str) -> str:

@@ -172,11 +172,14 @@ class ChildSync:
             add_owner(manifest, parent.raw, self._reference)
         claim = Claim(parent.raw, self._reference, intent, self._state.author, parent.manager)
         key = (resource.kind_key, namespace, meta["name"])
-        child = _Child(resource, claim.marked(manifest, intent.usual_action), key, claim)
+        cached_bodies = self._executor.writer.cached(resource, meta["name"], namespace)
+        child = _Child(
+            resource, claim.marked(manifest, intent.usual_action, next(iter(cached_bodies), None)), key, claim
+        )
         if key == self._parent_key:
             raise ValueError(f"cluster.sync(): {child} is the handled object, which can't own itself")
         self._check_watched(child)
-        for cached in self._executor.writer.cached(resource, meta["name"], namespace):
+        for cached in cached_bodies:
             if not has_same_marks(child.manifest, cached):
                 self._follow_marks(child, cached)
             if not intent.is_create_only:
@@ -189,7 +192,7 @@ class ChildSync:
         """Note the marks of a stored child, and name another author in its manifest if that one must stay."""
         child.known_marks = child.claim.marks_of(stored, self._state.author.operator)
         child.claim.author = self._state.author_for(stored, child.known_marks)
-        child.manifest = child.claim.marked(child.manifest, child.claim.intent.usual_action)
+        child.manifest = child.claim.marked(child.manifest, child.claim.intent.usual_action, stored)
 
     async def _resource_of(self, manifest: Raw) -> Resource:
         """Return the resource of a child. One that an earlier child defines need not be served yet."""

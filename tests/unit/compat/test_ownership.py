@@ -51,6 +51,18 @@ def test_an_upgrade_keeps_the_children_and_writes_each_at_most_once(upgrade, ide
 
 
 @each_identity
+def test_an_upgrade_rewrites_no_child_that_has_an_owner_reference_and_a_field_record(upgrade, identity):
+    op = upgrade(identity)
+    ordinary = {
+        name: child.metadata["resourceVersion"]
+        for name, child in op.children().items()
+        if child.metadata.get("ownerReferences") and any(key.startswith("opkit/fields-") for key in child.annotations)
+    }
+    op.settle()
+    assert {name: op.children()[name].metadata["resourceVersion"] for name in ordinary} == ordinary
+
+
+@each_identity
 def test_applied_children_follow_the_spec(upgrade, identity):
     op = upgrade(identity)
     op.modify(SHOP, {"spec": {"data": {"kept": "2", "dropped": None}}})
