@@ -6,7 +6,7 @@ import contextlib
 import dataclasses
 from typing import Any
 
-from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
+from opkit._core.api.body import Raw, identity, is_deleting, reference
 from opkit._core.api.external_records import ExternalRecord, digest_of, is_marked, stored_id, stored_record
 from opkit._core.api.protocol import is_optional_request
 from opkit._core.api.resource import CRDS, Resource
@@ -138,19 +138,21 @@ class EvidenceReader:
             raise failure.error  # retried like any other; only a delete handler's retries would end
         has_object = not caller.is_gone and failure.namespace == scope_of(raw, caller.namespaces)
         presence = None
-        if isinstance(failure.error, NotFound) and caller.is_gone and await self._is_kind_gone(raw):
+        if isinstance(failure.error, NotFound) and caller.is_gone and await self._is_kind_gone():
             presence = Presence.GONE
         elif isinstance(failure.error, Forbidden) and failure.namespace is not None and not has_object:
             presence = await self._presence(_NAMESPACES, failure.namespace)
         return Gap(failure.namespace, failure.error, presence, failure.forbidden_for)
 
-    async def _is_kind_gone(self, raw: Raw) -> bool:
-        """Return whether a second path of the kind is not served either, and no CRD says that it should be."""
+    async def _is_kind_gone(self) -> bool:
+        """Return whether discovery lacks all versions of the kind, and no CRD is known to contradict that."""
+        presence = await self._presence(CRDS, self._resource.kind_name)
+        if presence not in (Presence.GONE, Presence.MAYBE_GONE):
+            return False
         try:
-            await self._get_optional(self._resource, metadata(raw)["name"], metadata(raw).get("namespace"))
+            await self._caller.writer.preferred_version(self._resource)
         except ApiError as error:
-            if isinstance(error, NotFound) and not error.is_about_an_object:
-                return await self._presence(CRDS, self._resource.kind_name) in (Presence.GONE, Presence.MAYBE_GONE)
+            return isinstance(error, NotFound)
         return False
 
     async def _presence(self, resource: Resource, name: str) -> Presence | None:
@@ -177,12 +179,12 @@ class EvidenceReader:
         except ObjectGone:
             return None
 
-    async def _get_optional(self, resource: Resource, name: str, namespace: str | None = None) -> Raw:
+    async def _get_optional(self, resource: Resource, name: str) -> Raw:
         """Read an object that the operator's RBAC rules need not cover."""
         caller = self._caller
         previous = is_optional_request.set(True)
         try:
-            return await caller.writer.cancellable(lambda: caller.state.cluster.get(resource, name, namespace))
+            return await caller.writer.cancellable(lambda: caller.state.cluster.get(resource, name))
         finally:
             is_optional_request.reset(previous)
 

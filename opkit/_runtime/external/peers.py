@@ -21,6 +21,7 @@ from opkit._core.timing.clock import Clock
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.external.listing import Listing, Peer
 from opkit._runtime.writer.concurrency import map_concurrently
+from opkit._runtime.writer.outages import Outages
 from opkit.errors import ApiError, Forbidden
 
 FEW = 10
@@ -59,7 +60,7 @@ class Lists(NamedTuple):
 class Peers:
     """Share the lists of one resource among the calls that concern one status field."""
 
-    def __init__(self, resource: Resource, field: str, cluster: ClusterApi, clock: Clock) -> None:
+    def __init__(self, resource: Resource, field: str, cluster: ClusterApi, clock: Clock, forbidden: Outages) -> None:
         self.adoption = asyncio.Lock()
         """Held from the check that no object has an ID until it is stored."""
         self._reading = asyncio.Lock()
@@ -67,9 +68,9 @@ class Peers:
         self._field = field
         self._cluster = cluster
         self._clock = clock
+        self._forbidden = forbidden
         self._listings: dict[Scope, Listing] = {}
         self._written: dict[Scope, float] = {}
-        self._forbidden_since: dict[Scope, float] = {}
 
     def require(self, raw: Raw, namespaces: Collection[Scope], version: float) -> None:
         """Make later results include the write that has given an object this resource version."""
@@ -128,12 +129,12 @@ class Peers:
             try:
                 listing = await self._list(scope, listing)
             except ApiError as error:
-                now = self._clock.now()
-                since = self._forbidden_since.setdefault(scope, now) if isinstance(error, Forbidden) else now
-                return FailedList(scope, error, now - since)
+                if isinstance(error, Forbidden):
+                    self._forbidden.note_failure(self._resource, scope)
+                return FailedList(scope, error, self._forbidden.duration(self._resource, scope))
+            self._forbidden.note_success(self._resource, scope)
         listing.last_used = self._clock.now()
         self._listings[scope] = listing
-        self._forbidden_since.pop(scope, None)
         return None
 
     async def _catch_up(self, scope: Scope, listing: Listing, until: float) -> bool:

@@ -14,6 +14,7 @@ from opkit._core.timing.clock import Clock
 from opkit._runtime.external.attempts import Attempts
 from opkit._runtime.external.peers import Peers
 from opkit._runtime.recorder.recorder import EventRecorder
+from opkit._runtime.writer.outages import Outages
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -27,6 +28,7 @@ class ExternalState:
     settings: Settings
     events: EventRecorder
     defaults: DefaultsInEffect
+    forbidden_lists: Outages
     attempts: Attempts = dataclasses.field(default_factory=Attempts)
     crd_uids: dict[Resource, tuple[str | None, float]] = dataclasses.field(default_factory=dict)
     """The UID of each resource's CRD, and when to read it again."""
@@ -40,5 +42,5 @@ class ExternalState:
     def peers(self, resource: Resource, field: str) -> Peers:
         """Return the shared lists of a resource's objects, for one status field."""
         if (resource, field) not in self._peers:
-            self._peers[resource, field] = Peers(resource, field, self.cluster, self.clock)
+            self._peers[resource, field] = Peers(resource, field, self.cluster, self.clock, self.forbidden_lists)
         return self._peers[resource, field]

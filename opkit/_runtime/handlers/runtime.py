@@ -69,7 +69,14 @@ class Runtime:
 
     def __post_init__(self) -> None:
         self.external = ExternalState(
-            self.cluster, self.loop, self.clock, self.random, self.settings, self.events, self.defaults
+            cluster=self.cluster,
+            loop=self.loop,
+            clock=self.clock,
+            random=self.random,
+            settings=self.settings,
+            events=self.events,
+            defaults=self.defaults,
+            forbidden_lists=self.writer.forbidden_lists,
         )
         self.writer.listeners.append(lambda write, response, written_by: _note_own_write(write.body, response))
 

@@ -29,7 +29,11 @@ class Outages:
         """Record that a read has succeeded, which ends its outage."""
         self._since.pop((resource.kind_name, namespace), None)
 
+    def duration(self, resource: Resource, namespace: str | None = None) -> float:
+        """Return the seconds for which a read has been failing."""
+        since = self._since.get((resource.kind_name, namespace))
+        return 0.0 if since is None else asyncio.get_running_loop().time() - since
+
     def is_lasting(self, resource: Resource, namespace: str | None = None) -> bool:
         """Return whether a read has been failing for too long to wait for it."""
-        since = self._since.get((resource.kind_name, namespace))
-        return since is not None and asyncio.get_running_loop().time() - since >= _LASTING
+        return self.duration(resource, namespace) >= _LASTING
