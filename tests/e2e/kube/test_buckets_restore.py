@@ -22,6 +22,7 @@ API_KEY = "first-sample-key"
 BUCKETS = "/apis/example.com/v1/namespaces/default/buckets"
 RESOURCES = "secrets,providerconfigs,buckets"
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+FLUX = "kustomize-controller"
 NAMES = ("photos", "invoices")
 
 
@@ -54,7 +55,7 @@ class Cluster(Site):
             for field in ("ownerReferences", "uid", "resourceVersion"):
                 body["metadata"].pop(field, None)
             body["metadata"].get("annotations", {}).pop(LAST_APPLIED, None)
-        self.kubectl("create", "--validate=false", "-f", "-", text=json.dumps(document))
+        self.kubectl("create", "--field-manager=restore", "--validate=false", "-f", "-", text=json.dumps(document))
 
     def restore_status(self, backup):
         for body in json.loads(backup)["items"]:
@@ -62,6 +63,16 @@ class Cluster(Site):
                 name = body["metadata"]["name"]
                 patch = json.dumps({"status": body["status"]})
                 self.kubectl("patch", "bucket", name, "--subresource=status", "--type=merge", "-p", patch)
+
+    def sync_as_flux(self):
+        """Take over the fields that kubectl has written, and apply the manifests, which removes those they lack."""
+        for name in NAMES:
+            entries = self.bucket(name)["metadata"]["managedFields"]
+            for entry in entries:
+                if entry["manager"].startswith("kubectl") and "f:status" not in entry["fieldsV1"]:
+                    entry.update(manager=FLUX, operation="Apply")
+            self.api.patch(f"{BUCKETS}/{name}", {"metadata": {"managedFields": entries}}).ok()
+        self.apply("bucket.yaml", "--server-side", "--force-conflicts", f"--field-manager={FLUX}")
 
     def reconcile(self):
         """Change the spec of each Bucket, and return the Ready conditions of the runs that follow."""
@@ -194,9 +205,28 @@ def test_a_restore_with_status_deletes_a_bucket_only_after_a_handover(source, ta
     target.restore_status(backup)
     with target.operator(tmp_path / "handover.log"):
         assert reasons_of(target.reconcile()) == {"Available"}
-        target.kubectl("annotate", "bucket", *NAMES, "opkit/external-id-")
+        for name in NAMES:
+            mark = f"opkit/owns-id={target.bucket(name)['metadata']['uid']}"
+            target.kubectl("annotate", "bucket", name, mark, "--overwrite", "--field-manager=handover")
         target.delete_buckets()
     assert stored_ids(storage) == {original_ids["invoices"]}  # its deletion policy is Retain
+
+
+@pytest.mark.rule("25.8")
+def test_neither_flux_nor_a_replace_hands_a_bucket_over(source, target, storage, tmp_path):
+    backup = source.export()
+    target.restore(backup)
+    target.restore_status(backup)
+    target.sync_as_flux()
+    with target.operator(tmp_path / "target.log"):
+        eventually(lambda: ("photos", "ExternalResourceShared") in target.warnings(), 60)
+        assert reasons_of(target.reconcile()) == {"Available"}
+        target.kubectl("replace", "--validate=false", "-f", MANIFESTS / "bucket.yaml")
+        eventually(lambda: ("photos", "ExternalResourceUnconfirmed") in target.warnings(), 60)
+        assert reasons_of(target.reconcile()) == {"Available"}
+        target.delete_buckets()
+        eventually(lambda: ("photos", "ExternalResourceKept") in target.warnings())
+    assert stored_ids(storage) == set(source.bucket_ids().values())
 
 
 @pytest.mark.rule("24.9")

@@ -16,11 +16,16 @@ def stored(release):
     return read_json(release / "external.json")
 
 
+@pytest.fixture(params=[None, "0.4"])
+def defaults(request):
+    return request.param
+
+
 @pytest.fixture
-def upgrade(stored, event_injector):
+def upgrade(stored, event_injector, defaults):
     def upgrade(state, **options):
         service = Service(**stored[state]["service"])
-        op = event_injector(bucket_operator(service, **options))
+        op = event_injector(bucket_operator(service, defaults=defaults, **options))
         restore(op, stored[state]["objects"])
         return op, service
 
@@ -33,8 +38,10 @@ def bucket_of(op):
 
 
 @pytest.mark.parametrize("state", EXISTING)
-def test_an_existing_resource_is_kept_until_its_object_is_deleted(upgrade, stored, state):
+def test_an_existing_resource_is_kept_until_its_object_is_deleted(upgrade, stored, state, defaults):
     op, service = upgrade(state)
+    if defaults and not op.get(*SHOP).annotations:  # 0.2.0 did not record an import
+        op.modify(SHOP, {"metadata": {"annotations": {"opkit/owns-id": op.get(*SHOP).uid}}})
     op.settle()
     assert service.buckets == stored[state]["service"]["buckets"]
     assert list(service.buckets) == [bucket_of(op)]

@@ -6,7 +6,7 @@ import pytest
 
 import opkit
 from tests.support import ROOT
-from tests.unit.runtime.handlers.test_external import Service
+from tests.unit.runtime.external.support import Service
 
 PAGE = (ROOT / "docs/reference/external-services.md").read_text()
 SOURCE = re.search(r"## Several accounts\n.*?```python\n(.*?)```", PAGE, re.DOTALL)[1]

@@ -1,96 +1,24 @@
 """Test which object gets and deletes an external resource after a restore, a copy or an adoption."""
 
-import copy
 import json
 
 import pytest
 
 import opkit
-from tests.unit.runtime.handlers.test_external import APPS, Service
+from tests.unit.runtime.external.support import (
+    APPS,
+    KEY,
+    Service,
+    annotate,
+    create,
+    delete,
+    export,
+    in_old_format,
+    lose,
+    warnings,
+)
 
-KEY = "opkit/external-id"
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
-
-
-@pytest.fixture
-def service():
-    return Service()
-
-
-@pytest.fixture
-def start(event_injector, service):
-    """Return a function that starts a cluster. `spec.bucket` is a name by which to adopt the resource."""
-
-    def start(is_plain=False, has_find=True, **options):
-        registry = opkit.Registry()
-
-        def finder(spec):
-            return (lambda token: service.find(spec.get("bucket", token))) if has_find else None
-
-        def reconcile(spec, external):
-            def create(token):
-                return service.create(spec.get("bucket", token))
-
-            return external.create_once("id", create, find=finder(spec), adopt="bucket" in spec)
-
-        def reconcile_plain(spec, external: opkit.BlockingExternal):
-            reconcile(spec, external)
-
-        async def reconcile_async(spec, external: opkit.External):
-            await reconcile(spec, external)
-
-        handler = reconcile_plain if is_plain else reconcile_async
-        opkit.reconcile(*APPS, external_fields="id", registry=registry)(handler)
-
-        @opkit.finalizer(*APPS, registry=registry)
-        async def cleanup(spec, status, external):
-            found = status.get("id") if spec.get("readsStatus") else await external.lookup("id", find=finder(spec))
-            service.tokens.pop(found, None)
-
-        op = event_injector(registry, **options)
-        op.add("namespaces", "trial")
-        return op
-
-    return start
-
-
-def create(op, name="a", **spec):
-    app = op.add("apps", name, spec=spec)
-    op.drain()
-    return app
-
-
-def export(op, app, **metadata):
-    body = copy.deepcopy(dict(op.get(app)))
-    kept = {key: body["metadata"][key] for key in ("name", "namespace", "annotations", "finalizers")}
-    body.pop("status", None)
-    return body | {"metadata": kept | metadata}
-
-
-def lose(op, app):
-    op.modify(app, {"metadata": {"finalizers": None}})
-    op.delete(app)
-    op.drain()
-
-
-def delete(op, app):
-    op.delete(app)
-    op.advance(100)
-    assert not op.exists(app)
-
-
-def annotate(op, app, text):
-    op.modify(app, {"metadata": {"annotations": {KEY: text}}})
-
-
-def warnings(op):
-    return {event["reason"]: event["message"] for event in op.list("events") if event["type"] == "Warning"}
-
-
-def in_old_format(manifest):
-    annotations = manifest["metadata"]["annotations"]
-    annotations[KEY] = " ".join(annotations[KEY].split()[:3])
-    return manifest
 
 
 @pytest.mark.rule("24.9")

@@ -9,33 +9,10 @@ import pytest
 
 import opkit
 from tests.unit.leaderelection.operators.test_ring import sharded
+from tests.unit.runtime.external.support import (
+    APPS,
+)
 from tests.unit.workqueue.backends.group import Group
-
-APPS = ("example.com", "v1", "apps")
-
-
-class Service:
-    """Create a resource in each call. `faults` has the next errors, each with whether it follows the creation."""
-
-    def __init__(self):
-        self.tokens, self.faults, self.hidden, self.created = {}, [], False, 0
-
-    def create(self, token):
-        error, is_late = self.faults.pop(0) if self.faults else (None, True)
-        if is_late:
-            self.created += 1
-            self.tokens[f"r{self.created}"] = token
-        if error is not None:
-            raise error
-        return f"r{self.created}"
-
-    def find(self, token):
-        return None if self.hidden else next((key for key, one in self.tokens.items() if one == token), None)
-
-
-@pytest.fixture
-def service():
-    return Service()
 
 
 @pytest.fixture(params=["async", "plain"])

@@ -1,0 +1,222 @@
+"""Test the check for other objects with the same ID: what it costs, and what happens if it fails."""
+
+import pytest
+
+import opkit
+from tests.unit.runtime.external.support import (
+    APPS,
+    create,
+    delete,
+    mark,
+    warnings,
+)
+
+CRD = ("customresourcedefinitions", "apps.example.com")
+TWO_NAMESPACES = ["default", "trial"]
+
+
+@pytest.fixture
+def forbid_trial(mocker):
+    """Return a function that denies the lists of Apps in the namespace `trial`."""
+
+    def forbid(op):
+        def list_unless_forbidden(endpoint, selection, *arguments, **options):
+            if (endpoint.kind.plural, selection.namespace) == ("apps", "trial"):
+                raise opkit.Forbidden("the Role is gone")
+            return list_objects(endpoint, selection, *arguments, **options)
+
+        list_objects = op.store.list
+        mocker.patch.object(op.store, "list", list_unless_forbidden)
+
+    return forbid
+
+
+@pytest.fixture
+def with_delete_handler(event_injector, registry, service):
+    @opkit.reconcile(*APPS, registry=registry)
+    async def reconcile(external):
+        await external.create_once("id", service.create)
+
+    @opkit.delete(*APPS, registry=registry)
+    async def cleanup(status):
+        service.tokens.pop(status.get("id"), None)
+
+    return event_injector(registry)
+
+
+def add_imported(op, resource, name="imported", namespace="default"):
+    app = op.add("apps", name, namespace, status={"id": resource})
+    mark(op, app)
+    op.drain()
+    return app
+
+
+def count_listed(op, mocker):
+    """Return a list that gets the number of objects in each later list response."""
+    counts = []
+    list_objects = op.store.list
+
+    def list_and_count(*arguments, **options):
+        page = list_objects(*arguments, **options)
+        counts.append(len(page.records))
+        return page
+
+    mocker.patch.object(op.store, "list", list_and_count)
+    return counts
+
+
+@pytest.mark.rule("24.14")
+@pytest.mark.parametrize("status", [403, 404])
+@pytest.mark.parametrize("namespaces", [None, TWO_NAMESPACES], ids=["cluster", "namespaces"])
+@pytest.mark.parametrize("step", ["deletion", "adoption"])
+def test_a_failed_list_is_retried_with_its_reason(start, service, status, namespaces, step):
+    op = start(**({"namespaces": namespaces} if namespaces else {}))
+    create(op, bucket="photos")
+    app = add_imported(op, "r1") if step == "deletion" else op.add("apps", "b", spec={"bucket": "photos"})
+    op.fail("list", "apps").times(14, status=status)
+    if step == "deletion":
+        op.delete(app)
+    op.advance(50)
+    assert "Failed to list apps.example.com" in warnings(op)["ReconcileFailed"]
+    assert op.exists(app)
+    op.advance(3000)
+    assert list(service.tokens) == ["r1"]
+    assert [body.name for body in op.list("apps") if body.status.get("id")] == ["a"]
+
+
+@pytest.mark.rule("24.14")
+@pytest.mark.parametrize(
+    ("namespace", "origin", "defaults", "result"),
+    [
+        ("deleted", "imported", "0.4", "deleted"),
+        ("unreadable", "created", "0.4", "deleted"),
+        ("unreadable", "imported", None, "kept"),
+        ("exists", "created", None, "deleted"),
+        ("exists", "created", "0.4", "waits"),
+        ("exists", "imported", None, "waits"),
+    ],
+)
+def test_a_namespace_that_stays_forbidden(start, service, forbid_trial, namespace, origin, defaults, result):
+    op = start(defaults=defaults, namespaces=TWO_NAMESPACES)
+    app = create(op) if origin == "created" else add_imported(op, service.create("manual"))
+    if namespace != "exists":  # unlike an operator with only Roles, this one would see a real deletion
+        op.fail("get", "namespaces").times(100, status=404 if namespace == "deleted" else 403)
+    forbid_trial(op)
+    op.delete(app)
+    op.advance(25)
+    assert op.exists(app) == (namespace != "deleted")
+    op.advance(100)
+    assert ("waits" if op.exists(app) else "kept" if service.tokens else "deleted") == result
+    reasons = {"deleted": "ExternalCheckIncomplete", "kept": "ExternalResourceKept", "waits": "ReconcileFailed"}
+    assert "in the namespace trial" in warnings(op)[reasons[result]]
+
+
+@pytest.mark.rule("24.14")
+def test_the_cache_stands_in_for_a_forbidden_namespace(start, service, forbid_trial):
+    op = start(namespaces=TWO_NAMESPACES)
+    old = create(op)
+    add_imported(op, "r1", namespace="trial")
+    forbid_trial(op)
+    delete(op, old)
+    assert list(service.tokens) == ["r1"]
+
+
+@pytest.mark.rule("24.14")
+@pytest.mark.parametrize("status", [403, 404, 500])
+def test_a_delete_handler_is_not_dropped_while_lists_fail(with_delete_handler, service, status):
+    op = with_delete_handler
+    app = create(op)
+    op.fail("list", "apps").times(5, status=status)
+    op.delete(app)
+    op.advance(10)
+    assert list(service.tokens) == ["r1"]
+    op.advance(100)
+    assert service.tokens == {}
+
+
+@pytest.mark.rule("24.14")
+@pytest.mark.parametrize("may_read_crd", [False, True])
+@pytest.mark.parametrize("is_deleted", [False, True], ids=["version not served", "CRD deleted"])
+def test_a_404_allows_a_deletion_only_if_the_crd_is_gone(with_delete_handler, service, is_deleted, may_read_crd):
+    op = with_delete_handler
+    create(op)
+    if not may_read_crd:
+        op.fail("get", CRD[0]).times(100, status=403)
+    version = op.get(CRD).spec["versions"][0]
+    versions = [version | {"served": False}, version | {"name": "v2", "storage": False}]
+    op.delete(CRD) if is_deleted else op.modify(CRD, {"spec": {"versions": versions}})
+    op.advance(100)
+    assert op.calls("cleanup")
+    assert list(service.tokens) == ([] if is_deleted else ["r1"])
+
+
+@pytest.mark.rule("24.15")
+@pytest.mark.parametrize("interval", [0, 120])
+@pytest.mark.parametrize(
+    "options", [{}, {"selector": "!other", "defaults": "0.4"}, {"namespaces": TWO_NAMESPACES}], ids=str
+)
+@pytest.mark.full(keep=3)
+def test_adopting_and_deleting_one_by_one_lists_few_objects(start, service, mocker, interval, options):
+    names = [f"app-{number}" for number in range(50)]
+    op = start(**options)
+    op.drain()
+    counts = count_listed(op, mocker)
+    for name in names:
+        service.create(name)
+        create(op, name, bucket=name)
+        op.advance(interval)
+    for name in names:
+        op.delete(("apps", name))
+        op.advance(interval)
+    assert (service.created, service.tokens) == (len(names), {})
+    assert sum(counts) <= 3 * len(names)
+
+
+@pytest.mark.rule("24.15")
+def test_deletions_in_several_namespaces_share_their_lists(start, service, mocker):
+    op = start(namespaces=TWO_NAMESPACES)
+    apps = [op.add("apps", f"app-{number}", TWO_NAMESPACES[number % 2]) for number in range(80)]
+    op.drain()
+    op.fail("list").delay(0.02, n=1000)
+    counts = count_listed(op, mocker)
+    for app in apps:
+        op.delete(app)
+        op.advance(0.05)
+    op.advance(3)
+    assert service.tokens == {}
+    assert sum(counts) <= 6 * len(apps)
+
+
+@pytest.mark.rule("24.15")
+def test_many_namespaces_are_listed_at_once(start, service):
+    op = start(namespaces=["default", "team-*"])
+    for number in range(40):
+        op.add("namespaces", f"team-{number}")
+    app = create(op)
+    op.fail("list").delay(1, n=1000)
+    op.delete(app)
+    op.advance(8)
+    assert service.tokens == {}
+
+
+@pytest.mark.rule("24.11", "24.15")
+@pytest.mark.parametrize("watch", ["works", "expired", "hangs"])
+@pytest.mark.parametrize("namespace", TWO_NAMESPACES)
+@pytest.mark.parametrize("is_holder_gone", [False, True])
+def test_a_continued_list_shows_each_change_before_a_deletion(start, service, watch, namespace, is_holder_gone):
+    op = start(selector="!other", namespaces=TWO_NAMESPACES)
+    first, second, *_ = [create(op, f"app-{number}") for number in range(13)]
+    holder = op.add(
+        "apps", "unselected", namespace, labels={"other": "yes"}, status={"id": "r2"} if is_holder_gone else None
+    )
+    op.delete(first)
+    op.drain()
+    op.delete(holder) if is_holder_gone else op.modify_status(holder, {"id": "r2"})
+    if watch == "expired":
+        op.fail("watch", "apps").once(status=410)
+    elif watch == "hangs":
+        op.fail("watch", "apps").delay(1000)
+    op.delete(second)
+    op.advance(3)
+    assert not op.exists(second)
+    assert ("r2" in service.tokens) != is_holder_gone

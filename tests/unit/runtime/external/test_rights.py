@@ -1,0 +1,211 @@
+"""Test how an object gains and loses the right to delete its external resource."""
+
+import re
+
+import pytest
+
+import opkit
+from tests.unit.runtime.external.support import (
+    APPS,
+    KEY,
+    MARK,
+    annotate,
+    create,
+    delete,
+    export,
+    mark,
+    warnings,
+)
+
+with_both_defaults = pytest.mark.parametrize("defaults", [None, "0.4"])
+
+
+def restore_elsewhere(start, defaults, **spec):
+    """Return a second cluster, and its copy of an object whose resource is r1."""
+    first = start(defaults=defaults)
+    op = start(defaults=defaults, seed=1)
+    app = op.add(export(first, create(first, **spec)))
+    op.modify_status(app, {"id": "r1"})
+    op.drain()
+    return op, app
+
+
+def follow(op, app, message):
+    """Run the command in a message."""
+    key, value = re.search(r"`kubectl annotate apps.example.com a -n default (\S+)=(\S+) ", message).groups()
+    op.modify(app, {"metadata": {"annotations": {key: value}}})
+    op.drain()
+
+
+@pytest.mark.rule("25.8")
+@pytest.mark.parametrize("spec", [{}, {"bucket": "photos"}, {"readsStatus": True}], ids=str)
+@pytest.mark.parametrize("is_reconciled", [False, True])
+def test_removing_the_record_hands_nothing_over(start, service, spec, is_reconciled):
+    op, app = restore_elsewhere(start, "0.4", **spec)
+    annotate(op, app, None)
+    if is_reconciled:
+        op.drain()
+    delete(op, app)
+    assert list(service.tokens) == ["r1"]
+    assert "no record shows" in warnings(op)["ExternalResourceKept"]
+
+
+@pytest.mark.rule("2.6", "24.10")
+@pytest.mark.parametrize("is_reconciled", [False, True])
+def test_without_the_defaults_removing_the_record_is_a_handover_with_a_warning(start, service, is_reconciled):
+    op, app = restore_elsewhere(start, None)
+    annotate(op, app, None)
+    if not is_reconciled:
+        op.delete(app)
+    op.drain()
+    assert re.search("will now delete the resource.*use_defaults", warnings(op)["ExternalResourceImported"])
+    if is_reconciled:
+        delete(op, app)
+    assert service.tokens == {}
+
+
+@pytest.mark.rule("25.8")
+@pytest.mark.parametrize("is_plain", [False, True])
+def test_an_object_that_lost_its_record_keeps_working_and_is_told_how_to_regain_it(start, service, is_plain):
+    op = start(is_plain, defaults="0.4")
+    app = create(op)
+    annotate(op, app, None)
+    op.drain()
+    assert (op.calls()[-1].outcome, op.get(app).status["id"]) == ("success", "r1")
+    assert " phase=shared unconfirmed=true " in op.get(app).annotations[KEY]  # 0.3.0 knows only the first
+    follow(op, app, warnings(op)["ExternalResourceUnconfirmed"])
+    delete(op, app)
+    assert (service.created, service.tokens) == (1, {})
+
+
+@pytest.mark.rule("24.13")
+@with_both_defaults
+@pytest.mark.parametrize("is_reconciled", [False, True])
+def test_the_mark_hands_a_resource_over(start, service, defaults, is_reconciled):
+    op, app = restore_elsewhere(start, defaults)
+    mark(op, app)
+    if is_reconciled:
+        op.drain()
+        assert MARK not in op.get(app).annotations
+    delete(op, app)
+    assert service.tokens == {}
+    assert list(warnings(op)) == ["ExternalResourceShared"]
+
+
+@pytest.mark.rule("24.13")
+@with_both_defaults
+@pytest.mark.parametrize("original", ["recorded", "lost its record"])
+@pytest.mark.parametrize("claim", ["none", "status", "adopt"])
+def test_the_mark_gives_no_access_to_the_resource_of_another_object(start, service, defaults, original, claim):
+    op = start(defaults=defaults)
+    app = create(op, bucket="photos")
+    if original != "recorded":
+        annotate(op, app, None)
+        op.drain()
+    spec = {"bucket": "photos"} if claim == "adopt" else {}
+    other = op.add("apps", "b", spec=spec, status={"id": "r1"} if claim == "status" else None)
+    mark(op, other)
+    op.drain()
+    delete(op, other)
+    assert list(service.tokens) == ["r1"]
+
+
+@pytest.mark.rule("24.13")
+@with_both_defaults
+def test_a_mark_in_a_backup_has_no_effect(start, service, defaults):
+    first = start(defaults=defaults)
+    original = create(first)
+    mark(first, original)
+    op = start(defaults=defaults, seed=1)
+    app = op.add(export(first, original))
+    op.modify_status(app, {"id": "r1"})
+    op.drain()
+    assert f"{MARK}={op.get(app).uid}" in warnings(op)["ExternalMarkIgnored"]
+    delete(op, app)
+    assert list(service.tokens) == ["r1"]
+
+
+@pytest.mark.rule("24.11", "24.13")
+@with_both_defaults
+def test_the_old_object_keeps_a_resource_that_was_handed_over(start, service, defaults):
+    op = start(defaults=defaults)
+    old = create(op)
+    new = op.add(export(op, old, name="b"))
+    op.modify_status(new, {"id": "r1"})
+    op.drain()
+    op.delete(old)
+    mark(op, new)
+    op.drain()
+    assert (op.exists(old), list(service.tokens)) == (False, ["r1"])
+    delete(op, new)
+    assert service.tokens == {}
+
+
+@pytest.mark.rule("25.8")
+@pytest.mark.parametrize("state", ["created", "creating", "marked"])
+@pytest.mark.parametrize("is_reconciled", [False, True])
+def test_an_id_that_another_client_writes_gives_no_right(start, service, state, is_reconciled):
+    foreign = service.create("of another cluster")
+    service.faults = [(TimeoutError(), False)] if state == "creating" else []
+    op = start(defaults="0.4")
+    app = create(op)
+    if state == "marked":
+        mark(op, app)
+        op.drain()
+    op.modify_status(app, {"id": foreign})
+    if is_reconciled:
+        op.trigger(app)
+        op.drain()
+    delete(op, app)
+    assert list(service.tokens) == [foreign]
+
+
+@pytest.mark.rule("25.8")
+@pytest.mark.parametrize("writer", ["handler", "restore"])
+def test_only_the_operator_can_update_an_id_with_several_fields(event_injector, registry, writer):
+    deleted = []
+    opkit.use_defaults("0.4", registry=registry)
+    opkit.finalizer(*APPS, name="example.com/x", registry=registry)(lambda status: deleted.append(status.get("id")))
+
+    @opkit.reconcile(*APPS, registry=registry)
+    async def reconcile(external, patch):
+        await external.create_once("id", lambda token: {"name": "r1", "region": "east"})
+        if writer == "handler":
+            patch.status["id"] = {"name": "r2"}
+
+    op = event_injector(registry)
+    app = create(op)
+    if writer == "restore":
+        op.modify_status(app, {"id": {"name": "r2"}})
+    delete(op, app)
+    assert deleted == [{"name": "r2", "region": "east"} if writer == "handler" else None]
+
+
+@pytest.mark.rule("25.8")
+@pytest.mark.parametrize("spec", [{}, {"bucket": "photos"}], ids=["created", "adopted"])
+@pytest.mark.opkit_faults
+@pytest.mark.full(keep=1)
+def test_no_fault_costs_an_object_its_right(start, service, spec):
+    if spec:
+        service.create("photos")
+    op = start(defaults="0.4")
+    app = op.add("apps", "a", spec=spec)
+    op.settle()
+    assert op.get(app).status["id"] == "r1"
+    op.delete(app)
+    op.settle()
+    assert service.tokens == {}
+
+
+@pytest.mark.rule("24.2")
+@with_both_defaults
+@pytest.mark.parametrize("handover", ["mark", "removed record"])
+def test_clearing_an_imported_id_warns_of_the_second_resource(start, service, defaults, handover):
+    op, app = restore_elsewhere(start, defaults)
+    mark(op, app) if handover == "mark" else annotate(op, app, None)
+    op.drain()
+    op.modify_status(app, {"id": None})
+    op.restart(kill=True)
+    op.drain()
+    assert service.created == 2
+    assert "gets a new external resource" in warnings(op)["ExternalIDCleared"]
