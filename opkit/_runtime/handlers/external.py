@@ -1,4 +1,4 @@
-"""Define the `external` argument of handlers (rules 24.1 to 24.12)."""
+"""Define the `external` argument of handlers (rules 24.1 to 24.15)."""
 
 from __future__ import annotations
 
@@ -120,6 +120,7 @@ class External:
 
         An unknown outcome is resolved as in `create_once`, so the finalizer stays until that is done. A finalizer also
         gets `None` if the ID was copied from another object, so that deleting a copy keeps the original's resource.
+        With the "0.4" defaults, it also does if no record shows that the object owns the resource.
         """
         steps = Steps(_InLoop(), self._caller, field, find)
         return self._calls.note("external.lookup", steps.lookup(_checked(grace, find=find)))
