@@ -96,11 +96,14 @@ def test_a_failed_list_is_retried_with_its_reason(start, service, status, namesp
         ("exists", "imported", None, "waits"),
     ],
 )
-def test_a_namespace_that_stays_forbidden(start, service, forbid_trial, namespace, origin, defaults, result):
+def test_a_namespace_that_stays_forbidden(start, service, forbid_trial, mocker, namespace, origin, defaults, result):
     op = start(defaults=defaults, namespaces=TWO_NAMESPACES)
     app = create(op) if origin == "created" else add_imported(op, service.create("manual"))
-    if namespace != "exists":  # unlike an operator with only Roles, this one would see a real deletion
-        op.fail("get", "namespaces").times(100, status=404 if namespace == "deleted" else 403)
+    if namespace == "unreadable":
+        op.fail("get", "namespaces").times(100, status=403)
+    elif namespace == "deleted":  # after a real deletion, the injector would stop watching it
+        op.fail("get", "namespaces").times(100, status=404)
+        mocker.patch.object(opkit.NotFound, "is_about_an_object", True)
     forbid_trial(op)
     op.delete(app)
     op.advance(25)
