@@ -178,6 +178,8 @@ class FeatureScenario(Scenario):
             is_unresolved = intent and not widget["spec"]["find"]
             if (is_restored or is_unresolved) and "id" not in widget.get("status", {}):
                 ids = self.world.service.ids_of(uid_of(widget))
+                if ids and self.world.defaults:
+                    self.patch({"metadata": {"annotations": {"opkit/owns-id": uid_of(widget)}}})
                 self.patch(
                     {"status": {"id": ids[0]}} if ids else {"metadata": {"annotations": {"opkit/external-id": None}}}
                 )
