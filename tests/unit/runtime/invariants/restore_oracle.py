@@ -48,16 +48,10 @@ def is_kept(child):
     return CHILDREN[name_of(child)].is_retained or RELEASED in annotations(child)
 
 
-class RestoreOracle(Oracle):
-    """Follow one scenario. Only the widgets, and a child and its clone, share a name."""
+class ClientOracle(Oracle):
+    """Attribute each write to the operator, a client or the garbage collector."""
 
-    def __init__(self, world):
-        super().__init__(world)
-        self._client = None
-        self._last_write = 0
-        self._confirmed = {}  # the owner's UID and the installation when a child was last settled, by its UID
-        self.buckets = {}  # the creator's namespace and the token, by ID
-        self._numbers = itertools.count()
+    _client = None
 
     @contextlib.contextmanager
     def client(self, name):
@@ -70,6 +64,23 @@ class RestoreOracle(Oracle):
 
     def require(self, holds, message):
         self.check(holds, "6", message)
+
+    def _take_writer(self):
+        writer = "operator" if self._sender else self._client or "collector"
+        self._sender = None
+        self._client = None
+        return writer
+
+
+class RestoreOracle(ClientOracle):
+    """Follow one scenario. Only the widgets, and a child and its clone, share a name."""
+
+    def __init__(self, world):
+        super().__init__(world)
+        self._last_write = 0
+        self._confirmed = {}  # the owner's UID and the installation when a child was last settled, by its UID
+        self.buckets = {}  # the creator's namespace and the token, by ID
+        self._numbers = itertools.count()
 
     def buckets_of(self, namespace):
         return [bucket for bucket, (creator, _) in self.buckets.items() if creator == namespace]
@@ -89,9 +100,7 @@ class RestoreOracle(Oracle):
         self.require(creator == namespace, f"the widget in {namespace} deletes the bucket of the one in {creator}")
 
     def on_commit(self, commit):
-        writer = "operator" if self._sender else self._client or "collector"
-        self._sender = None
-        self._client = None
+        writer = self._take_writer()
         if commit.key[1] in ("events", "leases"):
             return
         body = self.world.store.kind_at(commit.key).preferred.decode(commit.record)

@@ -1,13 +1,11 @@
 """Export, lose and restore the objects of the operator in restore_handlers.py, and reinstall that operator."""
 
-import copy
-import types
-
 import opkit
-from opkit._apiserver.writes.options import DeleteOptions, Options
-from tests.unit.runtime.invariants.feature_handlers import manifest, namespaced_crd
-from tests.unit.runtime.invariants.feature_oracle import name_of, uid_of
-from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS, registry_of
+from opkit._apiserver.writes.options import Options
+from tests.unit.runtime.invariants.feature_handlers import manifest
+from tests.unit.runtime.invariants.feature_oracle import uid_of
+from tests.unit.runtime.invariants.restore_clients import OPTIONAL_PARTS, Clients, exported
+from tests.unit.runtime.invariants.restore_handlers import CHILDREN, FIELDS
 from tests.unit.runtime.invariants.restore_oracle import (
     CLONE,
     CLONE_NAMESPACES,
@@ -15,69 +13,21 @@ from tests.unit.runtime.invariants.restore_oracle import (
     OTHER_WIDGET,
     OWNER,
     RELEASED,
-    RestoreOracle,
     is_kept,
     key_of,
 )
 from tests.unit.runtime.invariants.scenario import FAULTS
-from tests.unit.runtime.invariants.world import Pod, World
 
-OPTIONAL_PARTS = ["ownerReferences", "managedFields", "status"]
 REQUESTS = [*["write child"] * 4, "get child", "delete child", "write owner", "get owner", "write anchor"]
 STATUS_RETRY_SECONDS = 60
 """How long an owner that was restored without its status can take to see that status (rule 24.9)."""
 
 
-def exported(body, parts):
-    """Return an object without what the API server assigns, and with only these of `OPTIONAL_PARTS`."""
-    body = copy.deepcopy(body)
-    for field in {"uid", "resourceVersion", "creationTimestamp", "generation", *OPTIONAL_PARTS} - set(parts):
-        body.pop(field, None)
-        body["metadata"].pop(field, None)
-    return body
-
-
-class RestoreWorld(World):
-    oracle_type = RestoreOracle
-    registry_of = staticmethod(registry_of)
-    manifests = (namespaced_crd("Widget"), *(manifest("Namespace", None, name) for name in ("home", "away", "east")))
-    election_probability = 0
-    rivals = (None,)
-    roles = types.MappingProxyType({**World.roles, "controllerrevisions": "anchor"})
-
-    def __init__(self, seed, defaults):
-        self.identity = ("installed", "named", "installed", "anonymous")[seed % 4]
-        if defaults:
-            self.manifests += tuple(manifest("Namespace", None, name) for name in CLONE_NAMESPACES.values())
-        self.installation = None if self.identity == "anonymous" else "release0"
-        super().__init__(seed, defaults)
-
-    def name_of(self, operator):
-        return operator if self.identity == "named" else None
-
-    def installation_of(self, operator):
-        return self.installation
-
-    def stop_operator(self):
-        for pod in self.pods:
-            pod.exit("is killed")
-            pod.process.kill()
-        self.pods = []
-
-    def start_operator(self):
-        self.pods = self.pods or [Pod(self, "first")]
-
-
-class RestoreScenario:
+class RestoreScenario(Clients):
     """Act as the users and the backup tool of a cluster. Each episode starts from a settled state."""
 
     def __init__(self, world):
-        self.world = world
-        self.store = world.store
-        self.random = world.random
-        self.oracle = world.oracle
-        self.objects = world.oracle.objects
-        self.pick = world.random.choice
+        super().__init__(world)
         self.revision = 0
         self.has_late_status = False
 
@@ -242,13 +192,6 @@ class RestoreScenario:
 
     # Steps
 
-    def maybe(self, step, probability=0.5):
-        if self.random.random() < probability:
-            step()
-
-    def some(self, items):
-        return [item for item in items if self.random.random() < 0.5]
-
     def listed(self):
         return list(self.objects[OWNER]["spec"]["children"]) if OWNER in self.objects else []
 
@@ -335,27 +278,6 @@ class RestoreScenario:
     def restore_by_patch(self, body):
         self.patch(key_of(body), body, "restore")
 
-    # Requests
-
-    def address(self, body):
-        return self.store.endpoint_of(body), name_of(body), body["metadata"].get("namespace")
-
-    def create(self, body, client="user"):
-        endpoint, _, namespace = self.address(body)
-        with self.oracle.client(client):
-            return self.store.create(endpoint, copy.deepcopy(body), namespace, Options(manager=client))
-
-    def patch(self, key, patch, client="user", subresource=""):
-        if key in self.objects:
-            options = Options(manager=client, subresource=subresource)
-            with self.oracle.client(client):
-                self.store.patch(*self.address(self.objects[key]), patch, "merge", options)
-
     def edit_spec(self, key=OWNER, **changes):
         self.revision += 1
         self.patch(key, {"spec": {"revision": self.revision, **changes}})
-
-    def delete(self, key, propagation="Background"):
-        if key in self.objects:
-            with self.oracle.client("user"):
-                self.store.delete(*self.address(self.objects[key]), DeleteOptions(propagation=propagation))

@@ -6,8 +6,15 @@ import logging
 import pytest
 
 from tests.support.sizes import seeds
-from tests.unit.runtime.invariants.restore_scenario import RestoreScenario, RestoreWorld
+from tests.unit.runtime.invariants.restore_bucket_scenario import BucketScenario, BucketWorld
+from tests.unit.runtime.invariants.restore_scenario import RestoreScenario
+from tests.unit.runtime.invariants.restore_world import RestoreWorld
 from tests.unit.runtime.invariants.world import DEFAULTS
+
+
+def fail_on_violation(oracle, seed):
+    if oracle.violations:
+        pytest.fail("\n".join([f"seed {seed} violates {oracle.violations[0]}", *oracle.trace]), pytrace=False)
 
 
 @pytest.mark.rule("7.30", "7.32", "13.15", "13.27", "24.9", "24.10", "24.11")
@@ -18,5 +25,15 @@ def test_ownership_survives_restores_and_reinstallations(seed, defaults, caplog)
     caplog.set_level(logging.CRITICAL, "opkit")  # the trace says more, and failed runs are expected
     with contextlib.closing(RestoreWorld(seed, defaults)) as world:
         RestoreScenario(world).play()
-        if violations := world.oracle.violations:
-            pytest.fail("\n".join([f"seed {seed} violates {violations[0]}", *world.oracle.trace]), pytrace=False)
+        fail_on_violation(world.oracle, seed)
+
+
+@pytest.mark.rule("24.9", "24.10", "24.11")
+@pytest.mark.parametrize("seed", seeds(80))
+@pytest.mark.parametrize("defaults", DEFAULTS)
+@pytest.mark.full(keep=6)
+def test_only_its_owner_deletes_a_bucket_despite_lost_records_and_failed_lists(seed, defaults, caplog):
+    caplog.set_level(logging.CRITICAL, "opkit")
+    with contextlib.closing(BucketWorld(seed, defaults)) as world:
+        BucketScenario(world).play()
+        fail_on_violation(world.oracle, seed)

@@ -49,6 +49,9 @@ class Connection(ProcessConnection):
             self.check()
             if pod.has(f"fail: {what}"):
                 raise opkit.ApiError.of(self.world.random.choice([0, 429, 500, 503]), message="injected")
+            for status in (403, 404, 500):
+                if pod.has(f"{status}: {what}"):
+                    raise opkit.ApiError.of(status, message="injected")
             if sent.namespace in self.world.read_only and verb != "get":
                 raise opkit.ApiError.of(403, message="the namespace rejects writes")
             try:
