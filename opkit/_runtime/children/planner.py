@@ -13,7 +13,7 @@ from collections.abc import Sequence
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.children import annotation_of
-from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_LABEL, PROVENANCE_ANNOTATION
+from opkit._core.api.marks import KEEP_ANNOTATION, OWNER_KIND_ANNOTATION, OWNER_LABEL
 from opkit._core.api.owner_references import has_same_name, reference_to, references_of
 from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._kubemodel.field_sets import FieldPath, path_of
@@ -60,7 +60,8 @@ class ChildPlanner(Planner):
             return Attempt(self.claim.with_origin(manifest), IF_ABSENT)
         if known.owner_uid != self.claim.reference["uid"] or self.claim.intent.is_retained:
             return None
-        return Attempt(self.claim.with_origin(manifest) if known.has_origin else manifest, known.precondition)
+        body = self.claim.with_origin(manifest) if known.has_origin else _without_owner_kind(manifest)
+        return Attempt(body, known.precondition)
 
     async def plan(self, request: ApplyRequest, live: Raw | None) -> Attempt:
         claim = self.claim
@@ -89,7 +90,7 @@ class ChildPlanner(Planner):
             return None
         # Without an owner, the next apply begins with a read.
         is_owned = not self.claim.intent.is_retained and self.is_settled(manifest, response)
-        has_origin = annotation_of(sent, PROVENANCE_ANNOTATION) is not None
+        has_origin = all(annotation_of(sent, key) is not None for key in ORIGIN_KEYS)
         return Uncached(_pinned(response), self.claim.reference["uid"] if is_owned else "", has_origin)
 
     async def decide(self, live: Raw) -> tuple[WriteAction, Marks]:
@@ -136,6 +137,15 @@ class ChildPlanner(Planner):
             return owner  # an apply must work with the patch permission alone
         finally:
             is_optional_request.reset(token)
+
+
+def _without_owner_kind(manifest: Raw) -> Raw:
+    """Return a manifest that does not rewrite an older child only to add its owner's kind."""
+    if annotation_of(manifest, OWNER_KIND_ANNOTATION) is None:
+        return manifest
+    meta = manifest["metadata"]
+    annotations = {key: value for key, value in meta["annotations"].items() if key != OWNER_KIND_ANNOTATION}
+    return {**manifest, "metadata": {**meta, "annotations": annotations}}
 
 
 def _obsolete_marks(live: Raw, body: Raw, claim: Claim) -> list[FieldPath]:
