@@ -109,6 +109,8 @@ class EvidenceReader:
 
     async def _lists(self, raw: Raw, *, may_reuse: bool = True) -> Lists:
         caller = self._caller
+        if caller.is_gone and caller.subject.attempt > 1:
+            may_reuse = False  # the object may have been restored since the first attempt
         return await caller.writer.cancellable(
             lambda: self.peers.read(raw, caller.namespaces, is_gone=caller.is_gone, may_reuse=may_reuse)
         )

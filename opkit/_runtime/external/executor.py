@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import logging
 import math
 import uuid
@@ -124,10 +125,15 @@ class Executor:
         has_mark = is_marked(before, self.name)
         record = await self._reader.current_record(before, value, is_result=is_result)
         if record != self.record or has_mark:
-            # A mark that stayed would also apply to any later ID.
-            if not await self._annotate(record, removes_mark=has_mark):
-                return False
-            self._reports.record_changed(before, record, value, is_result=is_result)
+            report = functools.partial(self._reports.record_changed, before, record, value, is_result=is_result)
+            try:
+                # A mark that stayed would also apply to any later ID.
+                if not await self._annotate(record, removes_mark=has_mark):
+                    return False
+            except ApiError:
+                report()  # if only the response was lost, the retry sees no change
+                raise
+            report()
         if record.phase.keeps_resource and stored_mark(self.body, self.name) is not None:
             self._reports.invalid_mark()
         return True

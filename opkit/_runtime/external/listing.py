@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from opkit._client.undecodable import reason_of
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.external_records import ExternalRecord, digest_of, is_marked, stored_id, stored_record
+from opkit._core.api.external_records import ExternalRecord, Phase, digest_of, is_marked, stored_id, stored_record
 from opkit._core.api.protocol import EventType, WatchEvent
 from opkit._runtime.cache.progress import version_number
 
@@ -19,7 +19,7 @@ class Peer(NamedTuple):
     name: str
     namespace: str | None
     digest: str | None
-    """The hash of the ID in its status."""
+    """The hash of its ID."""
     record: ExternalRecord | None
     is_marked: bool
     is_deleting: bool
@@ -29,10 +29,7 @@ class Peer(NamedTuple):
         """Describe an object by one of its status fields."""
         meta = metadata(raw)
         record = stored_record(raw, field)
-        value = stored_id(raw, field)
-        digest = None if value is None else digest_of(value)
-        if record is not None and reason_of(raw) is not None:  # only its metadata could be decoded
-            digest = record.current_digest
+        digest = _digest(raw, field, record)
         name = meta.get("name", "")
         return cls(identity(raw), name, meta.get("namespace"), digest, record, is_marked(raw, field), is_deleting(raw))
 
@@ -45,6 +42,16 @@ class Peer(NamedTuple):
     def path(self) -> str:
         """Return the object's namespace and name."""
         return reference(self.stub)
+
+
+def _digest(raw: Raw, field: str, record: ExternalRecord | None) -> str | None:
+    if (value := stored_id(raw, field)) is not None:
+        return digest_of(value)
+    if record is None:
+        return None
+    will_find_again = record.phase is Phase.CREATED and record.is_for(raw)
+    is_undecodable = reason_of(raw) is not None
+    return record.current_digest if will_find_again or is_undecodable else None
 
 
 class Listing:

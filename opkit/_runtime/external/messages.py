@@ -187,7 +187,8 @@ class Messages:
 
     @property
     def _import(self) -> str:
-        return f"{self._store}, and then {self._mark}" if self.needs_mark else self._store
+        # In this order, because the finalizers of a terminating object run as soon as it has the ID.
+        return f"{self._mark}, and then {self._store}" if self.needs_mark else self._store
 
     @property
     def _mark(self) -> str:

@@ -70,6 +70,7 @@ class Peers:
         self._clock = clock
         self._forbidden = forbidden
         self._listings: dict[Scope, Listing] = {}
+        self._spacing = _Spacing()
         self._written: dict[Scope, float] = {}
 
     def require(self, raw: Raw, namespaces: Collection[Scope], version: float) -> None:
@@ -116,10 +117,13 @@ class Peers:
             return listing.version >= version and self._is_recent(listing)
 
         known = [self._listings[scope] for scope in scopes if scope in self._listings]
-        # The pause lets the objects that change meanwhile share the next lists.
-        if pause := _pause([listing for listing in known if not is_enough(listing)], self._clock.now()):
+        outdated = [listing for listing in known if not is_enough(listing)]
+        if pause := self._spacing.pause(outdated, version, self._clock.now()):
             await self._clock.sleep(pause)
-        return await map_concurrently(lambda scope: self._update(scope, is_enough, 0), scopes)
+        results = await map_concurrently(lambda scope: self._update(scope, is_enough, 0), scopes)
+        if pause:
+            self._spacing.note_lists(version, max((listing.version for listing in self._listings.values()), default=0))
+        return results
 
     async def _update(self, scope: Scope, is_enough: Callable[[Listing], bool], until: float) -> FailedList | None:
         """Apply the events up to the resource version `until` to a list, and list again if that is not enough."""
@@ -184,9 +188,27 @@ def _has_just_changed(raw: Raw, now: datetime.datetime) -> bool:
     return abs(age.total_seconds() + grace) < _MAX_AGE / 2  # the other half allows for clock skew
 
 
-def _pause(outdated: Collection[Listing], now: float) -> float:
-    """Return the seconds to wait before these lists are repeated."""
-    if sum(len(listing.by_uid) for listing in outdated) <= FEW:
-        return 0.0
-    due = max(listing.started + min(_PAUSE_FACTOR * listing.duration, _MAX_PAUSE) for listing in outdated)
-    return max(0.0, due - now)
+class _Spacing:
+    """Delay repeated lists of other namespaces, so that the objects that change meanwhile share them."""
+
+    def __init__(self) -> None:
+        self._paused_for: float | None = None
+        self._list_version = 0
+        self._suspended_until = -math.inf
+
+    def note_lists(self, paused_for: float, list_version: int) -> None:
+        """Record the resource versions of the change that has waited, and of the lists that followed."""
+        self._paused_for = paused_for
+        self._list_version = list_version
+
+    def pause(self, outdated: Collection[Listing], version: float, now: float) -> float:
+        """Return the seconds to wait before these lists are repeated for the change with this resource version."""
+        if self._paused_for not in (None, version):
+            self._paused_for = None
+            if version > self._list_version:  # the last pause gained nothing, as when a client waits for each deletion
+                self._suspended_until = now + _MAX_AGE
+        has_waited = version <= self._list_version
+        if has_waited or now < self._suspended_until or sum(len(listing.by_uid) for listing in outdated) <= FEW:
+            return 0.0
+        due = max(listing.started + min(_PAUSE_FACTOR * listing.duration, _MAX_PAUSE) for listing in outdated)
+        return max(0.0, due - now)

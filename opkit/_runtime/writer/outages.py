@@ -14,20 +14,29 @@ from opkit._core.api.resource import Resource
 # Seconds for which a read must keep failing.
 _LASTING = 10.0
 
+# Seconds without a failure after which the next one begins a new outage. Retries are closer together.
+_EXPIRY = 900.0
+
 
 class Outages:
     """Record since when one type of read has been failing, for each kind and namespace."""
 
     def __init__(self) -> None:
         self._since: dict[tuple[str, str | None], float] = {}
+        self._last: dict[tuple[str, str | None], float] = {}
 
     def note_failure(self, resource: Resource, namespace: str | None = None) -> None:
         """Record that a read has failed."""
-        self._since.setdefault((resource.kind_name, namespace), asyncio.get_running_loop().time())
+        key = (resource.kind_name, namespace)
+        now = asyncio.get_running_loop().time()
+        if key not in self._last or now - self._last[key] > _EXPIRY:
+            self._since[key] = now
+        self._last[key] = now
 
     def note_success(self, resource: Resource, namespace: str | None = None) -> None:
         """Record that a read has succeeded, which ends its outage."""
         self._since.pop((resource.kind_name, namespace), None)
+        self._last.pop((resource.kind_name, namespace), None)
 
     def duration(self, resource: Resource, namespace: str | None = None) -> float:
         """Return the seconds for which a read has been failing."""

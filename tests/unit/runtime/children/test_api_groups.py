@@ -4,7 +4,7 @@ import pytest
 
 import opkit
 
-pytestmark = pytest.mark.rule("7.30")
+pytestmark = pytest.mark.rule("7.30", "7.37")
 
 POSTGRES = "databases.v1.postgres.example.com"
 MYSQL = "databases.v1.mysql.example.com"

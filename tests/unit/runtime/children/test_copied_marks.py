@@ -8,6 +8,8 @@ import opkit
 from opkit._core.api.marks import MARKS, PARTS
 from opkit._core.api.watch import LAST_APPLIED
 
+pytestmark = pytest.mark.rule("7.36")
+
 SITES = "sites.v1.example.com"
 BUCKETS = "buckets.v1.example.com"
 RECORD = "opkit/external-id"

@@ -223,3 +223,45 @@ def test_a_continued_list_shows_each_change_before_a_deletion(start, service, wa
     op.advance(3)
     assert not op.exists(second)
     assert ("r2" in service.tokens) != is_holder_gone
+
+
+@pytest.mark.rule("24.15")
+def test_a_client_that_waits_for_each_deletion_is_not_slowed_by_pauses(start):
+    op = start(namespaces=TWO_NAMESPACES)
+    apps = [op.add("apps", f"app-{number}", TWO_NAMESPACES[number % 2]) for number in range(50)]
+    op.drain()
+    op.fail("list").delay(0.02, n=1000)
+    started = op.now
+    for app in apps[:20]:
+        op.delete(app)
+        while op.exists(app):
+            op.advance(0.05)
+    assert op.now - started < 3
+
+
+@pytest.mark.rule("24.14")
+def test_an_earlier_outage_does_not_make_a_brief_403_final(start, service, forbid_trial, mocker):
+    op = start(namespaces=TWO_NAMESPACES)
+    op.fail("get", "namespaces").times(100, status=403)
+    imported = add_imported(op, service.create("manual"))
+    for app, seconds in ((create(op), 100), (imported, 1)):
+        forbid_trial(op)
+        op.delete(app)
+        op.advance(seconds)
+        mocker.stopall()
+        op.advance(1000)
+    assert service.tokens == {}
+
+
+@pytest.mark.rule("24.15")
+def test_a_retried_delete_handler_sees_a_restored_object(with_delete_handler, service, mocker):
+    op = with_delete_handler
+    app = create(op)
+    mocker.patch.object(service, "tokens", None)  # the handler fails
+    op.delete(app)
+    op.drain()
+    mocker.stopall()
+    add_imported(op, "r1", "a")
+    op.advance(10)
+    assert [call.outcome for call in op.calls("cleanup")] == ["failure", "success"]
+    assert list(service.tokens) == ["r1"]

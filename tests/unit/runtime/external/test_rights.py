@@ -94,12 +94,14 @@ def test_the_mark_hands_a_resource_over(start, service, defaults, is_reconciled)
 
 @pytest.mark.rule("24.13")
 @with_both_defaults
-@pytest.mark.parametrize("original", ["recorded", "lost its record"])
+@pytest.mark.parametrize("original", ["recorded", "lost its record", "lost its status"])
 @pytest.mark.parametrize("claim", ["none", "status", "adopt"])
 def test_the_mark_gives_no_access_to_the_resource_of_another_object(start, service, defaults, original, claim):
     op = start(defaults=defaults)
     app = create(op, bucket="photos")
-    if original != "recorded":
+    if original == "lost its status":
+        op.modify_status(app, {"id": None})
+    elif original == "lost its record":
         annotate(op, app, None)
         op.drain()
     spec = {"bucket": "photos"} if claim == "adopt" else {}
@@ -209,3 +211,13 @@ def test_clearing_an_imported_id_warns_of_the_second_resource(start, service, de
     op.drain()
     assert service.created == 2
     assert "gets a new external resource" in warnings(op)["ExternalIDCleared"]
+
+
+@pytest.mark.rule("24.10", "25.8")
+@pytest.mark.parametrize(("defaults", "reason"), [(None, "Imported"), ("0.4", "Unconfirmed")])
+def test_a_lost_response_does_not_lose_the_warning(start, defaults, reason):
+    op, app = restore_elsewhere(start, defaults)
+    op.fail("patch", "apps").reply_lost()
+    annotate(op, app, None)
+    op.advance(10)
+    assert f"ExternalResource{reason}" in warnings(op)
