@@ -211,6 +211,8 @@ class Store:
         self._uids: dict[_Name, str] = {}
         self._members: dict[Scope, set[str]] = {}
         self._listing: dict[Scope, set[str]] = {}
+        self.listed: set[Scope] = set()
+        """The namespaces of which the cache has received a complete list, even if their watch has failed since."""
         self._own: dict[str, _OwnWrites] = {}
         self._created: dict[str, tuple[str, WrittenBy | None]] = {}
         self._writing: dict[_Name, list[tuple[Scope, EventType | str, Raw]]] = {}
@@ -320,6 +322,7 @@ class Store:
         deleted.
         """
         self._listing.pop(scope, None)
+        self.listed.discard(scope)
         for held in self._writing.values():
             held[:] = [event for event in held if event[0] != scope]
         gone = self._members.pop(scope, set())
@@ -344,6 +347,7 @@ class Store:
         return [self._forget(uid) for uid in uids if uid in self._seen]
 
     def _end_list(self, scope: Scope) -> list[Change]:
+        self.listed.add(scope)
         listed = self._listing.pop(scope, set())
         known = self._members.get(scope, set())
         for held in self._writing.values():

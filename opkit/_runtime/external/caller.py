@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import datetime
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.reconcile.report import Subject
@@ -33,6 +33,8 @@ class Caller:
     """The namespaces in which the resource is watched."""
     stores: Collection[Store]
     """The caches of the kind's controllers."""
+    has_cached_all: Callable[[str | None], bool]
+    """A function that returns whether those have received all objects of a namespace."""
     started: datetime.datetime
     is_cleanup: bool
     """Whether the handler is a finalizer or a delete handler."""

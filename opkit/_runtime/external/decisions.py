@@ -64,6 +64,8 @@ class Gap(NamedTuple):
     presence: Presence | None = None
     """The state of the namespace or CRD, if its deletion could explain the error."""
     forbidden_for: float = 0.0
+    is_cached: bool = False
+    """Whether the cache had all its objects before the failure."""
 
 
 class Usage(NamedTuple):
@@ -115,6 +117,8 @@ def decide_deletion(evidence: DeletionEvidence) -> DeleteAction:
     if not all(_is_final(gap, even_if_exists=is_creator and not evidence.needs_proof) for gap in gaps):
         return DeleteAction.RETRY
     if gaps and not is_creator:  # its creator may be in that namespace
+        return DeleteAction.KEEP
+    if evidence.needs_proof and not all(gap.is_cached for gap in gaps):  # it may have been handed over
         return DeleteAction.KEEP
     return DeleteAction.DELETE_IF_FOUND if evidence.owners else DeleteAction.DELETE
 

@@ -144,7 +144,9 @@ class EvidenceReader:
             presence = Presence.GONE
         elif isinstance(failure.error, Forbidden) and failure.namespace is not None and not has_object:
             presence = await self._presence(_NAMESPACES, failure.namespace)
-        return Gap(failure.namespace, failure.error, presence, failure.forbidden_for)
+        return Gap(
+            failure.namespace, failure.error, presence, failure.forbidden_for, caller.has_cached_all(failure.namespace)
+        )
 
     async def _is_kind_gone(self) -> bool:
         """Return whether discovery lacks all versions of the kind, and no CRD is known to contradict that."""

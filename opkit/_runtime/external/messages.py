@@ -78,10 +78,11 @@ class Messages:
 
     def shared(self, value: Any) -> str:
         """Describe a copy that uses the original's resource."""
+        alternative = "" if self.needs_mark else f". Without use_defaults, {self._remove_record} does that too"
         return (
             f"status.{self.field} was copied or restored from an object that may still exist, in this or another "
             f"cluster. This object uses the external resource {shown(value)}, but will not delete it. "
-            f"To hand it over to this object, run: {self._mark if self.needs_mark else self._remove_record}"
+            f"To hand it over to this object, run: {self._mark}{alternative}"
         )
 
     def unconfirmed(self, value: Any) -> str:
@@ -139,7 +140,9 @@ class Messages:
         elif gaps := open_gaps(evidence.gaps):
             reason = f"an object {_places(gaps)} may have the same ID, and the operator may not list them"
         elif evidence.phase is Phase.UNCONFIRMED:
-            reason = f"no record shows that it owns the resource. Until its finalizers have run, {self._mark} adds one"
+            reason = (
+                "no record shows that it owns the resource. If no object in any cluster uses it, delete it yourself"
+            )
         else:
             reason = "it was copied or restored from another object"
         return (
@@ -156,10 +159,12 @@ class Messages:
 
     def skipped(self, gaps: Sequence[Gap]) -> str:
         """Describe the failed lists without which a deletion proceeds."""
-        return (
-            f"Finalizers get status.{self.field} without a complete check for other objects with that ID, because the "
-            f"namespace, its Role or the CRD is gone. {self._failed_list(gaps)}"
-        )
+        start = f"The cleanup gets status.{self.field}"
+        if unread := open_gaps(gaps):
+            return f"{start} without a complete check for other objects with that ID. {self._failed_list(unread)}"
+        if isinstance(gaps[0].error, Forbidden):
+            return f"{start}. The namespace {gaps[0].namespace} no longer exists; remove it from --watch-namespace"
+        return f"{start} without a check for other objects with that ID, because the CRD was deleted"
 
     def _failed_list(self, gaps: Sequence[Gap]) -> str:
         first = gaps[0]

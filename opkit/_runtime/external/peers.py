@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import datetime
 import math
+import weakref
 from collections.abc import Callable, Collection
 from typing import NamedTuple
 
@@ -61,8 +62,7 @@ class Peers:
     """Share the lists of one resource among the calls that concern one status field."""
 
     def __init__(self, resource: Resource, field: str, cluster: ClusterApi, clock: Clock, forbidden: Outages) -> None:
-        self.adoption = asyncio.Lock()
-        """Held from the check that no object has an ID until it is stored."""
+        self._adoptions: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
         self._reading = asyncio.Lock()
         self._resource = resource
         self._field = field
@@ -72,6 +72,10 @@ class Peers:
         self._listings: dict[Scope, Listing] = {}
         self._spacing = _Spacing()
         self._written: dict[Scope, float] = {}
+
+    def adoption_lock(self, digest: str) -> asyncio.Lock:
+        """Return the lock to hold from the check that no object has an ID until it is stored."""
+        return self._adoptions.setdefault(digest, asyncio.Lock())
 
     def require(self, raw: Raw, namespaces: Collection[Scope], version: float) -> None:
         """Make later results include the write that has given an object this resource version."""

@@ -170,7 +170,7 @@ class Steps:
         return None if await self._find(unused_token) == found else await self._step(self._executor.store_found(found))
 
     async def _store_unless_taken(self, found: Any, *, is_creator: bool) -> Any:
-        async with self._reader.peers.adoption:
+        async with self._reader.peers.adoption_lock(digest_of(found)):
             is_taken = await self._is_taken(found, is_creator=is_creator)
             return None if is_taken else await self._executor.store_found(found)
 

@@ -143,6 +143,7 @@ class HandlerTools:
             used_fields=run.used_external_fields,
             namespaces=self._selection.namespaces,
             stores=self._kind.primary_stores,
+            has_cached_all=self._kind.has_cached_all,
             started=self.now(),
             is_cleanup=self._is_cleanup(handler),
             is_gone=run.reason not in (None, DeleteReason.LEFT_SELECTOR),

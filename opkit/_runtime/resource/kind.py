@@ -13,7 +13,7 @@ from typing import Any
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.resource import Resource
-from opkit._core.api.watch import WatchOptions
+from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Store, WrittenBy, first_body
@@ -70,6 +70,13 @@ class KindState:
     def selectors(self) -> Iterable[ControllerSelector]:
         """Return the selectors of the controllers of all API versions."""
         return (selector for selection in self.selections for selector in selection.selectors)
+
+    def has_cached_all(self, namespace: str | None) -> bool:
+        """Return whether a controller's cache has received all objects of a namespace, without selectors or shards."""
+        if any(selection.is_sharded for selection in self.selections):
+            return False
+        unfiltered = (stores[EVERYTHING] for stores in self.stores if EVERYTHING in stores)
+        return any(store in self.primary_stores and namespace in store.listed for store in unfiltered)
 
     def note_seen(self, raw: Raw) -> None:
         """Record a state that a handler has got, so that no later run gets an older one with that name."""

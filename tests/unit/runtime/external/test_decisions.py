@@ -33,7 +33,8 @@ LISTS = {
     "gone": [Gap("team", DENIED, Presence.GONE)],
     "failed": [Gap(None, DENIED, None, 600)],
     "brief": [Gap("team", DENIED, Presence.MAYBE_GONE, 29)],
-    "maybe-gone": [Gap("team", DENIED, Presence.MAYBE_GONE, 30)],
+    "maybe-gone": [Gap("team", DENIED, Presence.MAYBE_GONE, 30, is_cached=True)],
+    "uncached": [Gap("team", DENIED, Presence.MAYBE_GONE, 30)],
     "no-Role": [Gap("team", DENIED, Presence.EXISTS, 30)],
 }
 
@@ -129,6 +130,8 @@ def test_the_next_step_for_an_object_without_an_id(source, phase, reason, withou
     failed      none      RETRY    RETRY        RETRY     RETRY
     brief       none      RETRY    RETRY        RETRY     RETRY
     maybe-gone  0.4       DELETE   KEEP         STORE     RETRY
+    uncached    none      DELETE   KEEP         STORE     RETRY
+    uncached    0.4       KEEP     KEEP         STORE     RETRY
     no-Role     none      DELETE   RETRY        STORE     RETRY
     no-Role     0.4       RETRY    RETRY        RETRY     RETRY
 """)

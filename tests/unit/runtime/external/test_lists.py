@@ -111,15 +111,19 @@ def test_a_namespace_that_stays_forbidden(start, service, forbid_trial, mocker, 
     op.advance(100)
     assert ("waits" if op.exists(app) else "kept" if service.tokens else "deleted") == result
     reasons = {"deleted": "ExternalCheckIncomplete", "kept": "ExternalResourceKept", "waits": "ReconcileFailed"}
-    assert "in the namespace trial" in warnings(op)[reasons[result]]
+    assert "namespace trial" in warnings(op)[reasons[result]]
 
 
 @pytest.mark.rule("24.14")
-def test_the_cache_stands_in_for_a_forbidden_namespace(start, service, forbid_trial):
-    op = start(namespaces=TWO_NAMESPACES)
+@pytest.mark.parametrize(("defaults", "restarts"), [(None, False), ("0.4", True)])
+def test_a_resource_that_was_handed_to_a_forbidden_namespace_is_kept(start, service, forbid_trial, defaults, restarts):
+    op = start(defaults=defaults, namespaces=TWO_NAMESPACES)
+    op.fail("get", "namespaces").times(100, status=403)
     old = create(op)
     add_imported(op, "r1", namespace="trial")
     forbid_trial(op)
+    if restarts:
+        op.restart(kill=True)
     delete(op, old)
     assert list(service.tokens) == ["r1"]
 
