@@ -30,7 +30,7 @@ from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.children.targets import HandledObject, Targets, unmask_own_conflict
 from opkit._runtime.writer.field_managers import with_sole_owner
 from opkit._runtime.writer.writer import Writer, version_of
-from opkit.errors import AlreadyExists, ApiError, Forbidden, NotFound
+from opkit.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound
 
 logger = logging.getLogger("opkit.objects")
 
@@ -69,6 +69,8 @@ class Executor:
         except Forbidden:  # a replace must work with the update permission alone
             meta = metadata(copies.target)
             stored = next(iter(self.writer.cached(resource, meta["name"], meta.get("namespace"))), None)
+            if stored is not None and meta.get("resourceVersion") not in (None, metadata(stored)["resourceVersion"]):
+                raise Conflict(f"{reference(stored)} has changed, so its cached marks may be outdated") from None
         return payload if stored is None else dataclasses.replace(copies, stored=stored).removed_from(payload)
 
     async def create(self, resource: Resource, manifest: Raw, *, has_owner: bool = False) -> Body:

@@ -237,3 +237,21 @@ def test_a_child_creates_its_external_resource_once_despite_a_lost_response(even
     op.advance(600)
     assert len(tokens) == 1
     assert op.get("buckets", name).status["id"] == "bkt-1"
+
+
+def test_a_replace_without_read_permission_writes_no_outdated_marks_from_the_cache(start):
+    def write(cluster, body):
+        (child,) = cluster.list(BUCKETS, "default")
+        cluster.replace({**child, "metadata": {**child.metadata, **inherited(body)}})
+
+    op = start(write)
+    child = op.add(manifest(annotations={RECORD: "outdated"}))
+    op.drain()
+    op.watch("buckets").hold()
+    op.modify(child, {"metadata": {"annotations": {RECORD: "current"}}})
+    for verb in ("get", "patch"):
+        op.fail(verb, "buckets").once(status=403)
+    op.add("sites", "shop", annotations={RECORD: record("site"), "team": "red"})
+    op.advance(5)
+    assert op.get(child).annotations == {RECORD: "current", "team": "red"}
+    assert isinstance(op.calls()[0].error, opkit.Conflict)
