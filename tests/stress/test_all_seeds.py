@@ -84,6 +84,12 @@ def test_restores_and_clones(seed, caplog):
     restores.test_ownership_survives_restores_and_reinstallations(seed, "0.4", caplog)
 
 
+@pytest.mark.parametrize("seed", range(160))
+@pytest.mark.parametrize("defaults", DEFAULTS)
+def test_restored_buckets(seed, defaults, caplog):
+    restores.test_only_its_owner_deletes_a_bucket_despite_lost_records_and_failed_lists(seed, defaults, caplog)
+
+
 @pytest.mark.parametrize("seed", range(240))
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_second_client(seed, defaults, caplog):
