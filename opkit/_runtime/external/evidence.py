@@ -7,7 +7,7 @@ import dataclasses
 from typing import Any
 
 from opkit._core.api.body import Raw, identity, is_deleting, reference
-from opkit._core.api.external_records import ExternalRecord, digest_of, is_marked, stored_id, stored_record
+from opkit._core.api.external_records import ExternalRecord, Phase, digest_of, is_marked, stored_id, stored_record
 from opkit._core.api.protocol import is_optional_request
 from opkit._core.api.resource import CRDS, Resource
 from opkit._kubemodel import field_sets
@@ -106,6 +106,11 @@ class EvidenceReader:
         if evidence.owners and decisions.takes_precedence(phase, evidence.owners):
             return dataclasses.replace(evidence, is_stored_by_operator=await self._is_stored_by_operator(raw))
         return evidence
+
+    async def for_overwritten_id(self, raw: Raw, value: Any) -> DeletionEvidence:
+        """Return what decides whether an object may delete a resource that only its record and `find` still show."""
+        usage = await self.usage(raw, value)
+        return DeletionEvidence(Phase.CREATED, usage.holders, usage.gaps, needs_proof=self._caller.state.needs_proof)
 
     async def _lists(self, raw: Raw, *, may_reuse: bool = True) -> Lists:
         caller = self._caller

@@ -94,7 +94,7 @@ class Messages:
         )
 
     def assumed(self, value: Any) -> str:
-        """Describe an import or a handover that nobody may have intended."""
+        """Describe an import or a handover that may be accidental."""
         return (
             f"{self.imported(value)}: an ID in status.{self.field} without the annotation {record_key(self.field)} "
             "counts as an import or a handover, so deleting this object will now delete the resource. If that is not "

@@ -20,6 +20,7 @@ from opkit._runtime.external.decisions import (
     AdoptAction,
     CreateAction,
     DeleteAction,
+    DeletionEvidence,
     Gap,
     decide_adoption,
     decide_creation,
@@ -56,10 +57,7 @@ async def without_foreign_ids(caller: Caller) -> Raw:
         if _has_known_id(caller, field):
             reports = Reports(caller, field)
             evidence = await EvidenceReader(caller, field).for_deletion(raw)
-            action = decide_deletion(evidence)
-            if action is DeleteAction.RETRY:
-                raise _missing(reports, evidence.gaps)
-            if action is DeleteAction.KEEP:
+            if _decide_or_retry(evidence, reports) is DeleteAction.KEEP:
                 reports.kept(status.pop(field), evidence)
             else:
                 reports.deleting(raw, evidence)
@@ -68,6 +66,13 @@ async def without_foreign_ids(caller: Caller) -> Raw:
 
 def _has_known_id(caller: Caller, field: str) -> bool:
     return stored_id(caller.subject.body, field) is not None and caller.fields.holds_id(caller.subject.body, field)
+
+
+def _decide_or_retry(evidence: DeletionEvidence, reports: Reports) -> DeleteAction:
+    """Return the decision on a deletion. Raises `MissingEvidence` if that is to retry."""
+    if (action := decide_deletion(evidence)) is DeleteAction.RETRY:
+        raise _missing(reports, evidence.gaps)
+    return action
 
 
 def _missing(reports: Reports, gaps: Sequence[Gap]) -> MissingEvidence:
@@ -96,17 +101,13 @@ class Steps:
         """Return the object's ID, after finding or creating the resource if there is none."""
         state = await self._step(self._executor.read(may_create=True))
         if state.absence is None:
-            if self._caller.is_cleanup and await self._id_to_delete(state.value) != state.value:
-                raise OpkitError(f"status.{self._field} names another object's resource; use lookup() in a finalizer")
-            return state.value
+            return await self._checked(state.value)
         action = self._decide(state.absence, adopt=adopt)
         if (found := await self._search(action, state, grace)) is None:
             return await self._create(create, state.absence, grace)
-        if action is CreateAction.ADOPT:
-            await self._step(self._executor.check_current())
         if (stored := await self._store_found(found, action)) is None:
             raise waits.for_user(self._reports.messages.taken())
-        return stored
+        return await self._checked(stored)
 
     async def lookup(self, grace: float) -> Any:
         """Return the object's ID, or `None`. A finalizer gets only the ID of a resource that it may delete."""
@@ -163,31 +164,35 @@ class Steps:
 
     async def _store_found(self, found: Any, action: CreateAction) -> Any:
         """Store and return a result of `find`, or return `None` if it may be another object's resource."""
-        stored = await self._step(self._store_unless_taken(found, is_creator=action is CreateAction.RECOVER))
-        if stored is not None:
+        if (stored := await self._step(self._store_unless_taken(found, action))) is not None:
             return stored
         unused_token = token_of(self._executor.token, self._field)
-        return None if await self._find(unused_token) == found else await self._step(self._executor.store_found(found))
+        return None if await self._find(unused_token) == found else await self._step(self._store(found, action))
 
-    async def _store_unless_taken(self, found: Any, *, is_creator: bool) -> Any:
+    async def _store_unless_taken(self, found: Any, action: CreateAction) -> Any:
         async with self._reader.peers.adoption_lock(digest_of(found)):
-            is_taken = await self._is_taken(found, is_creator=is_creator)
-            return None if is_taken else await self._executor.store_found(found)
+            usage = await self._reader.usage(self._executor.body, found)
+            is_creator = action is CreateAction.RECOVER
+            decision = decide_adoption(usage, is_creator=is_creator, needs_proof=self._caller.state.needs_proof)
+            if decision is AdoptAction.RETRY:
+                raise _missing(self._reports, usage.gaps)
+            return await self._store(found, action) if decision is AdoptAction.STORE else None
 
-    async def _is_taken(self, found: Any, *, is_creator: bool) -> bool:
-        """Return whether another object has an ID. Raises `MissingEvidence` if that is unknown."""
-        usage = await self._reader.usage(self._executor.body, found)
-        action = decide_adoption(usage, is_creator=is_creator, needs_proof=self._caller.state.needs_proof)
-        if action is AdoptAction.RETRY:
-            raise _missing(self._reports, usage.gaps)
-        return action is AdoptAction.STORE_IF_OWN
+    async def _store(self, found: Any, action: CreateAction) -> Any:
+        if action is CreateAction.ADOPT:
+            await self._executor.check_current()  # after the lists, which can take long
+        return await self._executor.store_found(found)
+
+    async def _checked(self, value: Any) -> Any:
+        """Return an ID for `create_once`. Raises `OpkitError` in a finalizer that may not delete its resource."""
+        if self._caller.is_cleanup and await self._id_to_delete(value) != value:
+            raise OpkitError(f"status.{self._field} names another object's resource; use lookup() in a finalizer")
+        return value
 
     async def _id_to_delete(self, value: Any) -> Any:
         """Return the ID of the resource that the object owns, which a copied status may have overwritten."""
         evidence = await self._step(self._reader.for_deletion(self._executor.body))
-        action = decide_deletion(evidence)
-        if action is DeleteAction.RETRY:
-            raise _missing(self._reports, evidence.gaps)
+        action = _decide_or_retry(evidence, self._reports)
         if action is DeleteAction.DELETE or (action is DeleteAction.DELETE_IF_FOUND and await self._is_found(value)):
             if not self._was_checked:
                 await self._in_loop(self._reports.deleting, self._executor.body, evidence)
@@ -198,7 +203,11 @@ class Steps:
         if self._executor.own_digest in (None, digest_of(value)):
             return None
         found = await self._find(self._executor.token)
-        if digest_of(found) != self._executor.own_digest or await self._step(self._is_taken(found, is_creator=True)):
+        if digest_of(found) != self._executor.own_digest:
+            return None
+        evidence = await self._step(self._reader.for_overwritten_id(self._executor.body, found))
+        if _decide_or_retry(evidence, self._reports) is DeleteAction.KEEP:
+            await self._in_loop(self._reports.kept, found, evidence)
             return None
         return found
 

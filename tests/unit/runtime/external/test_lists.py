@@ -269,3 +269,30 @@ def test_a_retried_delete_handler_sees_a_restored_object(with_delete_handler, se
     op.advance(10)
     assert [call.outcome for call in op.calls("cleanup")] == ["failure", "success"]
     assert list(service.tokens) == ["r1"]
+
+
+@pytest.mark.rule("24.14", "25.8")
+def test_an_overwritten_id_needs_the_same_evidence_as_any_deletion(start, service, forbid_trial):
+    op = start(defaults="0.4", namespaces=TWO_NAMESPACES)
+    op.fail("get", "namespaces").times(100, status=403)
+    old = create(op)
+    add_imported(op, "r1", namespace="trial")
+    op.modify_status(old, {"id": "another"})
+    forbid_trial(op)
+    op.restart(kill=True)
+    delete(op, old)
+    assert list(service.tokens) == ["r1"]
+
+
+@pytest.mark.rule("24.12")
+@pytest.mark.parametrize("defaults", [None, "0.4"])
+def test_a_run_that_becomes_outdated_during_the_list_adopts_nothing(start, service, defaults):
+    service.create("wrong")
+    right = service.create("right")
+    op = start(defaults=defaults)
+    op.drain()
+    op.fail("list", "apps").delay(1)
+    app = create(op, bucket="wrong")
+    op.modify(app, {"spec": {"bucket": "right"}})
+    op.advance(10)
+    assert op.get(app).status["id"] == right

@@ -221,3 +221,25 @@ def test_a_lost_response_does_not_lose_the_warning(start, defaults, reason):
     annotate(op, app, None)
     op.advance(10)
     assert f"ExternalResource{reason}" in warnings(op)
+
+
+@pytest.mark.rule("24.11")
+@with_both_defaults
+def test_the_finalizer_of_a_copy_cannot_adopt_the_originals_resource(
+    start, event_injector, registry, service, defaults
+):
+    if defaults:
+        opkit.use_defaults(defaults, registry=registry)
+    opkit.reconcile(*APPS, registry=registry)(lambda: None)
+
+    @opkit.finalizer(*APPS, registry=registry)
+    async def cleanup(external):
+        found = await external.create_once("id", service.create, find=lambda _: service.find("photos"), adopt=True)
+        del service.tokens[found]
+
+    first = start()
+    op = event_injector(registry, seed=1)
+    op.delete(op.add(export(first, create(first, bucket="photos"))))
+    op.drain()
+    assert list(service.tokens) == ["r1"]
+    assert "use lookup() in a finalizer" in str(op.calls("cleanup")[-1].error)
