@@ -144,6 +144,7 @@ def reconcile(
     timeout: Seconds | FromSettings | None = FROM_SETTINGS,
     resync: Seconds | FromSettings | None = FROM_SETTINGS,
     on_invalid: Callable[..., Any] | None = None,
+    health: bool = False,
     error_condition: str | None = None,
     throttle_key: Callable[[Body], Hashable] | None = None,
     external_fields: str | Sequence[str] | None = None,
@@ -175,6 +176,9 @@ def reconcile(
     - `resync`: seconds after the last reconcile until an unchanged object is reconciled again; `None` disables resync.
     - `on_invalid`: a handler to call instead when the object fails validation against the function's types. It can take
       the argument `errors`.
+    - `health`: whether to report the object's health to Helm, Flux and `kubectl wait`. The handler sets the condition
+      `Ready` in each run, and opkit maintains `status.observedGeneration`, the condition `Stalled` and the errors in
+      `Ready`. A new generation then triggers a reconcile even if an update filter rejects it.
     - `error_condition`: the type of a status condition, such as `"Ready"`, to set to False when a reconcile fails or
       the spec is invalid. The next success removes the error.
     - `throttle_key`: a function of the body that returns a key, such as an account. `opkit.Throttled` then delays only

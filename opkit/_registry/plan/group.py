@@ -6,6 +6,7 @@ import dataclasses
 from collections.abc import Iterable
 from typing import Any
 
+from opkit._core.api.health import READY
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._registry.declarations.declarations import (
@@ -87,6 +88,7 @@ class ResourceGroup:
             for declaration, name in zip(self.reconciles, names, strict=True)
         )
         self._find_duplicates(controllers)
+        self._check_health(controllers)
         return ResourcePlan(
             resource=self.resource,
             controllers=controllers,
@@ -166,6 +168,8 @@ class ResourceGroup:
         owned = attempt(place, options.watched, declaration.owns, "owns")
         if checked["cross_namespace"] and owned == ():
             self.problems.add(place, "cross_namespace=True applies to the kinds in owns=, which is empty; list them")
+        if checked["health"]:
+            checked["error_condition"] = checked["error_condition"] or READY
         return ControllerPlan(
             name=name,
             resource=self.resource,
@@ -189,6 +193,25 @@ class ResourceGroup:
             )
         declaration = dataclasses.replace(declaration, function=declaration.on_invalid)
         return compile_handler(declaration, HandlerRole.INVALID, self.problems)
+
+    def _check_health(self, controllers: tuple[ControllerPlan, ...]) -> None:
+        """Report the uses of `health=True` that can't take effect."""
+        earlier: list[ControllerPlan] = []
+        for controller, declaration in zip(controllers, self.reconciles, strict=True):
+            if not controller.health:
+                continue
+            if controller.error_condition != READY:
+                self.problems.add(
+                    declaration.place,
+                    f"health=True reports errors in Ready, not in {controller.error_condition}; remove error_condition",
+                )
+            if first := next((other for other in earlier if _selects_all_of(other, controller)), None):
+                self.problems.add(
+                    declaration.place,
+                    f"{first.name} already reports the health of these objects; give {controller.name} "
+                    'error_condition="Ready" instead of health=True, or divide the objects with selectors or when=',
+                )
+            earlier.append(controller)
 
     def _find_duplicates(self, controllers: tuple[ControllerPlan, ...]) -> None:
         """Report duplicate controller names, and handlers registered twice with the same selectors."""
@@ -261,6 +284,12 @@ class ResourceGroup:
             each=each,
             handler=compile_handler(declaration, role, self.problems),
         )
+
+
+def _selects_all_of(first: ControllerPlan, second: ControllerPlan) -> bool:
+    """Return whether the first controller certainly reconciles every object that the second does."""
+    has_selector = first.label_selector or first.field_selector
+    return first.when in (None, second.when) and (not has_selector or _selectors(first) == _selectors(second))
 
 
 def _selectors(controller: ControllerPlan) -> tuple[str | None, str | None]:

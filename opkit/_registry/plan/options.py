@@ -167,6 +167,7 @@ CONTROLLER: Mapping[str, Callable[[Any], Any]] = {
     "retry": retry,
     "timeout": _limit("timeout"),
     "resync": _limit("resync"),
+    "health": functools.partial(flag, what="health"),
     "error_condition": _error_condition,
     "throttle_key": _throttle_key,
     "external_fields": _external_fields,

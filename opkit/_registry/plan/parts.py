@@ -136,6 +136,8 @@ class ControllerPlan:
     """The function that tells which objects `opkit.Throttled` delays together."""
     external_fields: tuple[str, ...] | None = None
     """The status fields that are declared to hold the IDs of external resources."""
+    health: bool = False
+    """Whether the controller reports its objects' health. Its error condition is then `Ready`."""
 
     @property
     def owns(self) -> tuple[ResourceSelector, ...]:

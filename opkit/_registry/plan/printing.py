@@ -93,6 +93,8 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
                 yield _row("owns", _option(value))
             case "error_condition" if value:
                 yield _row("errors", f"set the condition {value} to False")
+            case "health" if value:
+                yield _row("health", "report Ready, Stalled and observedGeneration for every generation")
             case "cross_namespace" if value:
                 yield _row("children", "also in other namespaces, and cluster-scoped")
             case "throttle_key" if value:
