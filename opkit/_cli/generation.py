@@ -95,7 +95,7 @@ class Generation:
         return write_lines(change for change in changes if change in remaining)
 
     def _without_value_checks(self, definitions: Sequence[Raw]) -> list[Raw]:
-        bodies = compile_definitions(self.plan.classes, Problems(), has_value_checks=False).bodies
+        bodies = compile_definitions(self.plan.classes, self.plan.resources, Problems(), has_value_checks=False).bodies
         versions = {body["metadata"]["name"]: body["spec"]["versions"] for body in bodies}
         return [{**crd, "spec": {**crd["spec"], "versions": versions[crd["metadata"]["name"]]}} for crd in definitions]
 

@@ -40,7 +40,7 @@ from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options, resources
 from opkit._registry.plan.chains import with_chains
 from opkit._registry.plan.conversions import compile_conversions, missing_conversions
-from opkit._registry.plan.crds import compile_definitions, declared_classes, named_classes
+from opkit._registry.plan.crds import check_health_kind, compile_definitions, declared_classes, named_classes
 from opkit._registry.plan.defaults import compile_defaults
 from opkit._registry.plan.functions import compile_handler
 from opkit._registry.plan.group import ResourceGroup
@@ -272,12 +272,14 @@ class _Compiler:
         for strays in self._strays:
             strays.plan()
         classes = declared_classes(self._declarations)
-        definitions = compile_definitions(classes, self.problems)
+        primaries = named_for_metrics(self._resources(indirect))
+        definitions = compile_definitions(classes, primaries, self.problems)
+        self._check_health_kinds(definitions.bodies)
         converters = [one for one in self._declarations if isinstance(one, ConvertDeclaration)]
         conversions = compile_conversions(converters, definitions.bodies, self.problems)
         named = named_classes(self._declarations, ("of", "owns", "resource"))
         return Plan(
-            resources=named_for_metrics(self._resources(indirect)),
+            resources=primaries,
             startup=self._activities(Activity.STARTUP),
             shutdown=self._activities(Activity.SHUTDOWN),
             logins=self._activities(Activity.LOGIN),
@@ -307,6 +309,12 @@ class _Compiler:
                 why = ", and to which no references function leads through a watch of whole objects"
                 self.problems.add(declaration.place, self._no_handler(resource, declaration, why))
         return plans
+
+    def _check_health_kinds(self, definitions: Sequence[dict[str, Any]]) -> None:
+        for group in self._groups:
+            for declaration in group.reconciles:
+                if declaration.options.get("health") is True:
+                    self.problems.attempt(declaration.place, check_health_kind, group.resource, definitions)
 
     def _no_handler(self, resource: ResourceSelector, declaration: Declaration, detail: str = "") -> str:
         message = f"a {_NOUNS[type(declaration)]} for {resource}, which has no reconcile handler{detail}"

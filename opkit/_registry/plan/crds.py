@@ -11,8 +11,10 @@ from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import Watch
 from opkit._crd import sizes
 from opkit._crd.objects import Object
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 from opkit._registry.declarations.declarations import ClassDeclaration, Declaration
 from opkit._registry.plan import options
+from opkit._registry.plan.parts import ResourcePlan
 from opkit._registry.plan.problems import Problems
 
 MODELS_MISSING = "typed resources need pydantic: run `pip install pydantic`, or install opkit with the extra `models`"
@@ -73,10 +75,16 @@ def _flattened(words: Any) -> Iterator[Any]:
 
 
 def compile_definitions(
-    declarations: Sequence[ClassDeclaration], problems: Problems, *, has_value_checks: bool = True
+    declarations: Sequence[ClassDeclaration],
+    resources: Sequence[ResourcePlan],
+    problems: Problems,
+    *,
+    has_value_checks: bool = True,
 ) -> GeneratedCrds:
     """
     Generate the CRDs of all classes decorated with `@opkit.resource`.
+
+    A CRD gets the health fields if one of its controllers in `resources` has `health=True`.
 
     Without `has_value_checks`, the fields of `kubernetes` models accept any value of their JSON type.
     """
@@ -94,12 +102,33 @@ def compile_definitions(
         kind = str(_common_option(first, "kind"))
         if (other := kinds.setdefault((group, kind), plural)) != plural:
             problems.add(first.place, f"{other} in {group} already use the kind {kind}: choose another one with kind=")
+    with_health = [plan.resource for plan in resources if any(controller.health for controller in plan.controllers)]
     made = [
-        _compile_crd(group, plural, classes, problems, has_value_checks=has_value_checks)
+        _compile_crd(group, plural, classes, with_health, problems, has_value_checks=has_value_checks)
         for (group, plural), classes in found.items()
     ]
     notes = tuple(dict.fromkeys(note for one in made for note in one.notes))
     return GeneratedCrds(tuple(sizes.fitted([(draft.body, draft.library_descriptions) for draft in made])), notes)
+
+
+def check_health_kind(resource: ResourceSelector, definitions: Sequence[dict[str, Any]]) -> None:
+    """Raise `TypeError` if the resource of a controller with `health=True` is built into Kubernetes."""
+    for spec in (body["spec"] for body in definitions):
+        names = spec["names"]
+        if _selects(resource, spec["group"], names["plural"], names["kind"], *names.get("shortNames", ())):
+            return
+    for builtin in BUILTIN_RESOURCES:
+        is_certain = builtin.is_well_known or resource.group is not None
+        if is_certain and _selects(resource, builtin.group, builtin.plural, builtin.kind, *builtin.short_names):
+            raise TypeError(
+                f"health=True needs a custom resource, but Kubernetes defines the status of {builtin.plural}; "
+                "remove health=True, or name the API group of your own kind"
+            )
+
+
+def _selects(resource: ResourceSelector, group: str, *names: str) -> bool:
+    """Return whether a selector names any version of the kind with this group and these names."""
+    return resource.group in (None, group) and resource.name.lower() in map(str.lower, names)
 
 
 def _named(declaration: ClassDeclaration) -> ResourceSelector:
@@ -118,11 +147,17 @@ def _named(declaration: ClassDeclaration) -> ResourceSelector:
 
 
 def _compile_crd(
-    group: str, plural: str, classes: Sequence[ClassDeclaration], problems: Problems, *, has_value_checks: bool
+    group: str,
+    plural: str,
+    classes: Sequence[ClassDeclaration],
+    with_health: Sequence[ResourceSelector],
+    problems: Problems,
+    *,
+    has_value_checks: bool,
 ) -> _Draft:
     """Generate the CRD of one resource, with one version per class."""
-    # Imported lazily, because it imports pydantic.
-    from opkit._crd import builder
+    # Imported lazily, because they import pydantic.
+    from opkit._crd import builder, health_schema
 
     _check_versions(plural, classes, problems)
     first = classes[0]
@@ -135,6 +170,8 @@ def _compile_crd(
         categories=_list_option(first, "categories", str, problems),
         namespaced=problems.attempt(first.place, options.flag, first.namespaced, "namespaced") is not False,
     )
+    spellings = (plural, names.kind, names.singular, *names.short_names)
+    has_health = any(_selects(resource, group, *spellings) for resource in with_health)
     versions = []
     notes = []
     library_descriptions: set[str] = set()
@@ -145,6 +182,11 @@ def _compile_crd(
         notes += outline.notes
         library_descriptions |= outline.library_descriptions
         version = _version(one, builder.CrdVersion, problems)
+        if has_health:
+            for problem in health_schema.problems(outline.schema):
+                problems.add(one.place, f"{one.function.__name__} can't be used with health=True: {problem}")
+            outline.schema = health_schema.with_health(outline.schema)
+            version = dataclasses.replace(version, columns=health_schema.with_health_columns(version.columns))
         lost = [path for path in _paths(version) if builder.names_missing_field(outline.schema, path)]
         notes += [
             f"{one.function.__name__}: the JSONPath {path} shows nothing, since there is no such field" for path in lost

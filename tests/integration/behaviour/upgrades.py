@@ -28,7 +28,7 @@ def generated(plural, versions):
         opkit.resource(GROUP, name, plural, storage=name == list(versions)[-1], registry=opkit.Registry())(cls)
         declarations.append(cls.__opkit_declaration__)
     problems = Problems()
-    (body,) = compile_definitions(declared_classes(declarations), problems).bodies
+    (body,) = compile_definitions(declared_classes(declarations), (), problems).bodies
     assert not list(problems)
     return body
 

@@ -1,0 +1,129 @@
+"""Find what a CRD version lacks for `health=True`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from opkit._core.api.body import Raw
+from opkit._core.api.health import NOT_OBSERVED, OBSERVED_GENERATION, READY, STALLED
+from opkit._crd.columns import Column, column
+from opkit._crd.markers import PRESERVE
+
+Gap = tuple[str, str]
+"""A cause and its fix."""
+
+_COLUMNS = (
+    column("Ready", f'.status.conditions[?(@.type=="{READY}")].status'),
+    column("Reason", f'.status.conditions[?(@.type=="{READY}")].reason'),
+)
+
+_CONDITION_FIELDS = {
+    "type": "string",
+    "status": "string",
+    "reason": "string",
+    "message": "string",
+    "lastTransitionTime": "string",
+    OBSERVED_GENERATION: "integer",
+}
+_CONDITION_VALUES = {"type": (READY, STALLED), "status": ("True", "False", "Unknown")}
+
+_ANYTHING: Raw = {PRESERVE: True}
+
+
+def version_gaps(version: Raw) -> Iterator[Gap]:
+    """Yield what an entry of a CRD's `spec.versions` lacks."""
+    if (version.get("subresources") or {}).get("status") is None:
+        yield "there is no status subresource", "add `subresources: {status: {}}`"
+    root = (version.get("schema") or {}).get("openAPIV3Schema") or _ANYTHING
+    yield from _status_gaps(_field(root, "status") or {})
+    for missing in missing_columns(version.get("additionalPrinterColumns") or ()):
+        entry = f"{{name: {missing.name}, type: string, jsonPath: '{missing.path}'}}"
+        yield f"`kubectl get` shows no column {missing.name}", f"add `{entry}` to additionalPrinterColumns"
+
+
+def _status_gaps(status: Raw) -> Iterator[Gap]:
+    generation = _field(status, OBSERVED_GENERATION)
+    default = _default_generation(status)
+    # The first generation is 1.
+    has_default = default is not None and default < 1
+    declaration = f"`observedGeneration: {{type: integer, format: int64, default: {NOT_OBSERVED}}}`"
+    if generation is None:
+        yield "status.observedGeneration would be dropped", f"add {declaration} to the status's properties"
+    elif not accepts_generations(generation, default if default is not None and has_default else NOT_OBSERVED):
+        yield "status.observedGeneration does not accept every generation and the default", f"declare {declaration}"
+    if not has_default:
+        yield (
+            "a new object looks healthy, because the status has no default with an observedGeneration below 1",
+            f"add `default: {{observedGeneration: {NOT_OBSERVED}}}` to the status's schema",
+        )
+    yield from condition_gaps(_field(status, "conditions"))
+    # A required field must also be in the default.
+    if required := _unfilled(status, [OBSERVED_GENERATION, *(status.get("default") or ())]):
+        yield f"the status requires {required}, which a new or failed object lacks", "remove that from `required`"
+
+
+def _default_generation(status: Raw) -> int | None:
+    """Return the `observedGeneration` that the API server gives to an object without a status."""
+    if not isinstance(status.get("default"), dict):
+        return None
+    value = status["default"].get(OBSERVED_GENERATION, (_field(status, OBSERVED_GENERATION) or {}).get("default"))
+    return value if isinstance(value, int) else None
+
+
+def accepts_generations(field: Raw, lowest: int) -> bool:
+    """Return whether a field's schema accepts every generation, and the default `lowest`."""
+    minimum = field.get("minimum", lowest - 1)
+    is_in_range = minimum < lowest if field.get("exclusiveMinimum") else minimum <= lowest
+    return _has_type(field, "integer") and bool(is_in_range) and field.keys().isdisjoint({"enum", "multipleOf"})
+
+
+def condition_gaps(conditions: Raw | None) -> Iterator[Gap]:
+    """Yield the ways in which the schema of `status.conditions` would drop or reject opkit's conditions."""
+    declaration = f"`conditions: {{type: array, items: {{type: object, {PRESERVE}: true}}}}`"
+    if conditions is None:
+        yield "status.conditions would be dropped", f"add {declaration} to the status's properties"
+        return
+    item = conditions.get("items") or _ANYTHING
+    if not _has_type(conditions, "array") or not _has_type(item, "object"):
+        yield "status.conditions is not a list of objects", f"declare {declaration}"
+        return
+    if conditions.get(PRESERVE):
+        item = item | _ANYTHING
+    if lost := [name for name, type_ in _CONDITION_FIELDS.items() if not _has_type(_field(item, name), type_)]:
+        fields = ", ".join(f"`{name}: {{type: {_CONDITION_FIELDS[name]}}}`" for name in lost)
+        yield f"status.conditions can't store {', '.join(lost)}", f"declare {fields} in the items' properties"
+    for name, values in _CONDITION_VALUES.items():
+        allowed = (_field(item, name) or {}).get("enum") or values
+        if excluded := ", ".join(f'"{value}"' for value in values if value not in allowed):
+            yield f"the enum of status.conditions[].{name} excludes {excluded}", "add that to the enum"
+    if (_field(item, "reason") or {}).get("enum"):
+        yield "the enum of status.conditions[].reason may exclude opkit's reasons", "remove the enum"
+    if required := _unfilled(item, list(_CONDITION_FIELDS)):
+        yield f"status.conditions requires {required}, which opkit does not write", "remove that from `required`"
+
+
+def missing_columns(columns: Sequence[Raw]) -> list[Column]:
+    """Return the health columns for which `additionalPrinterColumns` has neither the name nor the path."""
+    names = {str(entry.get("name")).lower() for entry in columns}
+    paths = {re.sub(r"\s", "", str(entry.get("jsonPath"))).replace("'", '"') for entry in columns}
+    return [wanted for wanted in _COLUMNS if wanted.name.lower() not in names and wanted.path not in paths]
+
+
+def _field(schema: Raw, name: str) -> Raw | None:
+    """Return the schema of an object's field, or `None` if the API server would drop the field."""
+    field = (schema.get("properties") or {}).get(name, schema.get("additionalProperties"))
+    if isinstance(field, dict):
+        return field
+    return _ANYTHING if field or schema.get(PRESERVE) else None
+
+
+def _has_type(field: Raw | None, type_: str) -> bool:
+    accepted = (None, type_, "number" if type_ == "integer" else type_)
+    return field is not None and field.get("type") in accepted
+
+
+def _unfilled(schema: Raw, written: Sequence[str]) -> str:
+    """List an object's required fields that have no default and are not among the `written` ones."""
+    unwritten = (name for name in schema.get("required") or () if name not in written)
+    return ", ".join(name for name in unwritten if "default" not in (_field(schema, name) or {}))
