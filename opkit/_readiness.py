@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from opkit._core.api.health import ABNORMAL_IF_TRUE
 from opkit._crd.library_objects import LibraryObject
 from opkit._crd.objects import Object, body_of
 
@@ -24,7 +25,8 @@ def is_ready(body: Mapping[str, Any] | Object | LibraryObject | None) -> bool:
     - A Job is ready when it is complete, and a Pod when it is ready or has succeeded.
     - A PersistentVolumeClaim is ready when it is bound.
     - A Service is ready at once, except that a load balancer needs an address.
-    - Any other object is ready when its `Ready` condition is true.
+    - Any other object is ready when its `Ready` condition is true, neither `Reconciling` nor `Stalled` is, and any
+      `status.observedGeneration` equals its generation.
 
     The result is `False` for `None`, a terminating object, a malformed status, and a status or condition whose
     `observedGeneration` is behind `metadata.generation`. The status of a Deployment, StatefulSet or DaemonSet must have
@@ -123,7 +125,13 @@ def _service(body: _Map) -> bool:
 
 
 def _has_ready_condition(body: _Map) -> bool:
-    return _is_true(body, "Ready")
+    generation = _number(_map(body, "metadata"), "generation")
+    # A restored status can be ahead, because the generation starts again at 1.
+    if generation and _number(_map(body, "status"), "observedGeneration", generation) != generation:
+        return False
+    return _is_true(body, "Ready") and all(
+        _condition(body, type_).get("status") != "True" for type_ in ABNORMAL_IF_TRUE
+    )
 
 
 _CHECKS: dict[tuple[str, str], Callable[[_Map], bool]] = {

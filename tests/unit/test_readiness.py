@@ -123,6 +123,10 @@ def test_replicas_default_to_one(kind):
         ("example.com/v1", "Shop", {}, {"conditions": [{**READY, "observedGeneration": 2}]}, True),
         ("example.com/v1", "Shop", {}, {"conditions": [{**READY, "observedGeneration": 1}]}, False),
         ("example.com/v1", "Shop", {}, {"conditions": [READY], "observedGeneration": 1}, False),
+        ("example.com/v1", "Shop", {}, {"conditions": [READY], "observedGeneration": 3}, False),
+        ("example.com/v1", "Shop", {}, {"conditions": [READY, {"type": "Stalled", "status": "True"}]}, False),
+        ("example.com/v1", "Shop", {}, {"conditions": [READY, {"type": "Reconciling", "status": "True"}]}, False),
+        ("example.com/v1", "Shop", {}, {"conditions": [READY, {"type": "Stalled", "status": "False"}]}, True),
     ],
     ids=str,
 )

@@ -7,10 +7,11 @@ controllers.
 
 from __future__ import annotations
 
+import copy
 import dataclasses
 import datetime
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from opkit._core.api.names import DOMAIN, KEY
@@ -126,6 +127,13 @@ def are_changed(conditions: Conditions) -> bool:
 def is_changed(conditions: Conditions, type: str) -> bool:
     """Return whether a handler set or removed the condition of this type, even without changing its value."""
     return type in conditions._changes
+
+
+def without_changes(conditions: Conditions, types: Collection[str]) -> Conditions:
+    """Return a copy of a handler's changes without those to these types."""
+    rest = copy.copy(conditions)
+    rest._changes = {type_: wanted for type_, wanted in dict(conditions._changes).items() if type_ not in types}
+    return rest
 
 
 def were_read(conditions: Conditions) -> bool:

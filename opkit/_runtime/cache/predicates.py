@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
+from opkit._core.api.health import unobserved_generation
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._registry.plan.parts import Filters, Finalizer
@@ -160,12 +161,14 @@ class PredicateChain:
         finalizers: Collection[Finalizer] = (),
         inherited: Callable[[Raw], Collection[Finalizer]] = lambda raw: (),
         kopf_state: KopfState | None = None,
+        has_health: Callable[[], bool] | None = None,
     ) -> None:
         """
         Create the chain of event filters.
 
         `inherited` returns the finalizers for which kopf's finalizer stands in on a terminating object.
-        `kopf_state` is given if kopf handlers are hosted.
+        `kopf_state` is given if kopf handlers are hosted. `has_health` is given with `health=True`, and returns whether
+        the kind can store an observed generation.
         """
         self._evaluator = evaluator
         self._filters = filters
@@ -177,6 +180,7 @@ class PredicateChain:
         self._always = tuple(finalizer.name for finalizer in finalizers if finalizer.when is None)
         self._conditional = tuple(finalizer for finalizer in finalizers if finalizer.when is not None)
         self._inherited = inherited
+        self._has_health = has_health
         self.unreconciled: dict[str, _UnreconciledChanges] = {}
         """
         By UID: the objects with changes that were filtered out or dropped by the work queue, and so never reconciled.
@@ -186,6 +190,10 @@ class PredicateChain:
         """
         Apply the event filters to a change, and return whether it needs a reconcile, or else which filter rejected it.
         """
+        needs_report = self._has_health is not None and _outdates_health(change) and self._has_health()
+        # Helm and Flux wait until the handler has run, so treat the object as a restart would.
+        if needs_report and self._evaluate_difference(change.body, None).accepted:
+            return _ACCEPTED
         # A controller ignores only its own writes to the object that it was reconciling.
         if change.written_by is not None and change.written_by in (EVERYONE, (self._evaluator.controller, change.uid)):
             return _BY_ECHO
@@ -273,3 +281,10 @@ class PredicateChain:
     def forget(self, uid: str) -> None:
         """Forget the filtered-out and dropped changes of a deleted object."""
         self.unreconciled.pop(uid, None)
+
+
+def _outdates_health(change: Change) -> bool:
+    """Return whether an update makes the status describe another generation, as a spec change or a restore does."""
+    if change.type is not ChangeType.UPDATED or change.old is None or is_deleting(change.body):
+        return False
+    return unobserved_generation(change.body) not in (None, unobserved_generation(change.old))

@@ -14,6 +14,7 @@ from opkit._core.api.body import Raw
 from opkit._runtime.controller.failure_events import REASON
 
 REASON_INVALID = "InvalidSpec"
+ERROR_REASONS = (REASON, REASON_INVALID)
 
 
 class RunResult(enum.Enum):
@@ -22,7 +23,7 @@ class RunResult(enum.Enum):
     SUCCESS = enum.auto()
     FAILURE = enum.auto()
     FREE_RETRY = enum.auto()
-    """A failure that costs no attempt, such as a first conflict."""
+    """A failure that costs no attempt, such as a first conflict, or a throttled call."""
     INVALID = enum.auto()
     """An `on_invalid` handler has succeeded."""
 
@@ -107,13 +108,22 @@ def find_condition(conditions: list[Raw], type_: str) -> Raw | None:
     return next((condition for condition in conditions if condition["type"] == type_), None)
 
 
+def put_condition(conditions: list[Raw], type_: str, wanted: Raw | None) -> list[Raw]:
+    """Return the conditions with the one of this type replaced in place, appended, or removed if `wanted` is `None`."""
+    result = [condition for condition in conditions if condition["type"] != type_]
+    if wanted is not None:
+        indices = (index for index, condition in enumerate(conditions) if condition["type"] == type_)
+        result.insert(next(indices, len(result)), wanted)
+    return result
+
+
 def is_false(condition: Raw | None) -> bool:
     return condition is not None and condition.get("status") == "False"
 
 
 def is_error(condition: Raw | None) -> bool:
     """Return whether a condition is an error that opkit wrote."""
-    return condition is not None and is_false(condition) and condition.get("reason") in (REASON, REASON_INVALID)
+    return condition is not None and is_false(condition) and condition.get("reason") in ERROR_REASONS
 
 
 def content_hash(condition: Raw | None) -> int:

@@ -17,6 +17,7 @@ from opkit._runtime.controller.error_condition import (
     find_condition,
     is_error,
     is_false,
+    put_condition,
 )
 from opkit._runtime.controller.error_tracker import ErrorTracker
 from opkit._runtime.controller.failure_events import REASON, failure_key, normalize_message
@@ -25,9 +26,8 @@ from opkit._runtime.writer.baseline import Baseline
 from opkit._workqueue.requests import Request
 from opkit.errors import is_permanent, is_temporary, shortened
 
-# Characters of one controller's error, and of the whole message.
+# Characters of one controller's error.
 _LONGEST_ERROR = 1024
-_LONGEST_MESSAGE = 32768
 
 
 def edit_for(tracker: ErrorTracker, request: Request, report: Report, *, saw_failure: bool) -> ErrorEdit | None:
@@ -87,6 +87,11 @@ class ErrorEdit:
         """Whether the conditions that the last call returned report this controller's failure."""
 
     @property
+    def observed_generation(self) -> int | None:
+        """Return the `status.observedGeneration` to store with the conditions, if opkit maintains that field."""
+        return None
+
+    @property
     def needs_read(self) -> bool:
         """Return whether the cache may lack the previous failure's error, which a success must not leave behind."""
         if self._tracker.type is None or not self._follows_failure or self._report.outcome is not Outcome.SUCCESS:
@@ -125,26 +130,29 @@ class ErrorEdit:
         for type_ in self._tracker.group.by_type:
             held = find_condition(before, type_)
             errors = self._tracker.group.errors(held, self._uid)
-            # A controller that no longer reconciles the object could never clear its error.
-            others = {
-                tracker.name: text
-                for tracker, text in errors.items()
-                if tracker is not self._tracker and tracker.selector.may_reconcile(self.subject.body)
-            }
+            others = self._of_others(errors)
             if type_ == self._tracker.type:
                 after = self._with_own(after, type_, held, others, is_claimed=bool(errors))
             elif others:
-                after = _put(after, type_, held)
+                after = put_condition(after, type_, held)
         return after
+
+    def _of_others(self, errors: dict[ErrorTracker, str]) -> dict[str, str]:
+        """Return the errors of the other controllers, by name."""
+        # A controller that no longer reconciles the object could never clear its error.
+        return {
+            tracker.name: text
+            for tracker, text in errors.items()
+            if tracker is not self._tracker and tracker.selector.may_reconcile(self.subject.body)
+        }
 
     def _with_own(
         self, after: list[Raw], type_: str, held: Raw | None, others: dict[str, str], *, is_claimed: bool
     ) -> list[Raw]:
         """Return the conditions with this controller's error set or cleared. `held` is the stored condition."""
-        result = self._result()
-        has_failed = result in (RunResult.FAILURE, RunResult.INVALID)
+        has_failed = self._has_failed()
         facts = Facts(
-            result,
+            self._result(),
             stored=held,
             wanted=find_condition(after, type_),
             is_set=self._is_set(type_),
@@ -165,7 +173,7 @@ class ErrorEdit:
     ) -> list[Raw]:
         match action:
             case Action.KEEP_STORED:
-                return _put(after, type_, held)
+                return put_condition(after, type_, held)
             case Action.USE_HANDLERS:
                 return after
             case Action.REMEMBER_HANDLERS:
@@ -173,14 +181,20 @@ class ErrorEdit:
                 return after
             case Action.SET_ERROR:
                 reason = self._reason(held, others)
-                return self._set(_put(after, type_, held), type_, reason, self._message(type_, others))
+                return self._set(put_condition(after, type_, held), type_, reason, self._message(type_, others))
             case Action.REMOVE_OWN_LINE:
                 assert held is not None
-                return self._set(_put(after, type_, held), type_, held["reason"], _lines(others))
+                message = self._tracker.group.message_of(type_, others)
+                return self._set(put_condition(after, type_, held), type_, held["reason"], message)
             case Action.REMOVE:
-                return _put(after, type_, None)
+                return put_condition(after, type_, None)
+
+    def _has_failed(self) -> bool:
+        return self._result() in (RunResult.FAILURE, RunResult.INVALID)
 
     def _result(self) -> RunResult:
+        if self._report.outcome is Outcome.THROTTLED:
+            return RunResult.FREE_RETRY
         if self._report.outcome is Outcome.FAILURE:
             return RunResult.FREE_RETRY if is_free_retry(self._request, self._report) else RunResult.FAILURE
         return RunResult.INVALID if self._report.validation_error else RunResult.SUCCESS
@@ -215,12 +229,16 @@ class ErrorEdit:
     def _reason(self, held: Raw | None, others: dict[str, str]) -> str:
         if others and held is not None and is_error(held):
             return str(held["reason"])  # or the controllers would take turns
+        return self._own_reason()
+
+    def _own_reason(self) -> str:
         return REASON_INVALID if self._report.is_invalid or self._report.validation_error else REASON
 
     def _message(self, type_: str, others: dict[str, str]) -> str:
-        message = shortened(self._report.validation_error or self._report.why, _LONGEST_ERROR)
-        is_shared = len(self._tracker.group.by_type[type_]) > 1
-        return _lines({**others, self._tracker.name: message}) if is_shared else message
+        return self._tracker.group.message_of(type_, {**others, self._tracker.name: self._own_message()})
+
+    def _own_message(self) -> str:
+        return shortened(self._report.validation_error or self._report.why, _LONGEST_ERROR)
 
     def _avoids_rewording(self, held: Raw | None, message: str) -> bool:
         """Return whether to keep a similar error: without a status subresource, a write looks like a spec change."""
@@ -255,17 +273,3 @@ class ErrorEdit:
             if other is not tracker:
                 other.scheduler.schedule(self._uid, 0.0, Trigger.MODIFIED)
         return rerun(self._request, raw, now) if report.saw_conditions else again
-
-
-def _put(conditions: list[Raw], type_: str, wanted: Raw | None) -> list[Raw]:
-    """Return the conditions with the one of this type replaced in place, appended, or removed if `wanted` is `None`."""
-    result = [condition for condition in conditions if condition["type"] != type_]
-    if wanted is not None:
-        indices = (index for index, condition in enumerate(conditions) if condition["type"] == type_)
-        result.insert(next(indices, len(result)), wanted)
-    return result
-
-
-def _lines(errors: dict[str, str]) -> str:
-    """Return the message of a condition that several controllers share."""
-    return "\n".join(f"{name}: {' '.join(text.split())}" for name, text in sorted(errors.items()))[:_LONGEST_MESSAGE]

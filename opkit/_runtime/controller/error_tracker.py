@@ -1,5 +1,5 @@
 """
-Track which controller of a kind has reported which error condition (rule 17.10).
+Track which controller of a kind has reported which error condition, and which reports health (rules 17.10, 17.14).
 
 If several controllers name the same condition, its message has one `controller: error` line for each that is failing.
 """
@@ -11,8 +11,10 @@ import datetime
 import logging
 from collections.abc import Callable
 
-from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.conditions import stored
+from opkit._core.api.health import HEALTH_CONDITIONS, OBSERVED_GENERATION, READY, unobserved_generation
+from opkit._core.api.patches import merged
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Subject
 from opkit._runtime.controller.error_condition import (
@@ -28,6 +30,7 @@ from opkit.errors import ApiError
 logger = logging.getLogger("opkit.objects")
 
 _CHANGED_BY_EVERY_WRITE = ("resourceVersion", "generation", "managedFields")
+_LONGEST_MESSAGE = 32768
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -37,6 +40,17 @@ class ErrorTrackers:
     members: list[ErrorTracker] = dataclasses.field(default_factory=list)
     by_type: dict[str, list[ErrorTracker]] = dataclasses.field(default_factory=dict)
     """The members that have an error condition, by its type."""
+    with_health: list[ErrorTracker] = dataclasses.field(default_factory=list)
+    """The members that have `health=True`."""
+
+    def has_health(self, subject: Subject) -> bool:
+        """Return whether opkit maintains an object's health fields. kstatus ignores those of a terminating object."""
+        is_selected = any(member.selector.selects(subject.body) for member in self.with_health)
+        return is_selected and "status" in subject.resource.subresources and not is_deleting(subject.body)
+
+    def health_reporter(self, raw: Raw) -> ErrorTracker | None:
+        """Return the controller that reports an object's health, or `None` if the object is paused."""
+        return next((member for member in self.with_health if member.selector.may_reconcile(raw)), None)
 
     def errors(self, held: Raw | None, uid: str) -> dict[ErrorTracker, str]:
         """Return the errors that a stored condition reports, by the controller that failed."""
@@ -46,8 +60,18 @@ class ErrorTrackers:
         message = str(held.get("message") or "")
         if setters := [member for member in members if member.kept.get(uid, (None,))[0] == content_hash(held)]:
             return {setters[0]: message}
-        if not is_error(held):
-            return {}
+        return self.errors_in(held["type"], message) if is_error(held) else {}
+
+    def message_of(self, type_: str, errors: dict[str, str]) -> str:
+        """Return the message for the errors, by controller name, of the members with this error condition."""
+        if len(self.by_type[type_]) == 1:
+            return next(iter(errors.values()))
+        lines = (f"{name}: {' '.join(text.split())}" for name, text in sorted(errors.items()))
+        return "\n".join(lines)[:_LONGEST_MESSAGE]
+
+    def errors_in(self, type_: str, message: str) -> dict[ErrorTracker, str]:
+        """Return the errors in a message that `message_of` has built."""
+        members = self.by_type[type_]
         if len(members) == 1:
             return {members[0]: message}
         lines = dict(line.partition(": ")[::2] for line in message.split("\n"))
@@ -67,6 +91,7 @@ class ErrorTracker:
         selector: ControllerSelector,
         scheduler: Scheduler,
         now: Callable[[], datetime.datetime],
+        has_health: bool,
     ) -> None:
         """Create the tracker for the controller with this name, and add it to `group`."""
         self.name = name
@@ -80,8 +105,10 @@ class ErrorTracker:
         self.kept: dict[str, tuple[int, int]] = {}
         """By UID: hashes of the False condition that a failing handler set itself, and of that failure."""
         self.is_pruned = False
-        self._is_rejected = False
+        self._warnings: set[str] = set()
         group.members.append(self)
+        if has_health:
+            group.with_health.append(self)
         if type is not None:
             group.by_type.setdefault(type, []).append(self)
 
@@ -102,6 +129,9 @@ class ErrorTracker:
             for condition in after
             if self._reports_failure(condition, find_condition(before, condition["type"]))
         }
+        if READY in types and self.group.with_health and unobserved_generation(new) is None:
+            types.update(HEALTH_CONDITIONS)  # these are written with the error, as is the observed generation
+            old = merged(old, {"status": {OBSERVED_GENERATION: metadata(new).get("generation")}})
         return bool(types) and _without(new, types) == _without(old, types)
 
     def is_reported(self, raw: Raw) -> bool:
@@ -117,32 +147,61 @@ class ErrorTracker:
 
     def note_pruned(self, subject: Subject) -> None:
         """Warn once that the API server drops the condition, and stop writing it."""
-        if not self.is_pruned:
-            self.is_pruned = True
-            logger.warning(
-                "%s can't set its error_condition %s, because the API server drops status.conditions from %s. Add "
-                "that field to the CRD's schema and restart the operator, or remove the option.",
-                self.name,
-                self.type,
-                self.resource.current.kind_name,
-                extra=subject.log_fields(),
-            )
+        self.is_pruned = True
+        self._warn_once(
+            subject,
+            "%s can't set its error_condition %s, because the API server drops status.conditions from %s. Add "
+            "that field to the CRD's schema and restart the operator, or remove the option.",
+            self.name,
+            self.type,
+            self.resource.current.kind_name,
+        )
 
     def note_rejected(self, subject: Subject, error: ApiError) -> None:
         """Warn once if the API server rejects the condition because the status lacks other fields."""
         causes = error.details.get("causes") or ()
         fields = [str(cause.get("field")) for cause in causes if cause.get("reason") == "FieldValueRequired"]
-        if (missing := [field for field in fields if ".conditions" not in field]) and not self._is_rejected:
-            self._is_rejected = True
-            logger.warning(
+        if missing := [field for field in fields if ".conditions" not in field]:
+            self._warn_once(
+                subject,
                 "%s can't set its error_condition %s, because the CRD of %s requires %s. Make that optional in the "
                 "CRD, as `opkit generate` does for a typed resource, and apply the CRD.",
                 self.name,
                 self.type,
                 self.resource.current.kind_name,
                 " and ".join(missing),
-                extra=subject.log_fields(),
             )
+
+    def check_crd_for_health(self, subject: Subject) -> None:
+        """Warn once if an object shows that the installed CRD lacks something that `health=True` needs."""
+        if self not in self.group.with_health:
+            return
+        if "status" not in subject.resource.subresources:
+            problem = "has no status subresource, so only errors are reported"
+        elif not subject.body.get("status"):
+            problem = "has no default for the status, so a new object looks healthy until it is reconciled"
+        else:
+            return
+        self._warn_once(
+            subject,
+            f"%s has health=True, but the CRD of %s {problem}. Apply a CRD that `opkit check` accepts.",
+            self.name,
+            subject.resource.kind_name,
+        )
+
+    def note_ignored_health(self, subject: Subject) -> None:
+        """Warn once that this controller's handler has set a condition that belongs to another controller."""
+        self._warn_once(
+            subject,
+            "%s can't set Ready, Reconciling or Stalled, because another controller reports the object's health. Use "
+            'another condition, or raise opkit.TemporaryError with error_condition="Ready".',
+            self.name,
+        )
+
+    def _warn_once(self, subject: Subject, message: str, *details: object) -> None:
+        if message not in self._warnings:
+            self._warnings.add(message)
+            logger.warning(message, *details, extra=subject.log_fields())
 
     def forget(self, uid: str) -> None:
         """Forget the condition that a failing handler set on an object."""

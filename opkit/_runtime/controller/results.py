@@ -12,12 +12,14 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from opkit._core.api.body import Raw, identity
-from opkit._core.api.conditions import applied, are_changed
+from opkit._core.api.conditions import applied, are_changed, without_changes
+from opkit._core.api.health import HEALTH_CONDITIONS
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._runtime.controller.error_edit import ErrorEdit, edit_for
 from opkit._runtime.controller.error_tracker import ErrorTracker
 from opkit._runtime.controller.failure_events import FailureEvents
+from opkit._runtime.controller.health_edit import health_edit_for, remove_health_changes
 from opkit._runtime.handlers.patch import Patch
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, is_free_retry
@@ -90,6 +92,10 @@ class Results:
         """Keep the patch and the conditions of a handler call that has just ended, until they are delivered."""
         made = run.__dict__  # holds only the arguments that the handler used
         conditions = run.conditions if "conditions" in made and are_changed(run.conditions) else None
+        if self._errors is not None and self._errors.group.has_health(subject):
+            # The health depends on how the run ends, so only `settle` writes it.
+            remove_health_changes(made.get("patch", {}), subject.body)
+            conditions = conditions and without_changes(conditions, HEALTH_CONDITIONS)
         if made.get("patch") or conditions is not None:
             written_by = (self._controller, identity(run.raw))
             patch = made.get("patch", {})
@@ -104,9 +110,7 @@ class Results:
         """
         Send a finished reconcile's patch, record its outcome, and return the retry, requeue or resync to queue, if any.
         """
-        edit = None
-        if self._errors is not None and self._errors.group.by_type:  # a controller of the kind has an error condition
-            edit = edit_for(self._errors, request, report, saw_failure=request.key in self.failing)
+        edit = self._edit_for(request, report)
         if edit is not None:
             await self._write_with_error(report, edit)
         elif (report.patch is not None or report.conditions is not None) and report.outcome is not Outcome.CANCELLED:
@@ -130,6 +134,14 @@ class Results:
         if report.outcome is Outcome.FAILURE and self._failures is not None and not is_free_retry(request, report):
             self._failures.post(request.key, report)
         return again if edit is None else edit.follow_up(again, now)
+
+    def _edit_for(self, request: Request, report: Report) -> ErrorEdit | None:
+        """Return the edit of the conditions that opkit maintains, if a finished reconcile needs one."""
+        if self._errors is None or not self._errors.group.by_type:
+            return None
+        saw_failure = request.key in self.failing
+        health = health_edit_for(self._errors, request, report, self.policy, saw_failure=saw_failure)
+        return health or edit_for(self._errors, request, report, saw_failure=saw_failure)
 
     def clear_failure(self, uid: str) -> None:
         """Stop counting an object as failing."""
@@ -283,6 +295,7 @@ class Results:
                 manager=self._manager,
                 on_error=functools.partial(self._unsent.note_failure, subject),
                 defers_conditions=isinstance(conditions, ErrorEdit),
+                observed_generation=conditions.observed_generation if isinstance(conditions, ErrorEdit) else None,
             )
             return sender.send(patch, conditions, reads_live=reads_live)
 

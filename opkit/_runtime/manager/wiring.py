@@ -256,6 +256,7 @@ class Wiring:
             finalizers=finalizers.declared,
             inherited=finalizers.inherited,
             kopf_state=runtime.kopf_state(),
+            has_health=(lambda: "status" in resource.current.subresources) if plan.health else None,
         )
         scheduler = mode.scheduler(
             controller_queue,
@@ -278,6 +279,7 @@ class Wiring:
             selector=selector,
             scheduler=scheduler,
             now=runtime.clock.wall,
+            has_health=plan.health,
         )
         resync = settings.reconcile.resync if isinstance(plan.resync, FromSettings) else plan.resync
         long_waits = ThrottleEvents(plan.name, runtime.events, selector.store.get, now)

@@ -94,6 +94,13 @@ class RetryPolicy:
         again.attempt, again.body = request.attempt + 1 if has_failed else 1, request.body
         return again
 
+    def is_final(self, request: Request, report: Report) -> bool:
+        """Return whether a reconcile's failure is permanent, or its last attempt."""
+        # Finalizers are retried forever, or the object could never be deleted.
+        if report.finalizing or isinstance(report.error, NotSynced | OutcomeUnknown):
+            return False
+        return report.is_invalid or is_permanent(report.error) or self.retry.exhausted(request.attempt)
+
     def _after_success(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
         after = report.result.requeue_after if report.result is not None else None
         if after is not None:
@@ -107,11 +114,7 @@ class RetryPolicy:
         delay = _requested_delay(report, rng)
         if delay is None and request.retry_due is not None and request.retry_due > now:
             return _restore_retry(request, request.retry_due)
-        # Finalizers are retried forever, or the object could never be deleted.
-        is_final = report.is_invalid or is_permanent(report.error) or self.retry.exhausted(failures)
-        if is_final and not (
-            report.finalizing or report.is_unsaved or isinstance(report.error, NotSynced | OutcomeUnknown)
-        ):
+        if self.is_final(request, report) and not report.is_unsaved:
             return self._give_up(request, report, now, rng)
         if delay is None:
             delay = self.retry.delay(failures, rng.random())

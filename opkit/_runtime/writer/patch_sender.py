@@ -14,7 +14,8 @@ from typing import Any
 
 from opkit._core.api.body import Raw, metadata, reference, without_nulls
 from opkit._core.api.conditions import stored
-from opkit._core.api.patch_fields import without
+from opkit._core.api.health import OBSERVED_GENERATION
+from opkit._core.api.patch_fields import value_at, without
 from opkit._core.api.protocol import PatchType
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.store import WrittenBy
@@ -50,17 +51,20 @@ class PatchSender:
         manager: str | None = None,
         on_error: Callable[[ApiError], None] = lambda error: None,
         defers_conditions: bool = False,
+        observed_generation: int | None = None,
     ) -> None:
         """
         Create the sender. `on_error` gets the error of each part that `send` fails to deliver.
 
         With `defers_conditions`, the conditions of a failed status are left to the caller, which adds the error.
+        `observed_generation` is stored only together with all of the conditions, which it describes.
         """
         self._writer = writer
         self._resource = resource
         self._baseline = baseline
         self._on_error = on_error
         self._defers_conditions = defers_conditions
+        self._observed_generation = observed_generation
         self._failure: Exception | None = None
         meta = metadata(baseline.received)
         self._patch = functools.partial(
@@ -184,10 +188,10 @@ class PatchSender:
         if reads_live or baseline.version not in (None, version_of(known)):
             known = await self._writer.get_or_list(self._resource, known)
         for tries_left in reversed(range(_TRIES)):
-            wanted = self._changed_conditions(conditions, known)
-            if wanted is None:
+            changes = self._condition_changes(conditions, known)
+            if not changes:
                 return await self._send_fields(patch) if patch else []
-            whole = {"status": {**(patch.get("status") or {}), "conditions": wanted}}
+            whole = {"status": {**(patch.get("status") or {}), **changes}}
             if baseline.version is not None:
                 return await self._send_fields(whole)  # this conflicts unless `known` has that version
             baseline.check(patch, known)
@@ -201,17 +205,22 @@ class PatchSender:
                 known = await self._writer.read_after_rejection(error, self._resource, known)
         raise AssertionError("unreachable: the last attempt to patch the conditions returns or raises")
 
-    def _changed_conditions(self, conditions: ConditionsEdit, known: Raw) -> list[Raw] | None:
-        """Return the conditions to store in an object, or `None` if it has them."""
+    def _condition_changes(self, conditions: ConditionsEdit, known: Raw) -> Raw:
+        """Return the conditions and the observed generation as status fields, without those that an object has."""
         before = stored(known)
         if before is None:
             logger.warning(
                 "The conditions of %s are not a valid list of conditions, and will be replaced.", reference(known)
             )
         wanted = conditions(before or [])
-        if self._baseline.is_partial:
-            wanted = conditions_without_success(before or [], wanted)
-        return None if wanted == before else wanted
+        allowed = conditions_without_success(before or [], wanted) if self._baseline.is_partial else wanted
+        changes: Raw = {} if allowed == before else {"conditions": allowed}
+        if (
+            self._observed_generation not in (None, value_at(known, ("status", OBSERVED_GENERATION)))
+            and allowed == wanted
+        ):
+            changes[OBSERVED_GENERATION] = self._observed_generation
+        return changes
 
     def _newest(self) -> Raw:
         own = self._baseline.newest()
