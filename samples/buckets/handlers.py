@@ -48,7 +48,7 @@ async def connect(bucket: Bucket, cluster: opkit.Cluster, memo: opkit.Memo) -> t
     throttle_key=provider,
     external_fields=["id"],
     resync=600,
-    error_condition="Ready",
+    health=True,
 )
 async def reconcile(
     bucket: Bucket,

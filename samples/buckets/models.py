@@ -54,14 +54,7 @@ class BucketStatus(BaseModel):
     conditions: Annotated[list[opkit.Condition], opkit.schema.conditions()] = []
 
 
-@opkit.resource(
-    "buckets.v1.example.com",
-    columns=[
-        opkit.column("ID", ".status.id"),
-        opkit.column("Ready", '.status.conditions[?(@.type=="Ready")].status'),
-        opkit.column("Reason", '.status.conditions[?(@.type=="Ready")].reason'),
-    ],
-)
+@opkit.resource("buckets.v1.example.com", columns=[opkit.column("ID", ".status.id")])
 # The name of the Secret adds "-bucket", and may have 253 characters.
 @opkit.schema.metadata_name(max_length=246)
 class Bucket(opkit.Object):

@@ -14,7 +14,7 @@ CREATED_BY = "example.com/created-by"
 WHEN_FULL = "example.com/when-full"  # keeps the field that v1alpha1 lacks
 
 
-@opkit.reconcile(Memcached, owns=["services.v1", "deployments.apps"])
+@opkit.reconcile(Memcached, owns=["services.v1", "deployments.apps"], health=True)
 async def reconcile(cache: Memcached, cluster: opkit.Cluster, conditions: opkit.Conditions) -> None:
     """Create or repair the children of a Memcached, and report whether it is ready."""
     _, servers = await cluster.sync([children.service(cache), children.deployment(cache)])

@@ -40,9 +40,7 @@ class MemcachedStatus(BaseModel):
     conditions: Annotated[list[opkit.Condition], opkit.schema.conditions()] = []
 
 
-@opkit.resource(
-    "memcacheds.v1.example.com", columns=[opkit.column("Ready", '.status.conditions[?(@.type=="Ready")].status')]
-)
+@opkit.resource("memcacheds.v1.example.com")
 @SERVICE_NAME
 class Memcached(opkit.Object):
     """A group of Memcached servers."""

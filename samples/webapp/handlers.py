@@ -11,7 +11,7 @@ import children
 from nameserver import create_dns, drop_dns
 
 import opkit
-from opkit import Body, Meta
+from opkit import Body
 
 opkit.use_defaults("0.4")
 
@@ -24,32 +24,20 @@ def is_paused(body: Body) -> bool:
     return bool(body.spec.get("paused"))
 
 
-@opkit.filter.update
-def only_contact_changed(new: Body, old: Body) -> bool:
-    """Return whether only `spec.contact` changed, which no child depends on."""
-
-    def rest(body: Body) -> dict[str, Any]:
-        return {key: value for key, value in body.spec.items() if key != "contact"}
-
-    return new.spec != old.spec and rest(new) == rest(old)
-
-
 @opkit.reconcile(
     WEBAPPS,
     # Changing or deleting a child triggers its owner, which repairs it.
     owns=["deployments.apps", "services", "configmaps"],
     # Checked before every run, whatever triggered it. A paused WebApp can still be deleted.
     when=~is_paused,
-    on_update=~only_contact_changed,
     retry=opkit.Retry(maximum=60),
-    # A failed run, as when the name server is down, shows in the status.
-    error_condition="Ready",
+    # Helm and Flux wait for the condition Ready. A failed run, as when the name server is down, shows there.
+    health=True,
 )
 def reconcile(
     webapp: Body,
     spec: dict[str, Any],
     status: dict[str, Any],
-    meta: Meta,
     patch: opkit.Patch,
     conditions: opkit.Conditions,
     cluster: opkit.BlockingCluster,
@@ -67,7 +55,7 @@ def reconcile(
         create_dns(host, children.address(webapp))
 
     ready, wanted = deployment.status.get("readyReplicas", 0), children.replicas(webapp)
-    patch.status.update(host=host, replicas=wanted, readyReplicas=ready, observedGeneration=meta.get("generation"))
+    patch.status.update(host=host, replicas=wanted, readyReplicas=ready)
     was_ready, message = conditions.is_true("Ready"), f"{ready} of {wanted} replicas are ready"
     if not opkit.is_ready(deployment):
         conditions.set("Ready", False, "ReplicasMissing" if ready < wanted else "RollingOut", message)

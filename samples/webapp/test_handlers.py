@@ -91,7 +91,6 @@ def test_is_idempotent(op, shop):
 @pytest.mark.parametrize(
     ("patch", "by"),
     [
-        pytest.param({"spec": {"contact": "me@example.com"}}, "only_contact_changed", id="only-the-contact"),
         pytest.param({"spec": {"paused": True, "replicas": 9}}, "is_paused", id="paused"),
         pytest.param({"metadata": {"labels": {"tier": "front"}}}, "default", id="only-a-label"),
     ],

@@ -134,6 +134,8 @@ spec:
             - provider
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Observed state.
             properties:
               id:
@@ -178,6 +180,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              observedGeneration:
+                default: -1
+                format: int64
+                type: integer
             type: object
         required:
         - spec

@@ -23,9 +23,15 @@ spec:
         - name: Wanted
           type: integer
           jsonPath: .status.replicas
-        - name: Ready
+        - name: Available
           type: integer
           jsonPath: .status.readyReplicas
+        - name: Ready
+          type: string
+          jsonPath: .status.conditions[?(@.type=="Ready")].status
+        - name: Reason
+          type: string
+          jsonPath: .status.conditions[?(@.type=="Ready")].reason
         - name: Age
           type: date
           jsonPath: .metadata.creationTimestamp
@@ -72,6 +78,7 @@ spec:
                   type: boolean
             status:
               type: object
+              default: {observedGeneration: -1}  # a new object is not healthy yet
               properties:
                 host:
                   type: string
