@@ -18,7 +18,8 @@ from typing import TYPE_CHECKING
 
 from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
-from opkit._core.api.health import unobserved_generation
+from opkit._core.api.conditions import stored
+from opkit._core.api.health import READY, unobserved_generation
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._registry.plan.parts import Filters, Finalizer
@@ -284,7 +285,15 @@ class PredicateChain:
 
 
 def _outdates_health(change: Change) -> bool:
-    """Return whether an update makes the status describe another generation, as a spec change or a restore does."""
+    """Return whether an update makes the status describe another generation, or hides that the object is not ready."""
     if change.type is not ChangeType.UPDATED or change.old is None or is_deleting(change.body):
         return False
-    return unobserved_generation(change.body) not in (None, unobserved_generation(change.old))
+    before = unobserved_generation(change.old)
+    if (after := unobserved_generation(change.body)) is not None:
+        return after != before
+    # A restore or another controller can replace the whole list of conditions.
+    return before is None and change.written_by is None and _is_unready(change.old) and not _is_unready(change.body)
+
+
+def _is_unready(raw: Raw) -> bool:
+    return any(condition["type"] == READY and condition.get("status") != "True" for condition in stored(raw) or ())

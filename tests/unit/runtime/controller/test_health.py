@@ -326,6 +326,16 @@ def test_restored_status_is_replaced(start):
     assert health(op.get(app)) == "Current"
 
 
+@triggering
+@pytest.mark.parametrize("type_", ["Ready", "Other"])
+@pytest.mark.parametrize("mode", ["waits", "permanent"])
+def test_conditions_that_another_client_has_replaced_are_corrected(start, mode, type_):
+    op, app = start(spec={"mode": mode})
+    op.modify_status(app, {"conditions": [{**OTHER, "type": type_}]})
+    op.advance(1)
+    assert (len(op.calls()), health(op.get(app))) == (2, MODES[mode][0])
+
+
 @sharing
 @pytest.mark.parametrize("option", ["Ready", "BackedUp", None])
 def test_second_controller_cannot_make_an_object_ready(start, registry, caplog, option):
