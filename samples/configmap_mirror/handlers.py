@@ -6,7 +6,6 @@ A ConfigMap with the label `mirror.example.com/enabled=true` is copied into the 
 """
 
 import logging
-from collections.abc import Collection
 from typing import Any
 
 import opkit
@@ -17,8 +16,9 @@ opkit.use_defaults("0.4")
 CONFIGMAPS = "configmaps"
 ENABLED = "mirror.example.com/enabled"
 NAMESPACES = "mirror.example.com/namespaces"
-SOURCE = "mirror.example.com/source-uid"
-SOURCE_NAMESPACE = "mirror.example.com/source-namespace"
+OWNER = "opkit/owner"
+ORIGIN = "opkit/origin"
+LEGACY_SOURCE = "mirror.example.com/source-namespace"
 
 REQUEUE_DELAY = 60
 
@@ -29,45 +29,27 @@ def configure(settings: opkit.Settings) -> None:
     settings.finalizers.on_leave = opkit.OnLeave.FINALIZE
 
 
-# Owner references cannot cross namespaces, so a label leads from a changed or deleted copy to its original.
-@opkit.secondary(CONFIGMAPS, of=CONFIGMAPS)
-def original_of(name: str, labels: dict[str, str]) -> tuple[str, str] | None:
-    return (labels[SOURCE_NAMESPACE], name) if SOURCE_NAMESPACE in labels else None
-
-
-# For `opkit generate`: reconciling a resource grants only read and patch permissions.
-@opkit.rbac("configmaps", verbs=["create", "delete"])
-@opkit.reconcile(CONFIGMAPS, label_selector={ENABLED: "true"})
-async def mirror(
-    body: Body,
-    name: str,
-    uid: str,
-    cluster: Cluster,
-    event: opkit.Event,
-    logger: logging.LoggerAdapter[logging.Logger],
-) -> opkit.Result:
-    wanted = wanted_namespaces(body)
-    await remove_copies(cluster, uid, keep=wanted)
-    missing: set[str] = set()
-    for target in sorted(wanted):
-        try:
-            existing = await find(cluster, name, target)
-            if existing is not None and existing.labels.get(SOURCE) != uid:
-                event("NotMirrored", f"A different ConfigMap {name} already exists in {target}.", type="Warning")
-                continue
-            await cluster.apply(copy_of(body, target), force=True)  # `force` reverts manual edits
-        except opkit.NotFound:
-            missing.add(target)
-    if missing:
-        logger.warning("Waiting for the namespaces %s.", ", ".join(sorted(missing)))
+@opkit.reconcile(CONFIGMAPS, label_selector={ENABLED: "true"}, owns=[CONFIGMAPS], cross_namespace=True)
+async def mirror(body: Body, cluster: Cluster, event: opkit.Event) -> opkit.Result:
+    targets = wanted_namespaces(body)
+    for copy in await find_copies(cluster, body):
+        # `sync` rejects a legacy copy, and after a restore it takes back only the copies that are listed.
+        if OWNER not in copy.labels or (copy.labels[OWNER] != body.uid and copy.namespace not in targets):
+            await delete_copy(cluster, copy)
+    try:
+        await cluster.sync([copy_of(body, target) for target in sorted(targets)])
+    except (opkit.AlreadyOwned, opkit.NotFound) as error:
+        # The other namespaces are done. Neither a freed name nor a new namespace triggers a run.
+        event("NotMirrored", error.message, type="Warning")
         return opkit.success(requeue_after=REQUEUE_DELAY)
     return opkit.success()
 
 
-# Owner references cannot cross namespaces, so a finalizer has to delete the copies.
+# opkit deletes the copies with their original, but not when the original only loses the label.
 @opkit.finalizer(CONFIGMAPS, name="mirror.example.com/copies")
-async def remove_all_copies(uid: str, cluster: Cluster) -> None:
-    await remove_copies(cluster, uid, keep=set())
+async def remove_all_copies(body: Body, cluster: Cluster) -> None:
+    for copy in await find_copies(cluster, body):
+        await delete_copy(cluster, copy)
 
 
 @opkit.delete(CONFIGMAPS)
@@ -84,29 +66,31 @@ def wanted_namespaces(body: Body) -> set[str]:
 
 def copy_of(body: Body, namespace: str) -> dict[str, Any]:
     """Return a copy of the ConfigMap. It omits the original's labels, or it would be mirrored too."""
-    labels = {SOURCE: body.uid, SOURCE_NAMESPACE: body.namespace}
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": {"name": body.name, "namespace": namespace, "labels": labels},
+        "metadata": {"name": body.name, "namespace": namespace},
         "data": body.get("data") or {},
         "binaryData": body.get("binaryData") or {},
     }
 
 
-async def find(cluster: Cluster, name: str, namespace: str) -> Body | None:
-    """Return the ConfigMap, or `None` if it does not exist."""
-    try:
-        return await cluster.get(CONFIGMAPS, name, namespace)
-    except opkit.NotFound:
-        return None
+async def find_copies(cluster: Cluster, original: Body) -> list[Body]:
+    """Return an original's copies, except those that a user keeps."""
+    candidates = await cluster.list(CONFIGMAPS, field_selector=f"metadata.name={original.name}", all_namespaces=True)
+    return [candidate for candidate in candidates if is_copy(candidate, original)]
 
 
-async def remove_copies(cluster: Cluster, uid: str, keep: Collection[str]) -> None:
-    """Delete an original's copies, except in the namespaces to keep."""
-    for copy in await cluster.list(CONFIGMAPS, label_selector=f"{SOURCE}={uid}", all_namespaces=True):
-        if copy.namespace not in keep:
-            try:
-                await cluster.delete(CONFIGMAPS, copy.name, copy.namespace, uid=copy.uid)
-            except opkit.NotFound:
-                pass  # already deleted
+def is_copy(candidate: Body, original: Body) -> bool:
+    """Return whether a ConfigMap was copied from an original. It compares names, because a restore changes UIDs."""
+    if candidate.namespace == original.namespace or "opkit/keep" in candidate.annotations:
+        return False
+    if OWNER not in candidate.labels:
+        return candidate.labels.get(LEGACY_SOURCE) == original.namespace
+    names = f":{candidate.namespace}/{candidate.name}:ConfigMap/{original.namespace}/{original.name}:"
+    return names in candidate.annotations.get(ORIGIN, "")
+
+
+async def delete_copy(cluster: Cluster, copy: Body) -> None:
+    """Delete a copy, but never another ConfigMap that has replaced it."""
+    await cluster.delete(CONFIGMAPS, copy.name, copy.namespace, uid=copy.uid, missing_ok=True)

@@ -1,5 +1,6 @@
 """Test the ConfigMap mirror in virtual time."""
 
+import contextlib
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ TARGETS = "mirror.example.com/namespaces"
 
 @pytest.fixture
 def op(event_injector):
-    return event_injector(HANDLERS)
+    return event_injector(HANDLERS, production_pruning=True)
 
 
 @pytest.fixture
@@ -53,12 +54,23 @@ def test_removes_the_copy_from_an_unlisted_namespace(op, original):
     assert not op.exists("configmaps", "cm", "two")
 
 
-def test_does_not_overwrite_an_unrelated_configmap(op):
-    op.add("configmaps", "cm", "one", data={"theirs": "yes"})
-    op.add("configmaps", "cm", labels=LABELS, annotations={TARGETS: "one"}, data={"a": "1"})
+@pytest.mark.parametrize("is_copy", [False, True], ids=["plain", "another team's copy"])
+def test_a_taken_name_and_a_missing_namespace_block_no_other_copy(op, original, is_copy):
+    op.add("namespaces", "blue")
+    if is_copy:
+        op.add("configmaps", "cm", "red", labels=LABELS, annotations={TARGETS: "blue"}, data={"a": "theirs"})
+    else:
+        op.add("configmaps", "cm", "blue", data={"a": "theirs"})
     op.settle()
-    assert op.get("configmaps", "cm", "one")["data"] == {"theirs": "yes"}
-    assert [event["reason"] for event in op.list("events")] == ["NotMirrored"]
+    theirs = op.get("configmaps", "cm", "blue")
+    op.modify(original, {"metadata": {"annotations": {TARGETS: "absent,blue,two"}}, "data": {"a": "2"}})
+    op.advance(10)
+    assert op.get("configmaps", "cm", "two")["data"] == {"a": "2"}
+    assert not op.exists("configmaps", "cm", "one")
+    assert {event["reason"] for event in op.list("events")} == {"NotMirrored"}
+    op.delete(original)
+    op.settle()
+    assert op.get("configmaps", "cm", "blue") == theirs
 
 
 def test_waits_for_a_namespace(op):
@@ -80,3 +92,86 @@ def test_removing_the_label_deletes_the_copies_and_the_finalizer(op, original):
     op.settle()
     assert [body.namespace for body in op.list("configmaps")] == ["default"]
     assert not op.get(original).metadata.get("finalizers")
+
+
+@contextlib.contextmanager
+def stopped(op):
+    with op.burst():
+        yield
+        op.restart(kill=True)
+    op.settle()
+
+
+def restore(op, *namespaces):
+    """Lose the ConfigMaps of these namespaces without a cleanup, and create them from a backup in that order."""
+    backup = [op.get("configmaps", "cm", namespace) for namespace in namespaces]
+    for namespace in namespaces:
+        op.modify(("configmaps", "cm", namespace), {"metadata": {"finalizers": None}})
+        op.delete(("configmaps", "cm", namespace))
+    kept = ("name", "namespace", "labels", "annotations", "finalizers")
+    for saved in backup:
+        op.add({**saved, "metadata": {key: value for key, value in saved.metadata.items() if key in kept}})
+
+
+def copies(op):
+    return {body.namespace: body["data"] for body in op.list("configmaps") if body.namespace != "default"}
+
+
+ORIGINAL = ("configmaps", "cm", "default")
+
+# Each patch of the original, with the copies that it leaves. `None` deletes the original.
+EDITS = [
+    pytest.param({"data": {"a": None, "b": "2"}}, {"one": {"b": "2"}, "two": {"b": "2"}}, id="change"),
+    pytest.param({"metadata": {"annotations": {TARGETS: "one"}}}, {"one": {"a": "1"}}, id="shorter list"),
+    pytest.param({"metadata": {"labels": None}}, {}, id="no label"),
+    pytest.param(None, {}, id="deletion"),
+]
+
+
+def edit(op, patch):
+    if patch is None:
+        op.delete(ORIGINAL)
+    else:
+        op.modify(ORIGINAL, patch)
+
+
+def check_result(op, expected):
+    assert copies(op) == expected
+    assert expected or not any(body.metadata.get("finalizers") for body in op.list("configmaps"))
+
+
+@pytest.mark.parametrize(("patch", "expected"), EDITS)
+@pytest.mark.parametrize("order", ["default one two", "one two default", "default"])
+def test_copies_follow_a_restored_original(op, original, order, patch, expected):
+    with stopped(op):
+        restore(op, *order.split())
+    edit(op, patch)
+    op.settle()
+    check_result(op, expected)
+
+
+@pytest.mark.parametrize(("patch", "expected"), [case for case in EDITS if case.id != "no label"])
+def test_copies_follow_an_edit_between_a_restore_and_the_first_run(op, original, patch, expected):
+    with stopped(op):
+        restore(op, "default", "one", "two")
+        edit(op, patch)
+    check_result(op, expected)
+
+
+@pytest.mark.parametrize(("patch", "expected"), EDITS)
+def test_copies_follow_an_edit_while_the_operator_is_down(op, original, patch, expected):
+    with stopped(op):
+        edit(op, patch)
+    check_result(op, expected)
+
+
+@pytest.mark.parametrize(("patch", "expected"), EDITS)
+def test_legacy_copies_are_replaced_or_deleted(op, original, patch, expected):
+    with stopped(op):
+        op.modify(original, {"metadata": {"finalizers": ["mirror.example.com/copies"]}})
+        labels = {"mirror.example.com/source-uid": original.uid, "mirror.example.com/source-namespace": "default"}
+        for namespace in ("one", "two"):
+            op.delete(("configmaps", "cm", namespace))
+            op.add("configmaps", "cm", namespace, labels=labels, data={"a": "1"})
+        edit(op, patch)
+    check_result(op, expected)
