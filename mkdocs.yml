@@ -86,6 +86,7 @@ nav:
   - Operations:
       - docs/operations/deploying.md
       - docs/operations/helm.md
+      - docs/operations/gitops.md
       - docs/operations/connecting.md
       - docs/operations/monitoring.md
       - docs/operations/troubleshooting.md
