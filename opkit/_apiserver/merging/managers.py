@@ -90,7 +90,9 @@ def in_order(entries: list[ManagerEntry]) -> list[ManagerEntry]:
 
 
 def created(endpoint: Endpoint, body: Raw, manager: str, time: str) -> list[ManagerEntry]:
-    """Return the `managedFields` entries of a newly created object, all of whose fields belong to `manager`."""
+    """Return the `managedFields` entries of a newly created object, whose fields belong to `manager`."""
+    if endpoint.version.has_status:  # a create can't write the status, so no manager owns its default
+        body = {key: value for key, value in body.items() if key != "status"}
     fields = fieldsets.of(body, rules_of(endpoint))
     return [ManagerEntry(manager, UPDATE, endpoint.api_version, "", fields, time)]
 

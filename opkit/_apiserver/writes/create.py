@@ -87,10 +87,7 @@ def _as_sent(
     if namespace is not None:
         meta["namespace"] = namespace
     if entries is None:
-        owned = endpoint.to_storage(sent)
-        if endpoint.version.has_status:
-            owned.pop("status", None)
-        entries = managers.created(endpoint, owned, options.manager, context.time())
+        entries = managers.created(endpoint, endpoint.to_storage(sent), options.manager, context.time())
     managers.write(meta, entries)
     return sent, entries
 
