@@ -36,7 +36,9 @@ def version_gaps(version: Raw) -> Iterator[Gap]:
     if (version.get("subresources") or {}).get("status") is None:
         yield "there is no status subresource", "add `subresources: {status: {}}`"
     root = (version.get("schema") or {}).get("openAPIV3Schema") or _ANYTHING
-    yield from _status_gaps(_field(root, "status") or {})
+    if (status := _field(root, "status")) is None:
+        yield "the status would be dropped", "add `status: {type: object}` to the schema's properties"
+    yield from _status_gaps(status or {})
     for missing in missing_columns(version.get("additionalPrinterColumns") or ()):
         entry = f"{{name: {missing.name}, type: string, jsonPath: '{missing.path}'}}"
         yield f"`kubectl get` shows no column {missing.name}", f"add `{entry}` to additionalPrinterColumns"
@@ -52,7 +54,10 @@ def _status_gaps(status: Raw) -> Iterator[Gap]:
         yield "status.observedGeneration would be dropped", f"add {declaration} to the status's properties"
     elif not accepts_generations(generation, default if default is not None and has_default else NOT_OBSERVED):
         yield "status.observedGeneration does not accept every generation and the default", f"declare {declaration}"
-    if not has_default:
+    if not has_default and status is _ANYTHING:
+        declaration = f"`status: {{type: object, {PRESERVE}: true, default: {{observedGeneration: {NOT_OBSERVED}}}}}`"
+        yield "a new object looks healthy, because the status has no default", f"add {declaration} to the properties"
+    elif not has_default:
         yield (
             "a new object looks healthy, because the status has no default with an observedGeneration below 1",
             f"add `default: {{observedGeneration: {NOT_OBSERVED}}}` to the status's schema",

@@ -9,7 +9,7 @@ from __future__ import annotations
 import difflib
 from collections.abc import Iterator
 
-from opkit._cli.manifests import builtin_api, external_notes
+from opkit._cli.manifests import builtin_api, external_notes, health_notes
 from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import ResourceSelector
@@ -26,7 +26,7 @@ def notes(plan: Plan, kinds: Kinds) -> Iterator[str]:
     for handler, effect, resource in _watches(plan):
         if reason := _why_missing(resource, kinds) or _why_unwatchable(resource, kinds):
             yield _note(handler, f"{handler.name}() {effect}: {reason}")
-    for handler, problem in external_notes.problems(plan, kinds):
+    for handler, problem in (*external_notes.problems(plan, kinds), *health_notes.problems(plan, kinds)):
         yield _note(handler, f"{handler.name}() {problem}")
     for webhook in plan.webhooks:
         yield from (_note(webhook.handler, f"{webhook.name} {one}") for one in _webhook_problems(webhook, kinds))
