@@ -14,6 +14,7 @@ from opkit._crd import models
 from opkit._crd.json_schemas import json_schema
 from opkit._crd.markers import CONDITIONS
 from opkit._crd.salvage import salvage
+from opkit._crd.status import validate_status
 from opkit._crd.structural import field_schema, schema_of
 from opkit._crd.type_caches import cached_by_type
 from opkit._crd.write_back.merge import Merge
@@ -83,7 +84,7 @@ def filled_defaults(stored: Any, wanted: Any) -> dict[str, Any]:
     type_: Any = type(wanted)
     stored = stored if isinstance(stored, dict) else {}
     try:
-        defaults = changes(stored, models.read(type_, stored, ""))
+        defaults = changes(stored, validate_status(type_, stored))
     except ValueError:
         # A required field is missing. An unset field still has its default, unless that is mutable.
         fields = models.written(type_, wanted) if isinstance(wanted, pydantic.BaseModel) else {}

@@ -30,7 +30,7 @@ from opkit._crd.library_objects import (
     type_meta,
 )
 from opkit._crd.model_types import is_model as is_model
-from opkit._crd.status import read_status
+from opkit._crd.status import DEFAULT_STATUS, read_proposed_status, read_status
 from opkit._crd.write_back.readings import Reading, Readings
 from opkit.errors import InvalidObject
 
@@ -262,6 +262,8 @@ class ObjectField:
         self.default = default
         self.annotation = annotation
         self.scope = scope
+        self.has_health = False
+        """Whether this is a status to which a generated CRD has added the health fields and their default."""
         self._arguments = arguments
 
     @functools.cached_property
@@ -295,9 +297,10 @@ class ObjectField:
 
     def read(self, source: BodySource) -> Any:
         """Validate and return this field of a body. Raises `InvalidObject`."""
-        if source.raw.get(self.name) is None and self.has_default:
+        value = source.raw.get(self.name)
+        if self.has_default and (value is None or (self.has_health and value == DEFAULT_STATUS)):
             return copy.deepcopy(self.default)
-        return read_part(self.form, source, self.name)
+        return read_part(self.form, source, self.name, has_health=self.has_health)
 
 
 def _substitute_type_vars(annotation: Any, arguments: Mapping[Any, Any]) -> Any:
@@ -308,21 +311,22 @@ def _substitute_type_vars(annotation: Any, arguments: Mapping[Any, Any]) -> Any:
     return annotation[tuple(arguments.get(one, one) for one in variables)] if variables else annotation
 
 
-def read_part(type_: Any, source: BodySource, name: str) -> Any:
+def read_part(type_: Any, source: BodySource, name: str, *, has_health: bool = False) -> Any:
     """
     Validate a top-level field of a body as this type. Raises `InvalidObject`.
 
     An absent field gets the defaults of all its fields. A stored status that is invalid keeps its valid fields.
     """
-    model = _validated_part(type_, source, name)
+    model = _validated_part(type_, source, name, has_health=has_health)
     if source.readings is not None and model is not None:
         source.readings.of(source.raw).append(Reading(name, type_, source.raw.get(name) or {}, model))
     return model
 
 
-def _validated_part(type_: Any, source: BodySource, name: str) -> Any:
-    if name == "status" and not source.proposes_status:
-        return read_status(type_, source.raw)
+def _validated_part(type_: Any, source: BodySource, name: str, *, has_health: bool) -> Any:
+    if name == "status":
+        read = read_proposed_status if source.proposes_status else read_status
+        return read(type_, source.raw, has_health=has_health)
     from opkit._crd import models
 
     value = source.raw.get(name)

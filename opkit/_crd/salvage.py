@@ -37,20 +37,20 @@ class Salvaged:
     cleaned: dict[str, Any]
     """The stored status without the invalid values that a write may remove. Unknown and required fields stay."""
     is_unwritten: bool
-    """Whether the model can't be validated only because none of its fields, except for conditions, is stored yet."""
+    """Whether the model can't be validated only because none of its fields, except for opkit's, is stored yet."""
 
 
-def salvage(type_: Any, stored: Any) -> Salvaged:
-    """Read the valid part of a stored status as this type. Raises `Unreadable`."""
+def salvage(type_: Any, stored: Any, opkit_fields: Collection[str] = ("conditions",)) -> Salvaged:
+    """Read the valid part of a stored status as this type. opkit writes `opkit_fields`. Raises `Unreadable`."""
     if not isinstance(stored, dict):
         raise Unreadable
     try:
-        return _salvage(type_, stored)
+        return _salvage(type_, stored, opkit_fields)
     except Exception as error:  # hooks such as `model_post_init` are the user's code
         raise Unreadable from error
 
 
-def _salvage(type_: Any, stored: dict[str, Any]) -> Salvaged:
+def _salvage(type_: Any, stored: dict[str, Any], opkit_fields: Collection[str]) -> Salvaged:
     schema = schema_of(type_)
     omitted: set[Path] = set()
     removable: set[Path] = set()
@@ -72,7 +72,7 @@ def _salvage(type_: Any, stored: dict[str, Any]) -> Salvaged:
         if len(omitted) == count:
             break
     model = partial_model(type_, kept)
-    others = stored.keys() - {"conditions"}
+    others = stored.keys() - set(opkit_fields)
     # An undeclared key may still fill a field, through an alias or a validator.
     is_unwritten = others.isdisjoint(schema.get("properties", others)) and (
         model == partial_model(type_, {key: one for key, one in kept.items() if key not in others})

@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 import collections
+import contextlib
 import logging
 import threading
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata
+from opkit._core.api.health import NOT_OBSERVED, OBSERVED_GENERATION
 from opkit._core.reconcile.report import object_reference
 from opkit.errors import InvalidObject
 
 logger = logging.getLogger("opkit.objects")
+
+DEFAULT_STATUS = {OBSERVED_GENERATION: NOT_OBSERVED}
+"""The status of a new object, if its CRD has the health fields."""
+
+_HEALTH_FIELDS = frozenset({"conditions", OBSERVED_GENERATION})
 
 _MAX_PATHS = 10
 _MAX_WARNED = 65536
@@ -21,29 +28,30 @@ _warned: collections.OrderedDict[int, None] = collections.OrderedDict()
 _lock = threading.Lock()
 
 
-def read_status(type_: Any, raw: Raw) -> Any:
+def read_status(type_: Any, raw: Raw, *, has_health: bool = False) -> Any:
     """
     Return a stored object's status as this type. If it fails validation, keep its valid fields and log a warning.
 
     Returns `None` if the type has required fields and none of its fields has been written yet. Raises `InvalidObject`
-    if the status can't be read at all, as when it is not a map.
+    if the status can't be read at all, as when it is not a map. With `has_health`, `observedGeneration` is opkit's
+    field, even if the type declares it.
     """
     # Imported lazily, like `salvage`, because they import pydantic.
     from opkit._crd import assignments, models
 
     stored = raw.get("status") or {}
     try:
-        return assignments.track(models.read(type_, stored, "status"))
+        return assignments.track(validate_status(type_, stored))
     except models.ModelValidationError as error:
         invalid = error
 
     from opkit._crd import salvage
 
     paths = tuple(dict.fromkeys(path for path, _ in invalid.errors))
-    # opkit itself writes conditions to a new object, for example when its first reconcile fails.
-    is_new = isinstance(stored, dict) and stored.keys() <= {"conditions"}
+    # opkit itself writes these fields to a new object, for example when its first reconcile fails.
+    is_new = isinstance(stored, dict) and stored.keys() <= _HEALTH_FIELDS
     try:
-        found = salvage.salvage(type_, stored)
+        found = salvage.salvage(type_, stored, _HEALTH_FIELDS if has_health else {"conditions"})
     except salvage.Unreadable:
         _warn(raw, paths, "It can't be read. Correct or remove the stored status")
         raise InvalidObject(invalid.errors) from invalid.__cause__
@@ -51,6 +59,36 @@ def read_status(type_: Any, raw: Raw) -> Any:
         advice = "Its valid fields are kept, but the next write may remove the others unless the model accepts them"
         _warn(raw, paths, advice)
     return None if found.is_unwritten else assignments.track(found.model)
+
+
+def read_proposed_status(type_: Any, raw: Raw, *, has_health: bool = False) -> Any:
+    """Return the status that an admission request writes. Raises `InvalidObject` unless it is valid or unwritten."""
+    from opkit._crd import models
+
+    proposed = {} if raw.get("status") is None else raw["status"]
+    try:
+        return validate_status(type_, proposed)
+    except models.ModelValidationError as error:
+        has_only_health = has_health and isinstance(proposed, dict) and proposed.keys() <= _HEALTH_FIELDS
+        if has_only_health or proposed == DEFAULT_STATUS:
+            return None
+        raise InvalidObject(error.errors) from error.__cause__
+
+
+def validate_status(type_: Any, status: Any) -> Any:
+    """Validate a status as a type that may forbid the health fields as extra ones. Raises `ModelValidationError`."""
+    from opkit._crd import models, structural
+
+    undeclared: frozenset[str] = frozenset()
+    try:
+        return models.read(type_, status, "status")
+    except models.ModelValidationError:
+        if isinstance(status, dict) and OBSERVED_GENERATION in status:
+            with contextlib.suppress(Exception):  # a user's type may have no schema
+                undeclared = _HEALTH_FIELDS.difference(structural.schema_of(type_).get("properties", _HEALTH_FIELDS))
+        if not undeclared:
+            raise
+    return models.read(type_, {key: value for key, value in status.items() if key not in undeclared}, "status")
 
 
 def forget_warnings() -> None:

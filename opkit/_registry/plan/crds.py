@@ -183,6 +183,8 @@ def _compile_crd(
         library_descriptions |= outline.library_descriptions
         version = _version(one, builder.CrdVersion, problems)
         if has_health:
+            if (status := one.function.__opkit_parts__.get("status")) is not None:
+                status.has_health = True
             for problem in health_schema.problems(outline.schema):
                 problems.add(one.place, f"{one.function.__name__} can't be used with health=True: {problem}")
             outline.schema = health_schema.with_health(outline.schema)
