@@ -52,7 +52,7 @@ def test_project_reconciles_its_sample(create, opkit_command, event_injector, ki
     op.drain()
     assert op.get("deployments", "first").spec["replicas"] == 2
     resource = re.search(r"kubectl patch (\S+)", Path("README.md").read_text())[1]
-    assert op.get(resource, "first").status == {"replicas": 0}
+    assert op.get(resource, "first").status["replicas"] == 0
 
 
 @TEMPLATES

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from pathlib import Path
 
+import opkit
 import pytest
 from opkit.testing import FakeEventInjector
 
@@ -23,13 +24,15 @@ def test_creates_a_deployment(event_injector: Injector) -> None:
     assert op.get("deployments", "first").spec["replicas"] == 3
 
 
-def test_reports_ready_replicas(event_injector: Injector) -> None:
+def test_is_ready_after_the_rollout(event_injector: Injector) -> None:
     op = event_injector(HANDLERS)
     shop = op.add("shops", "first", spec={"replicas": 2})
     op.drain()
+    assert not opkit.is_ready(op.get(shop))
     op.make_ready(("deployments", "first"))
     op.drain()
-    assert op.get(shop).status == {"replicas": 2}
+    assert opkit.is_ready(op.get(shop))
+    assert op.get(shop).status["replicas"] == 2
     op.check_idempotent(shop)
 
 

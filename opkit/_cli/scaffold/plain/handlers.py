@@ -20,16 +20,21 @@ def configure(settings: opkit.Settings) -> None:
 # Called with an object's current state when it is created, when its spec or its
 # Deployment changes, and after the operator restarts. The handler may be called
 # again at any time, so keep it idempotent.
-@opkit.reconcile(RESOURCE, owns=["deployments.apps"])
+@opkit.reconcile(RESOURCE, owns=["deployments.apps"], health=True)
 async def reconcile(
     shop: opkit.Body,
     patch: opkit.Patch,
+    conditions: opkit.Conditions,
     cluster: opkit.Cluster,
 ) -> None:
     # Applies the listed children, reverts manual edits such as `kubectl scale`,
     # and deletes the children that are no longer listed.
     (deployment,) = await cluster.sync([deployment_of(shop)])
     patch.status["replicas"] = deployment.status.get("readyReplicas", 0)
+    # With health=True, Helm, Flux and `kubectl wait` rely on this condition.
+    # Set it in every run.
+    is_ready = opkit.is_ready(deployment)
+    conditions.set("Ready", is_ready, "RolledOut" if is_ready else "RollingOut")
 
 
 def deployment_of(shop: opkit.Body) -> dict[str, Any]:

@@ -20,11 +20,12 @@ def configure(settings: opkit.Settings) -> None:
 # Called with an object's current state when it is created, when its spec or its
 # Deployment changes, and after the operator restarts. The handler may be called
 # again at any time, so keep it idempotent.
-@opkit.reconcile(Shop, owns=["deployments.apps"])
+@opkit.reconcile(Shop, owns=["deployments.apps"], health=True)
 async def reconcile(
     shop: Shop,
     spec: ShopSpec,
     patch: opkit.Patch,
+    conditions: opkit.Conditions,
     cluster: opkit.Cluster,
 ) -> None:
     # Applies the listed children, reverts manual edits such as `kubectl scale`,
@@ -33,6 +34,10 @@ async def reconcile(
     # The fields that you change are written when the handler ends.
     status = patch.edit_status(ShopStatus)
     status.replicas = deployment.status.get("readyReplicas", 0)
+    # With health=True, Helm, Flux and `kubectl wait` rely on this condition.
+    # Set it in every run.
+    is_ready = opkit.is_ready(deployment)
+    conditions.set("Ready", is_ready, "RolledOut" if is_ready else "RollingOut")
 
 
 def deployment_of(name: str, spec: ShopSpec) -> dict[str, Any]:
