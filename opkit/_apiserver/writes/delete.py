@@ -42,7 +42,7 @@ def delete(context: WriteContext, endpoint: Endpoint, record: Record, options: D
     body = record.body()
     meta = body["metadata"]
     if meta.get("deletionTimestamp"):
-        return DeleteResult(record, is_gone=False)
+        return _delete_again(context, kind, body, record, options)
     finalizers = list(meta.get("finalizers") or ())
     finalizers += _added_finalizers(kind, options.propagation, finalizers)
     # A namespace waits until it is empty, even without finalizers in its metadata.
@@ -60,6 +60,21 @@ def delete(context: WriteContext, endpoint: Endpoint, record: Record, options: D
 def is_protected(kind: Kind, name: str) -> bool:
     """Return whether an object is one of the namespaces that can't be deleted."""
     return _is_namespace(kind) and name in _PROTECTED_NAMESPACES
+
+
+def _delete_again(context: WriteContext, kind: Kind, body: Raw, record: Record, options: DeleteOptions) -> DeleteResult:
+    """Replace the propagation policy of a terminating object, if the request names another."""
+    if options.propagation is None or options.dry_run or crds.is_crd(kind) or _is_namespace(kind):
+        return DeleteResult(record, is_gone=False)
+    before = body["metadata"].get("finalizers") or []
+    finalizers = [name for name in before if name not in (ORPHAN, FOREGROUND)]
+    finalizers += _added_finalizers(kind, options.propagation, finalizers)
+    if set(finalizers) == set(before):
+        return DeleteResult(record, is_gone=False)
+    if not finalizers:
+        return DeleteResult(context.storage.remove(kind.key, record), is_gone=True)
+    body["metadata"]["finalizers"] = finalizers
+    return DeleteResult(context.storage.commit(kind.key, body, record, record.stored_as), is_gone=False)
 
 
 def _mark_for_deletion(context: WriteContext, kind: Kind, body: Raw, record: Record) -> Record:

@@ -139,6 +139,20 @@ def test_orphan_and_foreground_policies_add_a_finalizer(api, widgets):
     api.delete(widgets.at("n"), options(propagationPolicy="Nonsense")).refused(422, reason="Invalid")
 
 
+def test_a_second_delete_replaces_the_policy(api, widgets):
+    widgets.create("a", {}, metadata={"finalizers": [FINALIZER]})
+    first = api.delete(widgets.at("a")).ok(200)["metadata"]
+    steps = [("Foreground", ["foregroundDeletion"]), ("Orphan", ["orphan"]), (None, ["orphan"]), ("Background", [])]
+    for policy, added in steps:
+        meta = api.delete(widgets.at("a"), options(propagationPolicy=policy)).ok(200)["metadata"]
+        assert (meta["finalizers"], meta["generation"]) == ([FINALIZER, *added], first["generation"])
+    widgets.patch("a", {"metadata": {"finalizers": None}})
+    widgets.create("b", {})
+    for policy in ("Foreground", "Background"):
+        api.delete(widgets.at("b"), options(propagationPolicy=policy)).ok(200)
+    assert api.get(widgets.at("b")).status == 404
+
+
 def test_delete_collection_with_a_label_selector(api, widgets):
     widgets.create("a", {}, metadata={"labels": {"k": "1"}})
     widgets.create("b", {}, metadata={"labels": {"k": "1"}, "finalizers": [FINALIZER]})
