@@ -29,7 +29,7 @@ class Outcome(enum.StrEnum):
     FAILURE = "failure"
     CANCELLED = "cancelled"
     SKIPPED = "skipped"
-    """No handler was called, because there was nothing to do."""
+    """No handler was called, because there was nothing to do, or a finalizer waits for the garbage collector."""
     THROTTLED = "throttled"
     """The handler raised `opkit.Throttled`, or was not called because another call had."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import functools
 import logging
@@ -79,6 +80,7 @@ class Executor:
         self.targets.definitions.add(manifest)
         try:
             with self.targets.handle_unknown_path(resource):
+                await self._check_collector(resource, manifest)
                 stored = await self.writer.create(
                     resource, manifest, meta.get("namespace"), written_by=self.written_by, manager=self.manager
                 )
@@ -93,6 +95,18 @@ class Executor:
                 raise already_owned(manifest, other, AlreadyTaken) from None
             raise
         return Body.of(stored)
+
+    async def _check_collector(self, resource: Resource, manifest: Raw) -> None:
+        """Postpone a finalizer whose new dependent the garbage collector would take. Raises `AlreadyExists`."""
+        wait = self.handled.collector_wait if self.handled is not None else None
+        if wait is None or not wait.covers(manifest) or not (reason := await wait.find_reason(self.writer, manifest)):
+            return
+        if name := manifest["metadata"].get("name"):
+            # An existing dependent may be waiting for the rest of this handler.
+            with contextlib.suppress(NotFound, Forbidden):
+                await self.writer.cancellable(functools.partial(get_if_allowed, self.server, resource, manifest))
+                raise AlreadyExists(f'{resource.kind_name} "{name}" already exists')
+        raise wait.postpone(reason)
 
     async def mark(self, resource: Resource, live: Raw, claim: Claim) -> Raw:
         """Update the owner reference and the marks of an existing create-only child, and return it."""

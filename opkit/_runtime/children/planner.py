@@ -22,6 +22,7 @@ from opkit._runtime.apply.request import IF_ABSENT, ApplyRequest, Attempt, Plann
 from opkit._runtime.apply.state import remember
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.children.claims import ORIGIN_KEYS, Claim
+from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.children.decisions import WriteAction, decide_write, is_origin_evidence
 from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.owner_changes import has_changed
@@ -56,6 +57,8 @@ class ChildPlanner(Planner):
             return Attempt(manifest, _pinned(newest)) if self.is_settled(manifest, newest) else None
         if "resourceVersion" in manifest["metadata"]:
             return None  # it would replace our precondition
+        if self._collector_wait(manifest) is not None:
+            return None  # `plan` decides whether the child may be created
         if known is None:
             return Attempt(self.claim.with_origin(manifest), IF_ABSENT)
         if known.owner_uid != self.claim.reference["uid"] or self.claim.intent.is_retained:
@@ -66,6 +69,9 @@ class ChildPlanner(Planner):
     async def plan(self, request: ApplyRequest, live: Raw | None) -> Attempt:
         claim = self.claim
         if live is None:
+            wait = self._collector_wait(request.body)
+            if wait is not None and (reason := await wait.find_reason(self.writer, request.body)):
+                raise wait.postpone(reason)
             return Attempt(claim.with_origin(request.body), IF_ABSENT)
         action, marks = await self.decide(live)
         body = claim.with_origin(claim.marked(request.body, action, live, marks.keep), action, marks)
@@ -111,6 +117,10 @@ class ChildPlanner(Planner):
         self.state.reports.listed(action, live, marks, self.claim, advice)
         if action is WriteAction.REJECT:
             raise rejection(live, marks, self.claim)
+
+    def _collector_wait(self, manifest: Raw) -> CollectorWait | None:
+        wait = self.handled.collector_wait if self.handled is not None else None
+        return wait if wait is not None and wait.covers(manifest) else None
 
     def _check_owner_unchanged(self, received: Raw, live: Raw, child: Raw) -> None:
         """Raise `Conflict` unless the handler saw the current owner. A newer one may still keep the child."""

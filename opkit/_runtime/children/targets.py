@@ -14,6 +14,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
 from opkit._runtime.cache.progress import version_number
+from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.children.definitions import Definitions, once_served
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.own_writes import OwnWrite
@@ -33,6 +34,7 @@ class HandledObject:
     finalizer_manager: str
     cleanup_record: finalizer_list.CleanupRecord
     own_writes: Sequence[OwnWrite]
+    collector_wait: CollectorWait | None = None
 
     def named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
         """

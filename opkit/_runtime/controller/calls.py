@@ -7,18 +7,19 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.conditions import are_changed, were_read
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import Settings
 from opkit._core.counters import ControllerCounters
-from opkit._core.reconcile.report import Call, Outcome, Report, Subject, failed_request
+from opkit._core.reconcile.report import Call, Outcome, Report, Subject, failed_request, skipped
 from opkit._core.reconcile.results import LONGEST_DELAY, Result, success
 from opkit._core.reconcile.triggers import DeleteReason
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.declarations.declarations import FromSettings
 from opkit._registry.plan.parts import ControllerPlan, Handler
+from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.controller.results import Results
 from opkit._runtime.handlers.failures import describe_failure, split_throttled
 from opkit._runtime.handlers.invoker import Invoker
@@ -101,12 +102,18 @@ class HandlerCalls:
         return report
 
     async def finalize(self, handler: Handler, raw: Raw, request: Request) -> Report:
-        """Call the handler of a finalizer. If it calls `requeue()`, the report asks for another call."""
+        """
+        Call the handler of a finalizer. If it calls `requeue()`, the report asks for another call.
+
+        The outcome is `SKIPPED` if the handler must wait for the garbage collector.
+        """
         if wait := self._throttle.wait(raw):
             return _waiting(wait)
         try:
             await self._secondaries.prepare(raw, handler)
             run = self._make_run(raw, request)
+            if is_deleting(raw):
+                run.collector_wait = CollectorWait(self._resource.current, raw)
             report = await self._call(handler, run, request.key)
         finally:
             self._secondaries.release(raw, handler)
@@ -207,6 +214,8 @@ class HandlerCalls:
                 self._results.keep(run, subject)
         if not refusals:
             self._throttle.note_accepted(run.raw, started)
+        if run.collector_wait is not None and run.collector_wait.reason:
+            report = skipped(f"{handler.name} waits, because {run.collector_wait.reason}")
         report.subject = subject
         self._complete(report, handler, run, call, started)
         if period != self._leader_state.period:

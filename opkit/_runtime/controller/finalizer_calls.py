@@ -1,8 +1,8 @@
 """
 Allow an object's deletion: call the handler of each of this operator's finalizers, and then remove that finalizer.
 
-A finalizer stays if its handler fails or requests a requeue, or if another installation of the operator attached it.
-None is called while the object is in use.
+A finalizer stays if its handler fails, requests a requeue or waits for the garbage collector, or if another
+installation of the operator attached it. None is called while the object is in use.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError
 
-# Seconds between checks of an object that is in use: if no event may report the end of that, and if one should.
+# Seconds between checks of an object that waits: if no event may report the end of that, and if one should.
 _RECHECK = 10.0
 _FALLBACK_RECHECK = 60.0
 
@@ -129,6 +129,9 @@ class FinalizerCalls:
         if self._finalizers.has_succeeded(raw, finalizer.name):
             return skipped(f"{finalizer.name} has succeeded already")
         report = await self._calls.finalize(finalizer.handler, raw, request)
+        if report.outcome is Outcome.SKIPPED:
+            self._wait_reports.report_collector(Node(self._resource.current, raw), report.why)
+            report.result = success(_FALLBACK_RECHECK if self._selection.is_wanted(raw) else _RECHECK)
         if not (is_settled and self._has_error_condition and report.outcome is Outcome.FAILURE):
             await self._results.send_now(report)
         return report

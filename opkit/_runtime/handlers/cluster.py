@@ -34,6 +34,7 @@ from opkit._runtime.apply.state import ApplyState
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import WrittenBy
 from opkit._runtime.children.claims import Claim
+from opkit._runtime.children.collector_wait import FinalizerPostponed
 from opkit._runtime.children.copied_marks import CopiedMarks
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.decisions import Intent
@@ -664,6 +665,8 @@ class Cluster:
 
     async def _detach_finalizer(self, name: str) -> None:
         handled = self._require_handled_object()
+        if handled.collector_wait is not None and handled.collector_wait.reason:
+            raise FinalizerPostponed(handled.collector_wait.reason)  # as from a `finally` block
         try:
             found = await self._writer.get_live(handled.resource, handled.raw)
             await finalizer_list.remove(

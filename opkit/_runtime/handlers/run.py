@@ -29,6 +29,7 @@ from opkit._crd.write_back.readings import Readings
 from opkit._registry.declarations.arguments import ArgumentGroup, names
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.plan.parts import Handler
+from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.handlers.patch import Patch
 from opkit._runtime.handlers.values import Event, Memo, Requeue, Secondary, Stopping
 from opkit._runtime.writer.own_writes import OwnWrite
@@ -266,6 +267,8 @@ class Run(ObjectSource):
     """
     The delay in seconds that the handler passed to `requeue()` for its own object, or `None` if it did not call that.
     """
+    collector_wait: CollectorWait | None = None
+    """The wait for the garbage collector, if a finalizer is called for a terminating object."""
     retry: int
     logger: logging.LoggerAdapter[logging.Logger]
     patch: Patch

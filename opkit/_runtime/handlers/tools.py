@@ -103,6 +103,7 @@ class HandlerTools:
                 self._selector.finalizer_manager,
                 self._finalizers.record,
                 run.own_writes,
+                run.collector_wait,
             ),
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.

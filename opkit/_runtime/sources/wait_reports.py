@@ -1,4 +1,4 @@
-"""Report in the log and in Events that an object waits until nothing uses it (rule 13.26)."""
+"""Report in the log and in Events that an object waits until nothing uses it (rule 13.26), or for its dependents."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import dataclasses
 import logging
 from collections.abc import Callable
 
-from opkit._core.api.body import is_deleting
+from opkit._core.api.body import finalizers, is_deleting, metadata
 from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.resource.foreign_finalizers import edit_command
 from opkit._runtime.sources.usage_graph import Node, in_use_finalizers
@@ -15,6 +15,7 @@ logger = logging.getLogger("opkit.finalizers")
 
 # Seconds after which waiting finalizers get a warning, because a cycle may pass through code or another operator.
 _LONG_WAIT = 1800.0
+_LONG_COLLECTION = 300.0
 
 # A worker does not see deletions, so the oldest waits are forgotten instead.
 _REMEMBERED = 10_000
@@ -24,6 +25,7 @@ _REMEMBERED = 10_000
 class _Wait:
     since: float
     is_announced: bool = False
+    is_collector_announced: bool = False
     warning: str | None = None
 
 
@@ -65,6 +67,21 @@ class WaitReports:
                 "that is a cycle: delete the referrer, or remove its reference."
             )
             self._warn(node, "StillInUse", message)
+
+    def report_collector(self, node: Node, why: str) -> None:
+        """Report that a finalizer waits for the garbage collector."""
+        wait = self._wait_of(node)
+        meta = metadata(node.raw)
+        message = f"{node}: {why}."
+        if "foregroundDeletion" in finalizers(node.raw):
+            scope = f" -n {meta['namespace']}" if meta.get("namespace") else ""
+            command = f"kubectl delete {node.resource.kind_name} {meta['name']}{scope} --cascade=background"
+            message += f" If a dependent waits for this handler in turn, run: {command}"
+        if not wait.is_collector_announced:
+            wait.is_collector_announced = True
+            logger.info("%s", message)
+        if self._now() - wait.since >= _LONG_COLLECTION:
+            self._warn(node, "DependentsRemain", message)
 
     def _wait_of(self, node: Node) -> _Wait:
         if len(self._waits) > _REMEMBERED:

@@ -86,3 +86,56 @@ def test_only_an_orphan_deletion_keeps_the_children(site, registry, tmp_path, wr
                 eventually(lambda: not children(), 60)
     theirs = api.get(f"{root}/persistentvolumeclaims/theirs").ok()["metadata"]
     assert not theirs.keys() & {"ownerReferences", "deletionTimestamp"}
+
+
+@pytest.mark.parametrize("deletion", ["foreground", "of the owner", "orphan", "to foreground", "to background"])
+def test_a_finalizers_job_is_neither_collected_early_nor_left_behind(site, registry, deletion):
+    server, api = site
+    things = Things(api, unique("test"))
+    api.post("/api/v1/namespaces", {"metadata": {"name": things.namespace}}).ok(201)
+    configs = f"/api/v1/namespaces/{things.namespace}/configmaps"
+    jobs = f"/apis/batch/v1/namespaces/{things.namespace}/jobs"
+    pod = {"restartPolicy": "Never", "containers": [{"name": "dump", "image": "dump:1"}]}
+    job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "a"}, "spec": {"template": {"spec": pod}}}
+    started = set()
+
+    @opkit.reconcile(*THINGS, owns=["configmaps", "jobs.batch"], registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([config("slow", "") | {"metadata": {"name": "slow", "finalizers": ["example.org/slow"]}}])
+
+    @opkit.finalizer(*THINGS, registry=registry)
+    async def back_up(cluster):
+        (stored,) = await cluster.sync([opkit.create_only(job)], group="backup")
+        started.add(stored.uid)
+        return opkit.success(requeue_after=None if "done" in stored.annotations else 5)
+
+    def delete(policy):
+        path = f"{configs}/top" if deletion == "of the owner" else f"{things.path}/a"
+        api.delete(path, {"propagationPolicy": policy}).ok()
+
+    uid = api.post(configs, config("top", "")).ok(201)["metadata"]["uid"]
+    owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "top", "uid": uid, "blockOwnerDeletion": True}
+    things.create("a")
+    things.patch("a", {"metadata": {"ownerReferences": [owner]}})
+    with Running(registry, server.kubeconfig, None, [things.namespace]) as running:
+        eventually(lambda: running.watcher.ended("reconcile"))
+        running.quiet(0.3)
+        if deletion == "to foreground":
+            delete("Background")
+            eventually(lambda: started)
+            running.quiet(0.3)
+        interrupted = set(started)
+        delete("Orphan" if deletion == "orphan" else "Foreground")
+        if deletion != "orphan":
+            eventually(lambda: "deletionTimestamp" in api.get(f"{configs}/slow").ok()["metadata"], 60)
+            eventually(lambda: running.watcher.calls[-1].outcome == "skipped", 60)
+            assert started == interrupted
+        if deletion == "to background":
+            delete("Background")
+        else:
+            api.patch(f"{configs}/slow", {"metadata": {"finalizers": None}}).ok()
+        eventually(lambda: started - interrupted, 30)
+        running.quiet(0.5)
+        api.patch(f"{jobs}/a", {"metadata": {"annotations": {"done": "true"}}}).ok()
+        eventually(lambda: not things.exists("a") and not api.get(jobs).ok()["items"], 60)
+    assert len(started - interrupted) == 1
