@@ -12,6 +12,7 @@ METRICS_PORT = 9187
 
 PART_OF = "example.com/part-of"  # a label of all Pods and Jobs, with the Database's name
 IMAGE = "example.com/image"  # an annotation: the image of a claim's data, or the target of a migration
+FOR_BACKUP = "example.com/for-backup"  # a label of a StatefulSet that the finalizer has created
 
 
 def password_name(db: Database) -> str:
@@ -52,25 +53,22 @@ def config_checksum(config: k8s.V1Secret | None, password: str) -> str:
 
 def stateful_set(db: Database, image: str, checksum: str, current: k8s.V1StatefulSet | None) -> k8s.V1StatefulSet:
     """Return the StatefulSet of the server. `current` is the stored one, if any."""
-    metadata = k8s.V1ObjectMeta(
-        labels=_server_labels(db) | {PART_OF: db.name},
-        # A new checksum replaces the Pod, which reads its environment only once.
-        annotations={"example.com/config-checksum": checksum},
-    )
-    pod = k8s.V1PodSpec(containers=[_server(db, image), *_exporters(db)], tolerations=db.spec.tolerations)
-    claim = k8s.V1PersistentVolumeClaim(metadata=k8s.V1ObjectMeta(name="data"), spec=_claim_spec(db))
-    spec = k8s.V1StatefulSetSpec(
-        replicas=1,
-        service_name=db.name,
-        selector=k8s.V1LabelSelector(match_labels=_server_labels(db)),
-        template=k8s.V1PodTemplateSpec(metadata=metadata, spec=pod),
-        pod_management_policy="Parallel",  # the default never replaces a Pod that a bad setting has broken
-        volume_claim_templates=[claim],
-    )
+    # A new checksum replaces the Pod, which reads its environment only once.
+    annotations = {"example.com/config-checksum": checksum}
+    spec = _stateful_set_spec(db, [_server(db, image), *_exporters(db)], annotations)
     if current and current.spec:  # these fields are immutable
         spec.pod_management_policy = current.spec.pod_management_policy
         spec.volume_claim_templates = current.spec.volume_claim_templates
     return k8s.V1StatefulSet(metadata=k8s.V1ObjectMeta(name=db.name), spec=spec)
+
+
+def backup_server(db: Database, image: str) -> k8s.V1StatefulSet:
+    """Return a server for the final backup. It needs no configuration Secret, which may have been deleted too."""
+    server = _server(db, image)
+    for source in server.env_from or []:
+        source.secret_ref = k8s.V1SecretEnvSource(name=db.spec.configSecret, optional=True)
+    metadata = k8s.V1ObjectMeta(name=db.name, labels={FOR_BACKUP: "true"})
+    return k8s.V1StatefulSet(metadata=metadata, spec=_stateful_set_spec(db, [server]))
 
 
 def disruption_budget(db: Database) -> k8s.V1PodDisruptionBudget:
@@ -117,6 +115,22 @@ def backup_job(db: Database, image: str) -> k8s.V1Job:
 def _server_labels(db: Database) -> dict[str, str]:
     """Return the labels that select the server. The Pods of Jobs lack them, so they get no connections."""
     return {"example.com/database": db.name}
+
+
+def _stateful_set_spec(
+    db: Database, containers: list[k8s.V1Container], annotations: dict[str, str] | None = None
+) -> k8s.V1StatefulSetSpec:
+    metadata = k8s.V1ObjectMeta(labels=_server_labels(db) | {PART_OF: db.name}, annotations=annotations)
+    pod = k8s.V1PodSpec(containers=containers, tolerations=db.spec.tolerations)
+    claim = k8s.V1PersistentVolumeClaim(metadata=k8s.V1ObjectMeta(name="data"), spec=_claim_spec(db))
+    return k8s.V1StatefulSetSpec(
+        replicas=1,
+        service_name=db.name,
+        selector=k8s.V1LabelSelector(match_labels=_server_labels(db)),
+        template=k8s.V1PodTemplateSpec(metadata=metadata, spec=pod),
+        pod_management_policy="Parallel",  # the default never replaces a Pod that a bad setting has broken
+        volume_claim_templates=[claim],
+    )
 
 
 def _claim_spec(db: Database) -> k8s.V1PersistentVolumeClaimSpec:

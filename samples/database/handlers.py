@@ -122,7 +122,7 @@ async def monitor(db: Database, cluster: opkit.Cluster, conditions: opkit.Condit
 async def final_backup(
     db: Database | None, cluster: opkit.Cluster, secondary: opkit.Secondary, conditions: opkit.Conditions
 ) -> opkit.Result:
-    """Keep a deleted Database, and so its children, until its migration has ended and its backup has completed."""
+    """Keep a deleted Database until its migration has ended and its backup has completed."""
     if db is None:
         raise opkit.TemporaryError("the spec is invalid; correct it so that the backup can start")
     claim = await get_claim(db, cluster)
@@ -133,7 +133,12 @@ async def final_backup(
         conditions.set("Ready", False, "Migrating", f"Waiting for the Job {upgrade.job_name}; delete it to cancel")
         return opkit.success(requeue_after=BACKUP_POLL)
     await upgrade.record_image(cluster)
+    if upgrade.image != db.spec.image:
+        message = f"The image stays {upgrade.image}. If a migration had started, the data may be partly migrated"
+        conditions.set("Upgraded", False, "Unfinished", message)
 
+    if db.spec.finalBackup and not await provide_server(db, upgrade.image, cluster, secondary, conditions):
+        return opkit.success(requeue_after=BACKUP_POLL)
     backup = opkit.create_only(children.backup_job(db, upgrade.image)) if db.spec.finalBackup else None
     (job,) = await cluster.sync([backup], group="backup")
     if job is None or opkit.is_ready(job):
@@ -144,3 +149,22 @@ async def final_backup(
         raise opkit.TemporaryError(f"the backup failed. {message}", delay=BACKUP_POLL)
     conditions.set("Ready", False, "BackingUp", f"Waiting for the Job {job.name}")
     return opkit.success(requeue_after=BACKUP_POLL)
+
+
+async def provide_server(
+    db: Database, image: str, cluster: opkit.Cluster, secondary: opkit.Secondary, conditions: opkit.Conditions
+) -> bool:
+    """Start a server if a foreground deletion has removed the old one, and return whether the backup can run."""
+    server = await cluster.get("statefulsets.apps", db.name, missing_ok=True)
+    is_stopping = server is not None and "deletionTimestamp" in server["metadata"]
+    if is_stopping or "foregroundDeletion" in db.metadata["finalizers"]:
+        conditions.set("Ready", False, "Stopping", "The backup starts when Kubernetes has deleted the old children")
+        return False
+    if server is not None and children.FOR_BACKUP not in server.labels:
+        return True
+    _, restarted = await cluster.sync([children.service(db), children.backup_server(db, image)], group="backup-server")
+    if opkit.is_ready(restarted):
+        return True
+    problem = workloads.problem_of(secondary(V1Pod, f"{db.name}-0")) or "Waiting for the Pod to become ready"
+    conditions.set("Ready", False, "StartingForBackup", f"{problem}. To skip the backup, set spec.finalBackup to false")
+    return False

@@ -181,6 +181,42 @@ def test_deletion_waits_for_the_backup(op, db):
     assert not op.exists(db)
 
 
+def test_a_foreground_deletion_starts_a_server_for_the_backup(op, db):
+    op.modify(SERVER, {"metadata": {"finalizers": ["example.org/slow"]}})
+    op.delete(db, propagation="foreground")
+    op.advance(60)
+    assert reason(op, db) == "Stopping"
+    op.modify(SERVER, {"metadata": {"finalizers": None}})
+    op.advance(60)
+    assert (reason(op, db), op.list("jobs")) == ("StartingForBackup", [])
+    assert op.exists("services", "orders")
+    op.restart(kill=True)
+    op.make_ready(SERVER)
+    op.advance(60)
+    finish(op, only_job(op))
+    assert not any(op.list(kind) for kind in ("databases", "statefulsets", "services", "jobs"))
+    assert op.exists(CLAIM)
+
+
+def test_the_backup_can_be_skipped_if_its_server_does_not_start(op, db):
+    op.delete(db, propagation="foreground")
+    op.drain()
+    assert "set spec.finalBackup to false" in condition(op, db, "Ready")["message"]
+    change(op, db, finalBackup=False)
+    assert not op.exists(db)
+    assert not op.exists(SERVER)
+
+
+def test_the_backup_after_an_interrupted_migration_uses_the_old_image(op, running):
+    change(op, running, image="pg:2", finalBackup=True)
+    op.delete(running, propagation="foreground")
+    op.advance(60)
+    op.make_ready(SERVER)
+    op.drain()
+    assert (image(op), image(op, only_job(op))) == ("pg:1", "pg:1")
+    assert reason(op, running, "Upgraded") == "Unfinished"
+
+
 def test_a_failed_backup_keeps_the_database(op, db):
     op.delete(db)
     op.drain()

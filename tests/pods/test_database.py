@@ -37,6 +37,11 @@ class Database:
         body = {"apiVersion": "example.com/v1", "kind": "Database", "metadata": {"name": "orders"}, "spec": spec}
         self.kubectl("create", "-f", "-", text=json.dumps(body))
 
+    def create_backup_claim(self):
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+        backups = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"}, "spec": claim}
+        self.kubectl("create", "-f", "-", text=json.dumps(backups))
+
     def patch(self, resource, **fields):
         self.kubectl("patch", resource, "--type=merge", "-p", json.dumps(fields))
 
@@ -125,9 +130,26 @@ def test_the_configuration_rolls_the_pod_and_an_upgrade_needs_its_migration(empt
         db.wait_for(Ready="Running", Upgraded="UpToDate")
         db.wait_for_starts("1 UTC", "1 CET", "1 EET", "2 EET")
 
-        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-        backups = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"}, "spec": claim}
-        db.kubectl("create", "-f", "-", text=json.dumps(backups))
+        db.create_backup_claim()
         db.kubectl("delete", "database/orders", "--timeout=2m")
         assert db.get("pvc/data-orders-0")["metadata"]["annotations"]["example.com/image"] == NEW
     assert " failed in " not in (tmp_path / "log").read_text()
+
+
+def test_a_foreground_deletion_during_a_migration_makes_one_backup(empty_cluster, installed, tmp_path):
+    db = Database(empty_cluster)
+    with installed.at_work(tmp_path):
+        db.kubectl("create", "secret", "generic", "config", "--from-literal=TZ=UTC")
+        db.create(image=OLD, configSecret="config", migrationCommand=["sleep", "3600"])
+        db.wait_for(Ready="Running")
+        db.patch("database/orders", spec={"image": NEW})
+        db.wait_for(Upgraded="Migrating")
+
+        db.kubectl("delete", "secret/config", "database/orders", "--cascade=foreground", "--wait=false")
+        db.wait_for(Ready="BackingUp", Upgraded="Unfinished")  # the Job waits for its claim
+        db.wait_for_starts("1 UTC", "1")
+        db.create_backup_claim()
+        eventually(lambda: not db.get("databases,statefulsets,services,jobs,pods")["items"], 120)
+    events = [event for event in db.get("events")["items"] if "-backup-" in event["involvedObject"]["name"]]
+    reasons = [event["reason"] for event in events]
+    assert (reasons.count("SuccessfulCreate"), reasons.count("Completed")) == (1, 1)
