@@ -54,7 +54,7 @@ def database_of(labels: dict[str, str]) -> str | None:
 
 
 @opkit.rbac(V1PersistentVolumeClaim, verbs=["create", "patch"])  # the operator can't delete data
-@opkit.reconcile(Database, owns=OWNS, error_condition="Ready")
+@opkit.reconcile(Database, owns=OWNS, health=True)
 async def reconcile(
     db: Database, cluster: opkit.Cluster, secondary: opkit.Secondary, patch: opkit.Patch, conditions: opkit.Conditions
 ) -> opkit.Result:
@@ -87,17 +87,26 @@ async def reconcile(
     status = patch.edit_status(DatabaseStatus)
     status.host = f"{db.name}.{db.namespace}.svc"
     status.image = upgrade.image
-    if opkit.is_ready(server):
-        conditions.set("Ready", True, "Running", "The server accepts connections")
-    else:
-        problem = workloads.problem_of(secondary(V1Pod, f"{db.name}-0"))
-        conditions.set("Ready", False, "Starting", problem or "Waiting for the Pod to become ready")
-
     retry_after = await storage.grow(db, claim, cluster, conditions)
     reason, message = await upgrade.advance(server, cluster)
     conditions.set("Upgraded", reason == "UpToDate", reason, message)
     await monitor(db, cluster, conditions)
+    conditions.set(*health_of(server, secondary(V1Pod, f"{db.name}-0"), conditions))
     return opkit.success(requeue_after=retry_after)
+
+
+def health_of(server: opkit.Body, pod: V1Pod | None, conditions: opkit.Conditions) -> tuple[str, bool, str, str]:
+    """Return the condition that tells Helm and Flux whether the spec is in effect. `Stalled` makes `Ready` false."""
+    messages = {part.reason: part.message for part in conditions if part.type in ("Upgraded", "StorageReady")}
+    for reason in ("MigrationFailed", "ShrinkRefused"):  # waiting can't help
+        if reason in messages:
+            return "Stalled", True, reason, messages[reason]
+    if not opkit.is_ready(server):
+        return "Ready", False, "Starting", workloads.problem_of(pod) or "Waiting for the Pod to become ready"
+    for reason in ("WaitingForPod", "Migrating", "ExpansionRefused"):
+        if reason in messages:
+            return "Ready", False, reason, messages[reason]
+    return "Ready", True, "Running", "The server accepts connections"
 
 
 async def get_claim(db: Database, cluster: opkit.Cluster) -> opkit.Body | None:

@@ -62,8 +62,6 @@ class DatabaseStatus(BaseModel):
 @opkit.resource(
     "databases.v1.example.com",
     columns=[
-        opkit.column("Ready", '.status.conditions[?(@.type=="Ready")].status'),
-        opkit.column("Reason", '.status.conditions[?(@.type=="Ready")].reason'),
         opkit.column("Image", ".status.image"),
         opkit.column("Upgrade", '.status.conditions[?(@.type=="Upgraded")].reason'),
     ],

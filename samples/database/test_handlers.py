@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+import opkit
+
 pytest.importorskip("kubernetes", minversion="37")
 
 SERVER = ("statefulsets", "orders")
@@ -241,6 +243,8 @@ def test_the_volume_grows_but_does_not_shrink(op, running):
     assert (size(op), reason(op, running, "StorageReady")) == ("10Gi", "Provisioning")
     change(op, running, storage="2Gi")
     assert (size(op), reason(op, running, "StorageReady")) == ("10Gi", "ShrinkRefused")
+    assert reason(op, running, "Stalled") == "ShrinkRefused"
+    change(op, running, storage="10Gi")
     assert reason(op, running) == "Running"
 
 
@@ -249,7 +253,7 @@ def test_a_refused_expansion_blocks_nothing_and_is_retried(op, running):
     op.fail("patch", "persistentvolumeclaims").once(status=403)
     op.modify(running, {"spec": {"storage": "2Gi", "disruptionBudget": True}})
     op.drain()
-    assert reason(op, running, "StorageReady") == "ExpansionRefused"
+    assert reason(op, running, "StorageReady") == reason(op, running) == "ExpansionRefused"
     assert op.exists("poddisruptionbudgets", "orders")
     op.settle()
     assert size(op) == "2Gi"
@@ -263,6 +267,21 @@ def test_an_upgrade_waits_for_its_migration(op, running):
     finish(op, only_job(op))
     assert (image(op), op.get(running).status["image"]) == ("pg:2", "pg:2")
     assert op.list("jobs") == []
+
+
+def test_it_is_not_healthy_until_the_new_image_runs(op, running):
+    change(op, running, image="pg:2")
+    assert reason(op, running) == "Migrating"
+    op.make_failed(only_job(op))
+    op.settle()
+    assert reason(op, running, "Stalled") == reason(op, running) == "MigrationFailed"
+    op.check_idempotent(running)
+    op.delete(only_job(op))
+    op.settle()
+    finish(op, only_job(op))
+    assert reason(op, running) == "Starting"
+    finish(op, SERVER)
+    assert opkit.is_ready(op.get(running))
 
 
 def test_a_failed_migration_blocks_only_the_upgrade(op, running):

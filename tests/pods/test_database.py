@@ -120,14 +120,16 @@ def test_the_configuration_rolls_the_pod_and_an_upgrade_needs_its_migration(empt
 
         # The old image stays through a failed migration, although other changes reach the Pod.
         db.patch("database/orders", spec={"image": NEW, "storage": "2Gi"})
-        db.wait_for(Ready="Running", StorageReady="ExpansionRefused", Upgraded="MigrationFailed")
+        db.wait_for(Stalled="MigrationFailed", StorageReady="ExpansionRefused", Upgraded="MigrationFailed")
         db.patch("secret/config", stringData={"TZ": "EET"})
         db.wait_for_starts("1 UTC", "1 CET", "1 EET")
 
         db.patch("database/orders", spec={"migrationCommand": ["sh", "-c", 'test "$VERSION" = 2']})
-        db.wait_for(Ready="Running", Upgraded="MigrationFailed")
+        db.wait_for(Ready="MigrationFailed", Upgraded="MigrationFailed")
         db.kubectl("delete", "jobs", "--all")
-        db.wait_for(Ready="Running", Upgraded="UpToDate")
+        db.wait_for(Ready="ExpansionRefused", Upgraded="UpToDate")
+        db.patch("database/orders", spec={"storage": "1Gi"})
+        db.wait_for(Ready="Running")
         db.wait_for_starts("1 UTC", "1 CET", "1 EET", "2 EET")
 
         db.create_backup_claim()

@@ -15,17 +15,17 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: ".status.conditions[?(@.type==\"Ready\")].status"
-      name: Ready
-      type: string
-    - jsonPath: ".status.conditions[?(@.type==\"Ready\")].reason"
-      name: Reason
-      type: string
     - jsonPath: ".status.image"
       name: Image
       type: string
     - jsonPath: ".status.conditions[?(@.type==\"Upgraded\")].reason"
       name: Upgrade
+      type: string
+    - jsonPath: ".status.conditions[?(@.type==\"Ready\")].status"
+      name: Ready
+      type: string
+    - jsonPath: ".status.conditions[?(@.type==\"Ready\")].reason"
+      name: Reason
       type: string
     - jsonPath: ".metadata.creationTimestamp"
       name: Age
@@ -159,6 +159,8 @@ spec:
                 type: string
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Observed state.
             properties:
               host:
@@ -206,6 +208,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              observedGeneration:
+                default: -1
+                format: int64
+                type: integer
             type: object
         type: object
     served: true

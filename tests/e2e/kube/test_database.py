@@ -130,6 +130,7 @@ def upgrade(s):
 
     wait_for_migration("postgres:18", "Failed")
     s.wait("orders", "MigrationFailed")
+    s.site.kubectl("wait", "database/orders", "--for=condition=Stalled")
     assert s.get("pods", "orders-0")["spec"]["containers"][0]["image"] == "postgres:17"
     wait_for_migration("postgres:17.1", "Succeeded")
     s.wait("orders", "UpToDate")
