@@ -28,6 +28,8 @@ class Defaults:
     """Whether `cluster.list` covers all namespaces in the handler of a namespaced object."""
     imports_without_mark: bool
     """Whether an ID that opkit has not recorded gives an object the right to delete its external resource."""
+    limits_collector_wait: bool
+    """Whether a finalizer that has long waited for the garbage collector creates its dependent anyway."""
 
 
 UNDECLARED = Defaults(
@@ -39,6 +41,7 @@ UNDECLARED = Defaults(
     limits_client_requests=False,
     lists_all_namespaces=True,
     imports_without_mark=True,
+    limits_collector_wait=True,
 )
 NEWEST = Defaults(
     version="0.4",
@@ -49,6 +52,7 @@ NEWEST = Defaults(
     limits_client_requests=True,
     lists_all_namespaces=False,
     imports_without_mark=False,
+    limits_collector_wait=False,
 )
 DECLARABLE = (NEWEST,)
 

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
-from opkit._core.api.body import Raw, is_deleting, metadata
+from opkit._core.api.body import Raw, metadata
 from opkit._core.api.conditions import are_changed, were_read
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import Settings
@@ -101,7 +101,7 @@ class HandlerCalls:
         report.subject = _subject(self._make_run(raw, request))
         return report
 
-    async def finalize(self, handler: Handler, raw: Raw, request: Request) -> Report:
+    async def finalize(self, handler: Handler, raw: Raw, request: Request, *, waits_for_collector: bool) -> Report:
         """
         Call the handler of a finalizer. If it calls `requeue()`, the report asks for another call.
 
@@ -112,7 +112,7 @@ class HandlerCalls:
         try:
             await self._secondaries.prepare(raw, handler)
             run = self._make_run(raw, request)
-            if is_deleting(raw):
+            if waits_for_collector:
                 run.collector_wait = CollectorWait(self._resource.current, raw)
             report = await self._call(handler, run, request.key)
         finally:

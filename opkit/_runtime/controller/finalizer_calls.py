@@ -128,9 +128,11 @@ class FinalizerCalls:
     async def _finalize_one(self, finalizer: Finalizer, raw: Raw, request: Request, is_settled: bool) -> Report:
         if self._finalizers.has_succeeded(raw, finalizer.name):
             return skipped(f"{finalizer.name} has succeeded already")
-        report = await self._calls.finalize(finalizer.handler, raw, request)
+        node = Node(self._resource.current, raw)
+        may_wait = is_deleting(raw) and self._wait_reports.may_wait_for_collector(node)
+        report = await self._calls.finalize(finalizer.handler, raw, request, waits_for_collector=may_wait)
         if report.outcome is Outcome.SKIPPED:
-            self._wait_reports.report_collector(Node(self._resource.current, raw), report.why)
+            self._wait_reports.report_collector(node, report.why)
             report.result = success(_FALLBACK_RECHECK if self._selection.is_wanted(raw) else _RECHECK)
         if not (is_settled and self._has_error_condition and report.outcome is Outcome.FAILURE):
             await self._results.send_now(report)

@@ -7,6 +7,7 @@ import logging
 from collections.abc import Callable
 
 from opkit._core.api.body import finalizers, is_deleting, metadata
+from opkit._core.config.defaults import DefaultsInEffect
 from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.resource.foreign_finalizers import edit_command
 from opkit._runtime.sources.usage_graph import Node, in_use_finalizers
@@ -25,7 +26,8 @@ _REMEMBERED = 10_000
 class _Wait:
     since: float
     is_announced: bool = False
-    is_collector_announced: bool = False
+    collector_since: float | None = None
+    is_collector_ignored: bool = False
     warning: str | None = None
 
 
@@ -33,11 +35,16 @@ class WaitReports:
     """Report each wait once, and warn of those that may never end."""
 
     def __init__(
-        self, describe_cycle: Callable[[Node], str | None], events: EventRecorder, now: Callable[[], float]
+        self,
+        describe_cycle: Callable[[Node], str | None],
+        events: EventRecorder,
+        now: Callable[[], float],
+        defaults: DefaultsInEffect,
     ) -> None:
         self._describe_cycle = describe_cycle
         self._events = events
         self._now = now
+        self._defaults = defaults
         self._waits: dict[str, _Wait] = {}
 
     def report(self, node: Node, reason: str, finalizer: str | None = None) -> None:
@@ -77,11 +84,22 @@ class WaitReports:
             scope = f" -n {meta['namespace']}" if meta.get("namespace") else ""
             command = f"kubectl delete {node.resource.kind_name} {meta['name']}{scope} --cascade=background"
             message += f" If a dependent waits for this handler in turn, run: {command}"
-        if not wait.is_collector_announced:
-            wait.is_collector_announced = True
+        if wait.collector_since is None:
+            wait.collector_since = self._now()
             logger.info("%s", message)
-        if self._now() - wait.since >= _LONG_COLLECTION:
-            self._warn(node, "DependentsRemain", message)
+        if self._now() - wait.collector_since < _LONG_COLLECTION:
+            return
+        if self._defaults.values.limits_collector_wait:
+            goal = "start a finalizer's Job only once"
+            advice = self._defaults.advise_once("limits_collector_wait", goal=goal, option="delete in the background")
+            message = f"{node}: {why}. The next call creates it anyway. {advice}".rstrip()
+            wait.is_collector_ignored = True
+        self._warn(node, "DependentsRemain", message)
+
+    def may_wait_for_collector(self, node: Node) -> bool:
+        """Return whether an object's finalizers may still wait. A dependent could be waiting for them in turn."""
+        wait = self._waits.get(node.uid)
+        return wait is None or not wait.is_collector_ignored
 
     def _wait_of(self, node: Node) -> _Wait:
         if len(self._waits) > _REMEMBERED:

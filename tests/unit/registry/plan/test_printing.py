@@ -96,6 +96,7 @@ def test_plan_prints_as_text(plan):
           injected client timeout: the library's own
           cluster.list: all namespaces
           an unrecorded external ID: imported
+          a finalizer waits for the garbage collector: 300 s
 
         1 resource, 2 controllers, 1 finalizer, 4 watches (cluster-wide or in each namespace); 3 if watches are shared
     """
