@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.conditions import are_changed, were_read
 from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import Settings
@@ -117,8 +117,11 @@ class HandlerCalls:
             report = await self._call(handler, run, request.key)
         finally:
             self._secondaries.release(raw, handler)
-        if report.outcome is Outcome.SUCCESS and report.requeue_after is None and run.requeue_after is not None:
-            report.result = success(run.requeue_after)
+        delay = run.requeue_after
+        if delay is None and not is_deleting(raw):
+            delay = min(run.pruning_delays, default=None)  # an unselected object gets no other run
+        if report.outcome is Outcome.SUCCESS and report.requeue_after is None and delay is not None:
+            report.result = success(delay)
         return report
 
     async def delete(self, request: Request, reason: DeleteReason) -> Report:

@@ -317,6 +317,8 @@ class Run(ObjectSource):
         self.has_default_timeout = has_default_timeout
         self.own_writes: list[OwnWrite] = []
         """The handler's writes to this object through `cluster` and injected clients."""
+        self.pruning_delays: list[float] = []
+        """The seconds after which `sync` needs another call, for each pruning that it has postponed."""
 
     def names(self) -> Iterable[str]:
         if "errors" in self.__dict__:

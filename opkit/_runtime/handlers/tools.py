@@ -107,7 +107,7 @@ class HandlerTools:
             ),
             calls=run.calls,
             # Not `run` itself: a reference cycle would keep its bodies until the next garbage collection.
-            parent=functools.partial(self._parent, run.handler, run.raw, run.own_writes),
+            parent=functools.partial(self._parent, run.handler, run.raw, run.own_writes, run.pruning_delays),
             secondaries=self._secondaries,
             owned_caches=self._secondaries.caches_of,
             # A finalizer or a delete handler may be the last run, so no later event could correct a stale cache.
@@ -150,8 +150,13 @@ class HandlerTools:
             is_gone=run.reason not in (None, DeleteReason.LEFT_SELECTOR),
         )
 
-    def _parent(self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite]) -> Parent:
-        uid = identity(raw)
+    def _parent(
+        self, handler: Handler, raw: Raw, own_writes: Sequence[OwnWrite], pruning_delays: list[float]
+    ) -> Parent:
+        def requeue(after: float) -> None:
+            pruning_delays.append(after)
+            self._scheduler.schedule(identity(raw), after, Trigger.REQUEUE)
+
         return Parent(
             resource=self._resource.current,
             raw=raw,
@@ -163,7 +168,7 @@ class HandlerTools:
             owned=self._secondaries.owned(handler),
             other_managers=functools.partial(self._other_managers, raw),
             find=functools.partial(self._secondaries.children, handler, raw),
-            requeue=lambda after: self._scheduler.schedule(uid, after, Trigger.REQUEUE),
+            requeue=requeue,
             referenced=functools.partial(self._secondaries.referenced, raw),
             namespaces=self._selection.namespaces,
             crosses_namespaces=self._secondaries.crosses_namespaces(handler),

@@ -279,3 +279,24 @@ def test_another_owner_does_not_get_a_retained_child(site):
     error = site.op.calls()[-1].error
     assert isinstance(error, opkit.AlreadyOwned) and "if that owner is gone, remove the label opkit/owner" in str(error)
     assert site.op.get("configmaps", "web") == before
+
+
+def test_a_finalizer_of_an_unselected_object_stays_until_its_pruning_is_done(registry, event_injector):
+    @opkit.reconcile(*APPS, owns=["configmaps"], label_selector="on", registry=registry)
+    async def reconcile(cluster):
+        await cluster.sync([config()])
+
+    @opkit.finalizer(*APPS, registry=registry)
+    async def clean_up(cluster):
+        await cluster.sync([])
+
+    settings = opkit.Settings()
+    settings.finalizers.on_leave = opkit.OnLeave.FINALIZE
+    op = event_injector(registry, settings, production_pruning=True)
+    app = op.add("apps", "a", labels={"on": "yes"})
+    op.settle()
+    op.modify(app, {"metadata": {"labels": None}})
+    op.restart(kill=True)
+    op.advance(60)
+    assert not op.list("configmaps")
+    assert not op.get(app).metadata.get("finalizers")
