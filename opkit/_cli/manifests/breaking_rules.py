@@ -13,7 +13,9 @@ from typing import Any, NamedTuple
 from opkit._apiserver.schemas.cel_rules import escape, is_transition_rule
 from opkit._cli.manifests import stored_values as stored
 from opkit._cli.manifests.stored_values import Schema
+from opkit._crd.health_rules import declared_rule
 from opkit._crd.markers import LIST_KEYS, LIST_TYPE, RULES
+from opkit._crd.status import DEFAULT_STATUS
 
 # The keys of a rule that only shape its error message.
 _WORDING = frozenset({"message", "messageExpression", "reason", "fieldPath"})
@@ -41,8 +43,10 @@ class Read(NamedTuple):
 
 def rule_changes(old: Schema, new: Schema, path: str, *, is_only_version: bool) -> Iterator[str]:
     """Yield a line for each rule of the field at `path` that can reject a value which the old schema stored."""
-    known = [_logic(rule) for rule in old.get(RULES) or ()]
-    for rule in new.get(RULES) or ():
+    # The checks that health=True adds to a rule list the status fields, so they change with every new field.
+    has_health = stored.default(new if path else stored.field(new, "status")) == DEFAULT_STATUS
+    known = [_logic(rule) for rule in _rules(old, has_health)]
+    for rule in _rules(new, has_health):
         text = rule["rule"].strip()
         where, shown = path or "the object", " ".join(text.split())
         effect = "updates of stored objects may be rejected"
@@ -57,6 +61,10 @@ def rule_changes(old: Schema, new: Schema, path: str, *, is_only_version: bool) 
             changed = (found for read in reads for found in changed_inputs(old, new, path, read))
             if (first := next(changed, None)) is not None:
                 yield f"{first or where} changed, and the rule `{shown}` of {where} reads it, so {effect}"
+
+
+def _rules(schema: Schema, has_health: bool) -> list[Mapping[str, Any]]:
+    return [{**rule, "rule": declared_rule(rule["rule"])} if has_health else rule for rule in schema.get(RULES) or ()]
 
 
 def _logic(rule: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Test what `opkit check` says about `health=True` with a handwritten CRD."""
+"""Test what `opkit check` and `opkit generate` say about `health=True`."""
 
 import json
 
@@ -95,3 +95,31 @@ def test_a_handler_that_cannot_set_ready(notes):
 
 def test_an_update_filter(notes):
     assert "can't reject a new generation" in notes({}, options="on_update=lambda old, new: False")[0]
+
+
+TYPED = """
+import opkit, pydantic
+
+@opkit.schema.rule("self.replicas >= {minimum}")
+class Status(pydantic.BaseModel):
+    replicas: int = 0
+    {field}
+
+@opkit.resource("shops.v1.example.com")
+class Shop(opkit.Object):
+    status: Status
+
+@opkit.reconcile(Shop, health={health})
+def reconcile(conditions): ...
+"""
+
+
+def test_only_a_change_to_the_declared_rule_is_breaking(write, opkit_command):
+    def generate(health=True, field="", minimum=0):
+        write(handlers=TYPED.format(health=health, field=field, minimum=minimum))
+        return opkit_command("generate", "--out", "config")
+
+    assert generate(health=False).exit_code == 0
+    assert generate().exit_code == 0
+    assert generate(field="url: str").exit_code == 0
+    assert "has the new rule `self.replicas >= 10`" in generate(field="url: str", minimum=10).output
