@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import collections
-import contextlib
 import logging
 import threading
 from typing import Any
@@ -11,14 +10,13 @@ from typing import Any
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.health import NOT_OBSERVED, OBSERVED_GENERATION
 from opkit._core.reconcile.report import object_reference
+from opkit._crd.health_status import HEALTH_FIELDS, validate_status
 from opkit.errors import InvalidObject
 
 logger = logging.getLogger("opkit.objects")
 
 DEFAULT_STATUS = {OBSERVED_GENERATION: NOT_OBSERVED}
 """The status of a new object, if its CRD has the health fields."""
-
-_HEALTH_FIELDS = frozenset({"conditions", OBSERVED_GENERATION})
 
 _MAX_PATHS = 10
 _MAX_WARNED = 65536
@@ -49,9 +47,9 @@ def read_status(type_: Any, raw: Raw, *, has_health: bool = False) -> Any:
 
     paths = tuple(dict.fromkeys(path for path, _ in invalid.errors))
     # opkit itself writes these fields to a new object, for example when its first reconcile fails.
-    is_new = isinstance(stored, dict) and stored.keys() <= _HEALTH_FIELDS
+    is_new = isinstance(stored, dict) and stored.keys() <= HEALTH_FIELDS
     try:
-        found = salvage.salvage(type_, stored, _HEALTH_FIELDS if has_health else {"conditions"})
+        found = salvage.salvage(type_, stored, HEALTH_FIELDS if has_health else {"conditions"})
     except salvage.Unreadable:
         _warn(raw, paths, "It can't be read. Correct or remove the stored status")
         raise InvalidObject(invalid.errors) from invalid.__cause__
@@ -69,26 +67,10 @@ def read_proposed_status(type_: Any, raw: Raw, *, has_health: bool = False) -> A
     try:
         return validate_status(type_, proposed)
     except models.ModelValidationError as error:
-        has_only_health = has_health and isinstance(proposed, dict) and proposed.keys() <= _HEALTH_FIELDS
+        has_only_health = has_health and isinstance(proposed, dict) and proposed.keys() <= HEALTH_FIELDS
         if has_only_health or proposed == DEFAULT_STATUS:
             return None
         raise InvalidObject(error.errors) from error.__cause__
-
-
-def validate_status(type_: Any, status: Any) -> Any:
-    """Validate a status as a type that may forbid the health fields as extra ones. Raises `ModelValidationError`."""
-    from opkit._crd import models, structural
-
-    undeclared: frozenset[str] = frozenset()
-    try:
-        return models.read(type_, status, "status")
-    except models.ModelValidationError:
-        if isinstance(status, dict) and OBSERVED_GENERATION in status:
-            with contextlib.suppress(Exception):  # a user's type may have no schema
-                undeclared = _HEALTH_FIELDS.difference(structural.schema_of(type_).get("properties", _HEALTH_FIELDS))
-        if not undeclared:
-            raise
-    return models.read(type_, {key: value for key, value in status.items() if key not in undeclared}, "status")
 
 
 def forget_warnings() -> None:

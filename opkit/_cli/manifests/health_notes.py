@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 from opkit._cli.manifests.kinds import Kinds
 from opkit._core.api.resource import ResourceSelector
-from opkit._crd.health_checks import version_gaps
 from opkit._files.crd_files import is_v1
 from opkit._registry.plan.parts import ControllerPlan, Handler
 from opkit._registry.plan.plan import Plan
@@ -32,6 +31,9 @@ def _handler_problems(controller: ControllerPlan) -> Iterator[str]:
 
 
 def _crd_problems(resource: ResourceSelector, kinds: Kinds) -> Iterator[str]:
+    # Imported lazily, to keep `opkit check` quick for other operators.
+    from opkit._crd.health_checks import version_gaps
+
     kind = kinds.get(resource)
     if kind is None or kind.definition is None:
         yield f"the CRD of {resource} could not be checked; pass it with --crds, or save it beside the handlers"
