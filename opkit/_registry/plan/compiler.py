@@ -276,7 +276,7 @@ class _Compiler:
         definitions = compile_definitions(classes, primaries, self.problems)
         self._check_health_kinds(definitions.bodies)
         converters = [one for one in self._declarations if isinstance(one, ConvertDeclaration)]
-        conversions = compile_conversions(converters, definitions.bodies, self.problems)
+        conversions = compile_conversions(converters, definitions.bodies, primaries, self.problems)
         named = named_classes(self._declarations, ("of", "owns", "resource"))
         return Plan(
             resources=primaries,

@@ -14,14 +14,18 @@ from opkit._crd.objects import resource_args_of, selector_of
 from opkit._registry.declarations.declarations import ConvertDeclaration
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan.functions import compile_handler
-from opkit._registry.plan.parts import ConversionWebhook, Converter
+from opkit._registry.plan.parts import ConversionWebhook, Converter, ResourcePlan
 from opkit._registry.plan.problems import Problems
+from opkit._registry.plan.resource_names import parameter_names, plain
 
 _EXAMPLE = '@opkit.convert("webapps.example.com", from_="v1alpha1", to="v1")'
 
 
 def compile_conversions(
-    declarations: Iterable[ConvertDeclaration], definitions: Sequence[Raw], problems: Problems
+    declarations: Iterable[ConvertDeclaration],
+    definitions: Sequence[Raw],
+    resources: Sequence[ResourcePlan],
+    problems: Problems,
 ) -> tuple[ConversionWebhook, ...]:
     """Compile conversion functions, and check that they connect all versions of the generated CRDs `definitions`."""
     found: dict[tuple[str, str], dict[tuple[str, str], Converter]] = {}
@@ -38,7 +42,10 @@ def compile_conversions(
                 declaration.place, f"{other.handler.name}() already converts {plural} from {source} to {target}"
             )
         converters[source, target] = Converter(source, target, handler)
-    webhooks = [ConversionWebhook(*key, tuple(converters.values())) for key, converters in found.items()]
+    webhooks = [
+        ConversionWebhook(*key, tuple(converters.values()), _has_health(*key, definitions, resources))
+        for key, converters in found.items()
+    ]
     declared = {
         one["metadata"]["name"]: [version["name"] for version in one["spec"]["versions"]] for one in definitions
     }
@@ -65,6 +72,18 @@ def missing_conversions(definitions: Sequence[Raw], webhooks: Iterable[Conversio
 def _spec(version: Raw) -> Raw:
     found: Raw = version["schema"]["openAPIV3Schema"].get("properties", {}).get("spec", {})
     return found
+
+
+def _has_health(group: str, plural: str, definitions: Sequence[Raw], resources: Sequence[ResourcePlan]) -> bool:
+    """Return whether a kind has a controller with `health=True`. Without a generated CRD, its singular is guessed."""
+    spellings = {plural}
+    for names in (crd["spec"]["names"] for crd in definitions if crd["metadata"]["name"] == f"{plural}.{group}"):
+        spellings |= {names["kind"], names["singular"], *names.get("shortNames", ())}
+    return any(
+        plan.resource.group in (None, group) and not parameter_names(plan.resource).isdisjoint(map(plain, spellings))
+        for plan in resources
+        if any(controller.health for controller in plan.controllers)
+    )
 
 
 def _named(declaration: ConvertDeclaration) -> tuple[str, str, str, str]:

@@ -314,6 +314,8 @@ class ConversionWebhook:
     group: str
     plural: str
     converters: tuple[Converter, ...]
+    has_health: bool = False
+    """Whether a controller of the kind has `health=True`."""
 
     @property
     def name(self) -> str:

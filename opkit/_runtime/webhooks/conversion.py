@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from opkit._core.api.body import Body, Raw, metadata, serialize
+from opkit._core.api.health import OBSERVED_GENERATION
 from opkit._core.api.resource import Resource
 from opkit._core.config.settings import Settings
 from opkit._crd.objects import Object, as_json
@@ -32,8 +33,17 @@ async def convert(webhook: ConversionWebhook, raw: Raw, api_version: str, settin
         result = await invoker.call(step.handler, arguments)
         if _is_spec(result, arguments):
             raise TypeError(f"{step.handler.name}() returned the spec; return the whole body, or dict(spec=spec)")
-        raw = _completed(result, raw, f"{group}/{step.target}", step.handler.name, arguments.readings.of(raw))
+        converted = _completed(result, raw, f"{group}/{step.target}", step.handler.name, arguments.readings.of(raw))
+        raw = _with_health_fields(converted, raw) if webhook.has_health else converted
     return raw
+
+
+def _with_health_fields(converted: Raw, original: Raw) -> Raw:
+    """Return a converted object with the original's `observedGeneration`, and its conditions unless it has some."""
+    status = converted.get("status") or {}
+    names = (OBSERVED_GENERATION,) if status.get("conditions") else (OBSERVED_GENERATION, "conditions")
+    kept = {name: value for name, value in (original.get("status") or {}).items() if name in names}
+    return {**converted, "status": {**status, **kept}} if kept else converted
 
 
 def _is_spec(result: Any, arguments: WebhookSource) -> bool:

@@ -121,3 +121,27 @@ def test_webhooks_accept_and_keep_the_health_fields(event_injector, registry, mo
     op.drain()
     assert op.get(shop).status["url"] == "set"
     assert opkit.is_ready(op.get(shop))
+
+
+@pytest.mark.parametrize("model", [Closed, Declared, dict])
+def test_a_conversion_keeps_the_health_fields(event_injector, registry, model):
+    Shop = shop_class(Closed, registry)
+
+    @opkit.resource("shops.v2.example.com", kind="Shop", storage=False, registry=registry)
+    class NewShop(opkit.Object):
+        status: Closed
+
+    @opkit.convert(from_=Shop, to=NewShop, registry=registry)
+    @opkit.convert(from_=NewShop, to=Shop, registry=registry)
+    def convert(status: Closed):
+        return {"status": model(url=status.url)}
+
+    @opkit.reconcile(NewShop, health=True, registry=registry)
+    def reconcile(conditions):
+        conditions.set("Ready", True, "Open")
+
+    op = event_injector(registry)
+    op.add(Shop, "corner")
+    op.drain()
+    assert opkit.is_ready(op.get(Shop, "corner"))
+    assert opkit.is_ready(op.get(NewShop, "corner"))
