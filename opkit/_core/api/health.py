@@ -17,8 +17,11 @@ NOT_OBSERVED = -1
 """The CRD's default for `status.observedGeneration`. kstatus takes an object without that field for healthy."""
 
 
-def unobserved_generation(raw: Raw) -> tuple[object, object] | None:
-    """Return an object's generation and the one that its status describes, or `None` if they are equal."""
-    generation = metadata(raw).get("generation")
-    observed = value_at(raw, ("status", OBSERVED_GENERATION))
-    return None if observed == generation else (generation, observed)
+def observed_generation(raw: Raw) -> object:
+    """Return an object's `status.observedGeneration`, or `None`."""
+    return value_at(raw, ("status", OBSERVED_GENERATION))
+
+
+def is_observed(raw: Raw) -> bool:
+    """Return whether an object's status describes its current generation."""
+    return observed_generation(raw) == metadata(raw).get("generation")

@@ -18,8 +18,6 @@ from typing import TYPE_CHECKING
 
 from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
-from opkit._core.api.conditions import stored
-from opkit._core.api.health import READY, unobserved_generation
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._registry.plan.parts import Filters, Finalizer
@@ -162,14 +160,12 @@ class PredicateChain:
         finalizers: Collection[Finalizer] = (),
         inherited: Callable[[Raw], Collection[Finalizer]] = lambda raw: (),
         kopf_state: KopfState | None = None,
-        has_health: Callable[[], bool] | None = None,
     ) -> None:
         """
         Create the chain of event filters.
 
         `inherited` returns the finalizers for which kopf's finalizer stands in on a terminating object.
-        `kopf_state` is given if kopf handlers are hosted. `has_health` is given with `health=True`, and returns whether
-        the kind can store an observed generation.
+        `kopf_state` is given if kopf handlers are hosted.
         """
         self._evaluator = evaluator
         self._filters = filters
@@ -181,23 +177,22 @@ class PredicateChain:
         self._always = tuple(finalizer.name for finalizer in finalizers if finalizer.when is None)
         self._conditional = tuple(finalizer for finalizer in finalizers if finalizer.when is not None)
         self._inherited = inherited
-        self._has_health = has_health
         self.unreconciled: dict[str, _UnreconciledChanges] = {}
         """
         By UID: the objects with changes that were filtered out or dropped by the work queue, and so never reconciled.
         """
 
-    def evaluate(self, change: Change) -> PredicateResult:
+    def evaluate(self, change: Change, *, is_required: bool = False) -> PredicateResult:
         """
         Apply the event filters to a change, and return whether it needs a reconcile, or else which filter rejected it.
+
+        An update that `is_required` is also accepted if an addition of the object would be, as after a restart.
         """
-        needs_report = self._has_health is not None and _outdates_health(change) and self._has_health()
-        # Helm and Flux wait until the handler has run, so treat the object as a restart would.
-        if needs_report and self._evaluate_difference(change.body, None).accepted:
-            return _ACCEPTED
         # A controller ignores only its own writes to the object that it was reconciling.
         if change.written_by is not None and change.written_by in (EVERYONE, (self._evaluator.controller, change.uid)):
             return _BY_ECHO
+        if is_required and self._evaluate_difference(change.body, None).accepted:
+            return _ACCEPTED
         if change.type is ChangeType.DELETED:
             return self._evaluator.run(
                 (self._filters.generic, (change.body,)),
@@ -282,18 +277,3 @@ class PredicateChain:
     def forget(self, uid: str) -> None:
         """Forget the filtered-out and dropped changes of a deleted object."""
         self.unreconciled.pop(uid, None)
-
-
-def _outdates_health(change: Change) -> bool:
-    """Return whether an update makes the status describe another generation, or hides that the object is not ready."""
-    if change.type is not ChangeType.UPDATED or change.old is None or is_deleting(change.body):
-        return False
-    before = unobserved_generation(change.old)
-    if (after := unobserved_generation(change.body)) is not None:
-        return after != before
-    # A restore or another controller can replace the whole list of conditions.
-    return before is None and change.written_by is None and _is_unready(change.old) and not _is_unready(change.body)
-
-
-def _is_unready(raw: Raw) -> bool:
-    return any(condition["type"] == READY and condition.get("status") != "True" for condition in stored(raw) or ())

@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata
 from opkit._core.api.conditions import stored
-from opkit._core.api.health import HEALTH_CONDITIONS, OBSERVED_GENERATION, READY, unobserved_generation
+from opkit._core.api.health import HEALTH_CONDITIONS, OBSERVED_GENERATION, READY, is_observed
 from opkit._core.api.patches import merged
 from opkit._core.api.resource import TrackedResource
 from opkit._core.reconcile.report import Subject
@@ -91,7 +91,7 @@ class ErrorTracker:
         selector: ControllerSelector,
         scheduler: Scheduler,
         now: Callable[[], datetime.datetime],
-        has_health: bool,
+        reports_health: bool,
     ) -> None:
         """Create the tracker for the controller with this name, and add it to `group`."""
         self.name = name
@@ -104,10 +104,12 @@ class ErrorTracker:
         self.resource = resource
         self.kept: dict[str, tuple[int, int]] = {}
         """By UID: hashes of the False condition that a failing handler set itself, and of that failure."""
+        self.outdated_runs: dict[str, int] = {}
+        """By UID: the number of consecutive runs during which the spec has changed."""
         self.is_pruned = False
         self._warnings: set[str] = set()
         group.members.append(self)
-        if has_health:
+        if reports_health:
             group.with_health.append(self)
         if type is not None:
             group.by_type.setdefault(type, []).append(self)
@@ -129,7 +131,7 @@ class ErrorTracker:
             for condition in after
             if self._reports_failure(condition, find_condition(before, condition["type"]))
         }
-        if READY in types and self.group.with_health and unobserved_generation(new) is None:
+        if READY in types and self.group.with_health and is_observed(new):
             types.update(HEALTH_CONDITIONS)  # these are written with the error, as is the observed generation
             old = merged(old, {"status": {OBSERVED_GENERATION: metadata(new).get("generation")}})
         return bool(types) and _without(new, types) == _without(old, types)
@@ -204,7 +206,8 @@ class ErrorTracker:
             logger.warning(message, *details, extra=subject.log_fields())
 
     def forget(self, uid: str) -> None:
-        """Forget the condition that a failing handler set on an object."""
+        """Forget the condition that a failing handler set on an object, and its outdated runs."""
+        self.outdated_runs.pop(uid, None)
         self.kept.pop(uid, None)
 
 

@@ -10,6 +10,7 @@ from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import EVERYONE, Change, ChangeType
 from opkit._runtime.controller.delete_queue import DeleteQueue
 from opkit._runtime.controller.error_tracker import ErrorTracker
+from opkit._runtime.controller.health_triggers import HealthTriggers
 from opkit._runtime.controller.reporter import Reporter
 from opkit._runtime.controller.results import Results
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -30,6 +31,7 @@ class EventHandler:
         scheduler: Scheduler,
         deletions: DeleteQueue | None,
         errors: ErrorTracker,
+        health: HealthTriggers,
         results: Results,
         secondaries: Secondaries,
         pollers: Sequence[Poller],
@@ -42,6 +44,7 @@ class EventHandler:
         self._scheduler = scheduler
         self._deletions = deletions
         self._errors = errors
+        self._health = health
         self._results = results
         self._secondaries = secondaries
         self._pollers = pollers
@@ -59,7 +62,7 @@ class EventHandler:
             self._on_added(change.uid, is_initial=change.is_initial)
         elif change.type is ChangeType.UPDATED and self._errors.group.by_type:
             change = self._mark_error_echo(change)
-        result = self._predicates.evaluate(change)
+        result = self._predicates.evaluate(change, is_required=self._health.requires_run(change))
         self._reporter.on_event(change, result)
         if change.type is ChangeType.DELETED:
             self._forget(change.uid)  # regardless of the filters, so that no state outlives the object

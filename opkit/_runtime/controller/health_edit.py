@@ -6,7 +6,7 @@ import contextlib
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.conditions import Conditions, applied, is_changed, stored, without_changes
-from opkit._core.api.health import HEALTH_CONDITIONS, OBSERVED_GENERATION, READY, STALLED
+from opkit._core.api.health import HEALTH_CONDITIONS, OBSERVED_GENERATION, READY, STALLED, observed_generation
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._crd.objects import as_json
 from opkit._runtime.controller.error_condition import ERROR_REASONS, RunResult, find_condition, put_condition
@@ -14,14 +14,14 @@ from opkit._runtime.controller.error_edit import ErrorEdit
 from opkit._runtime.controller.error_tracker import ErrorTracker
 from opkit._runtime.controller.failure_events import normalize_message
 from opkit._runtime.controller.health_conditions import HealthFacts, State, decide_health
-from opkit._runtime.scheduling.retry_policy import RetryPolicy
+from opkit._runtime.scheduling.retry_policy import RetryPolicy, rerun
 from opkit._runtime.writer.baseline import Baseline
 from opkit._runtime.writer.patch_sender import UNSENDABLE
 from opkit._workqueue.requests import Request
 
 
 def health_edit_for(
-    tracker: ErrorTracker, request: Request, report: Report, policy: RetryPolicy, *, saw_failure: bool
+    tracker: ErrorTracker, request: Request, report: Report, policy: RetryPolicy, now: float, *, saw_failure: bool
 ) -> HealthEdit | None:
     """Return the edit that reports a finished reconcile in the object's health, or `None` if that does not apply."""
     if not tracker.group.with_health or report.is_skipped or report.outcome is Outcome.CANCELLED:
@@ -32,7 +32,7 @@ def health_edit_for(
     tracker.check_crd_for_health(subject)
     if not tracker.group.has_health(subject) or (tracker.is_pruned and not stored(raw)):
         return None
-    return HealthEdit(tracker, request, report, subject, policy, saw_failure=saw_failure)
+    return HealthEdit(tracker, request, report, subject, policy, now, saw_failure=saw_failure)
 
 
 def remove_health_changes(patch: Raw, received: Raw) -> None:
@@ -62,11 +62,13 @@ class HealthEdit(ErrorEdit):
         report: Report,
         subject: Subject,
         policy: RetryPolicy,
+        now: float,
         *,
         saw_failure: bool,
     ) -> None:
         super().__init__(tracker, request, report, subject, saw_failure=saw_failure)
         self._policy = policy
+        self._ended = now
         self._generation: int | None = metadata(subject.body).get("generation")
         self._reports_health = tracker.group.health_reporter(subject.body) is tracker
 
@@ -83,12 +85,15 @@ class HealthEdit(ErrorEdit):
 
     def __call__(self, before: list[Raw]) -> list[Raw]:
         after = super().__call__(before)
-        unchanged = _with_health_of(before, after)
+        # The reporting handler sets Ready in every run, so only the end of another's error calls for more runs.
+        if self._tracker.type == READY and (self._reports_health or not self._has_error_in(before)):
+            self._has_removed = False
+        with_old_health = _with_health_of(before, after)
         if not self._affects_health():
-            return unchanged
+            return with_old_health
         facts = self._facts(before, after)
         if not (self._reports_health or facts.error or find_condition(before, READY)):
-            return unchanged  # the first report is still to come
+            return with_old_health  # the first report is still to come
         changes = Conditions(self.subject.body, self._tracker.now)
         for type_, state in decide_health(facts).items():
             if state is None:
@@ -96,7 +101,29 @@ class HealthEdit(ErrorEdit):
             # Setting a condition renews its generation, which must not happen to what another controller has said.
             elif self._reports_health or state not in facts.reported.values():
                 changes.set(type_, *state)
-        return applied(changes, unchanged)
+        return applied(changes, with_old_health)
+
+    def follow_up(self, again: Request | None, now: float) -> Request | None:
+        """Also repeat a run during which the spec has changed, which triggers nothing if the handler did it."""
+        earlier_runs = self._tracker.outdated_runs.pop(self._uid, 0)
+        again = super().follow_up(again, now)
+        raw = self._tracker.body_of(self._uid)
+        if raw is None or not self._reports_health or metadata(raw).get("generation") == self._generation:
+            return again
+        self._tracker.outdated_runs[self._uid] = earlier_runs + 1
+        if self._report.outcome is not Outcome.SUCCESS and not (self._has_failed() and self._is_final()):
+            return again  # it is retried anyway
+        # Back off, because a handler may change the spec in every run.
+        due = now + (self._policy.retry.delay(earlier_runs, 0.5) if earlier_runs else 0)
+        return again if again is not None and again.due <= due else rerun(self._request, raw, due)
+
+    def _has_error_in(self, conditions: list[Raw]) -> bool:
+        return self._tracker in self._tracker.group.errors(find_condition(conditions, READY), self._uid)
+
+    def _errors_in(self, condition: Raw) -> dict[ErrorTracker, str]:
+        """Return the errors that opkit has put into `Ready` or `Stalled`. A handler may use the same reasons."""
+        state = _state(condition)
+        return self._tracker.group.errors_in(READY, state.message) if state.reason in ERROR_REASONS else {}
 
     def _affects_health(self) -> bool:
         if self._report.outcome is Outcome.THROTTLED:
@@ -110,7 +137,7 @@ class HealthEdit(ErrorEdit):
         if ready is not None and ready.get("status") == "False" and (others or self._has_failed()):
             error = _state(ready)
         return HealthFacts(
-            reported=self._reported(after),
+            reported=self._reported(before),
             error=error,
             final_error=self._final_error(find_condition(before, STALLED)),
             is_throttled=self._report.outcome is Outcome.THROTTLED,
@@ -121,29 +148,27 @@ class HealthEdit(ErrorEdit):
         if self._reports_health:
             reported = applied(self._changes, []) if self._changes is not None else []
         else:
-            reported = [condition for condition in conditions if condition.get("reason") not in ERROR_REASONS]
+            reported = [condition for condition in conditions if not self._errors_in(condition)]
         return {
             condition["type"]: _state(condition) for condition in reported if condition["type"] in HEALTH_CONDITIONS
         }
 
     def _final_error(self, stalled: Raw | None) -> State | None:
         """Return the `Stalled` condition for the failures at this generation that are not retried, if there are any."""
-        earlier: dict[ErrorTracker, str] = {}
-        reason = self._own_reason()
-        if stalled is not None and stalled.get("reason") in ERROR_REASONS and self._is_current(stalled):
-            earlier = self._tracker.group.errors_in(READY, _state(stalled).message)
-            if self._of_others(earlier):
-                reason = stalled["reason"]  # or the controllers would take turns
+        earlier = self._errors_in(stalled) if stalled is not None and self._is_current(stalled) else {}
         errors = self._of_others(earlier)
+        # Keep another controller's reason, or they would take turns.
+        reason = stalled["reason"] if stalled is not None and errors else self._own_reason()
         if self._has_failed() and (self._is_final() or self._repeats(earlier.get(self._tracker))):
             errors[self._tracker.name] = self._own_message()
         return State("True", reason, self._tracker.group.message_of(READY, errors)) if errors else None
 
     def _is_current(self, condition: Raw) -> bool:
-        return condition.get(OBSERVED_GENERATION) == self._generation
+        generation: object = condition.get(OBSERVED_GENERATION, observed_generation(self.subject.body))
+        return generation == self._generation
 
     def _is_final(self) -> bool:
-        return bool(self._report.validation_error) or self._policy.is_final(self._request, self._report)
+        return bool(self._report.validation_error) or self._policy.is_final(self._request, self._report, self._ended)
 
     def _repeats(self, final_error: str | None) -> bool:
         """Return whether the run failed as the last attempt did. A restart or a resync counts the attempts anew."""

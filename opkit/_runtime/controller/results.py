@@ -140,7 +140,7 @@ class Results:
         if self._errors is None or not self._errors.group.by_type:
             return None
         saw_failure = request.key in self.failing
-        health = health_edit_for(self._errors, request, report, self.policy, saw_failure=saw_failure)
+        health = health_edit_for(self._errors, request, report, self.policy, self._now(), saw_failure=saw_failure)
         return health or edit_for(self._errors, request, report, saw_failure=saw_failure)
 
     def clear_failure(self, uid: str) -> None:

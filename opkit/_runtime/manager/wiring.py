@@ -33,6 +33,7 @@ from opkit._runtime.controller.error_tracker import ErrorTracker, ErrorTrackers
 from opkit._runtime.controller.event_handler import EventHandler
 from opkit._runtime.controller.failure_events import FailureEvents
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
+from opkit._runtime.controller.health_triggers import HealthTriggers
 from opkit._runtime.controller.long_runs import warn_of_long_run
 from opkit._runtime.controller.reconciler import Reconciler
 from opkit._runtime.controller.reporter import Reporter
@@ -256,7 +257,6 @@ class Wiring:
             finalizers=finalizers.declared,
             inherited=finalizers.inherited,
             kopf_state=runtime.kopf_state(),
-            has_health=(lambda: "status" in resource.current.subresources) if plan.health else None,
         )
         scheduler = mode.scheduler(
             controller_queue,
@@ -279,7 +279,7 @@ class Wiring:
             selector=selector,
             scheduler=scheduler,
             now=runtime.clock.wall,
-            has_health=plan.health,
+            reports_health=plan.health,
         )
         resync = settings.reconcile.resync if isinstance(plan.resync, FromSettings) else plan.resync
         long_waits = ThrottleEvents(plan.name, runtime.events, selector.store.get, now)
@@ -420,6 +420,7 @@ class Wiring:
             scheduler=scheduler,
             deletions=deletions,
             errors=errors,
+            health=HealthTriggers(errors, has_workers=settings.queue.is_shared),
             results=results,
             secondaries=secondaries,
             pollers=served.pollers,

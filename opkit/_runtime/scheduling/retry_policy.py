@@ -94,12 +94,16 @@ class RetryPolicy:
         again.attempt, again.body = request.attempt + 1 if has_failed else 1, request.body
         return again
 
-    def is_final(self, request: Request, report: Report) -> bool:
+    def is_final(self, request: Request, report: Report, now: float) -> bool:
         """Return whether a reconcile's failure is permanent, or its last attempt."""
         # Finalizers are retried forever, or the object could never be deleted.
         if report.finalizing or isinstance(report.error, NotSynced | OutcomeUnknown):
             return False
-        return report.is_invalid or is_permanent(report.error) or self.retry.exhausted(request.attempt)
+        if report.is_invalid or is_permanent(report.error):
+            return True
+        is_early = request.retry_due is not None and request.retry_due > now
+        # After an early run, the scheduled retry still takes place, unless the handler requests its own delay.
+        return self.retry.exhausted(request.attempt) and not (is_early and _requested_delay(report, None) is None)
 
     def _after_success(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
         after = report.result.requeue_after if report.result is not None else None
@@ -114,7 +118,7 @@ class RetryPolicy:
         delay = _requested_delay(report, rng)
         if delay is None and request.retry_due is not None and request.retry_due > now:
             return _restore_retry(request, request.retry_due)
-        if self.is_final(request, report) and not report.is_unsaved:
+        if self.is_final(request, report, now) and not report.is_unsaved:
             return self._give_up(request, report, now, rng)
         if delay is None:
             delay = self.retry.delay(failures, rng.random())
@@ -188,8 +192,8 @@ def _after_conflict(request: Request, report: Report, now: float, rng: random.Ra
     return again
 
 
-def _requested_delay(report: Report, rng: random.Random) -> float | None:
-    """Return the delay in seconds that the handler or a Retry-After header requested, if any."""
+def _requested_delay(report: Report, rng: random.Random | None) -> float | None:
+    """Return the delay in seconds that the handler or a Retry-After header requested, if any. `rng` adds jitter."""
     if report.result is not None and report.result.requeue_after is not None:
         return report.result.requeue_after
     delay = getattr(report.error, "delay", None) if is_temporary(report.error) else None
@@ -199,7 +203,7 @@ def _requested_delay(report: Report, rng: random.Random) -> float | None:
         except (TypeError, ValueError) as error:
             logger.error("%s; using the retry policy's delay", error)
     if isinstance(report.error, ApiError) and report.error.retry_after is not None:
-        return max(0.0, float(report.error.retry_after)) * (1 + 0.1 * rng.random())
+        return max(0.0, float(report.error.retry_after)) * (1 + 0.1 * rng.random() if rng else 1)
     return None
 
 

@@ -12,10 +12,10 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
+from opkit._core.api import health
 from opkit._core.api.body import Raw, metadata, reference, without_nulls
 from opkit._core.api.conditions import stored
-from opkit._core.api.health import OBSERVED_GENERATION
-from opkit._core.api.patch_fields import value_at, without
+from opkit._core.api.patch_fields import without
 from opkit._core.api.protocol import PatchType
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.store import WrittenBy
@@ -215,11 +215,8 @@ class PatchSender:
         wanted = conditions(before or [])
         allowed = conditions_without_success(before or [], wanted) if self._baseline.is_partial else wanted
         changes: Raw = {} if allowed == before else {"conditions": allowed}
-        if (
-            self._observed_generation not in (None, value_at(known, ("status", OBSERVED_GENERATION)))
-            and allowed == wanted
-        ):
-            changes[OBSERVED_GENERATION] = self._observed_generation
+        if self._observed_generation not in (None, health.observed_generation(known)) and allowed == wanted:
+            changes[health.OBSERVED_GENERATION] = self._observed_generation
         return changes
 
     def _newest(self) -> Raw:

@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import itertools
 import json
 import random
 
@@ -50,6 +51,7 @@ MODES = {
     "rejected": ("InProgress", "ReconcileFailed"),
     "explains": ("Failed", "NoLicense"),
     "permanent": ("Failed", "ReconcileFailed"),
+    "objects": ("Failed", "InvalidSpec"),
     "stalls": ("Failed", "DeadlineExceeded"),
 }
 
@@ -67,6 +69,8 @@ def act(mode, conditions, patch):
             conditions.set("Reconciling", True, "Migrating")
         case "stalls":
             conditions.set("Stalled", True, "DeadlineExceeded", "boom")
+        case "objects":
+            conditions.set("Stalled", conditions.is_true("Ready"), "InvalidSpec", "boom")
         case "rejected":
             patch.status["size"] = "large"
         case "throttled":
@@ -316,6 +320,43 @@ def test_handler_that_changes_its_own_spec_runs_again(start):
 
     op, app = start(reconcile)
     assert (len(op.calls()), health(op.get(app))) == (2, "Current")
+
+
+@triggering
+@pytest.mark.parametrize("mode", ["ready", "crashes", "permanent"])
+def test_handler_that_always_changes_its_spec_backs_off(start, mode):
+    numbers = itertools.count()
+
+    async def reconcile(patch, conditions):
+        patch.spec["run"] = next(numbers)
+        act(mode, conditions, patch)
+
+    op, _ = start(reconcile)
+    op.advance(60)
+    assert 3 <= len(op.calls()) <= 5
+
+
+@triggering
+@pytest.mark.parametrize("fix", [{"metadata": {"annotations": {"paused": "true"}}}, {"spec": {"backup": None}}])
+def test_error_of_a_second_controller_does_not_outlast_its_cause(start, registry, fix):
+    filters = {"when": lambda body: not body.annotations, "on_update": lambda new, old: False}
+    opkit.reconcile(APPS, registry=registry, error_condition="Ready", **filters)(backup)
+    op, app = start(spec={"backup": "permanent"})
+    assert health(op.get(app)) == "Failed"
+    op.modify(app, fix)
+    op.settle()
+    assert health(op.get(app)) == "Current"
+
+
+@reporting
+def test_early_run_is_not_the_last_attempt(start):
+    op, app = start(spec={"mode": "crashes"})
+    op.advance(12)
+    op.trigger(app)
+    op.advance(1)
+    assert (len(op.calls()), health(op.get(app))) == (3, "InProgress")
+    op.advance(20)
+    assert health(op.get(app)) == "Failed"
 
 
 @triggering
