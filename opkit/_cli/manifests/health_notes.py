@@ -24,7 +24,7 @@ def problems(plan: Plan, kinds: Kinds) -> Iterator[tuple[Handler, str]]:
 
 def _handler_problems(controller: ControllerPlan) -> Iterator[str]:
     handler = controller.reconcile
-    if not handler.takes_all and handler.arguments.isdisjoint({"conditions", "patch"}):
+    if not handler.takes_all and "conditions" not in handler.arguments:
         yield 'can\'t set Ready, so no object becomes healthy; take `conditions`, and call conditions.set("Ready", ...)'
     if controller.filters.update is not None:
         yield "its update filter can't reject a new generation; to skip work, check for that in the handler"

@@ -36,8 +36,10 @@ async def reconcile(
     status.replicas = deployment.status.get("readyReplicas", 0)
     # With health=True, Helm, Flux and `kubectl wait` rely on this condition.
     # Set it in every run.
-    is_ready = opkit.is_ready(deployment)
-    conditions.set("Ready", is_ready, "RolledOut" if is_ready else "RollingOut")
+    if opkit.is_ready(deployment):
+        conditions.set("Ready", True, "RolledOut", "All Pods are ready")
+    else:
+        conditions.set("Ready", False, "RollingOut", "Waiting for the Pods")
 
 
 def deployment_of(name: str, spec: ShopSpec) -> dict[str, Any]:
