@@ -105,7 +105,7 @@ class ErrorTracker:
         self.kept: dict[str, tuple[int, int]] = {}
         """By UID: hashes of the False condition that a failing handler set itself, and of that failure."""
         self.outdated_runs: dict[str, int] = {}
-        """By UID: the number of consecutive runs during which the spec has changed."""
+        """By UID: the number of consecutive runs that have left the observed generation behind."""
         self.is_pruned = False
         self._warnings: set[str] = set()
         group.members.append(self)

@@ -6,7 +6,14 @@ import contextlib
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.conditions import Conditions, applied, is_changed, stored, without_changes
-from opkit._core.api.health import HEALTH_CONDITIONS, OBSERVED_GENERATION, READY, STALLED, observed_generation
+from opkit._core.api.health import (
+    HEALTH_CONDITIONS,
+    OBSERVED_GENERATION,
+    READY,
+    STALLED,
+    is_observed,
+    observed_generation,
+)
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._crd.objects import as_json
 from opkit._runtime.controller.error_condition import ERROR_REASONS, RunResult, find_condition, put_condition
@@ -17,7 +24,10 @@ from opkit._runtime.controller.health_conditions import HealthFacts, State, deci
 from opkit._runtime.scheduling.retry_policy import RetryPolicy, rerun
 from opkit._runtime.writer.baseline import Baseline
 from opkit._runtime.writer.patch_sender import UNSENDABLE
-from opkit._workqueue.requests import Request
+from opkit._workqueue.requests import RESYNC_ONLY, Request
+
+# Seconds between runs while the CRD lacks `observedGeneration`. Adding that field causes no event for its objects.
+_CRD_RECHECK = 60.0
 
 
 def health_edit_for(
@@ -104,18 +114,22 @@ class HealthEdit(ErrorEdit):
         return applied(changes, with_old_health)
 
     def follow_up(self, again: Request | None, now: float) -> Request | None:
-        """Also repeat a run during which the spec has changed, which triggers nothing if the handler did it."""
+        """Also repeat a run that has left the observed generation behind, if no event might do so."""
         earlier_runs = self._tracker.outdated_runs.pop(self._uid, 0)
         again = super().follow_up(again, now)
         raw = self._tracker.body_of(self._uid)
-        if raw is None or not self._reports_health or metadata(raw).get("generation") == self._generation:
+        if raw is None or not self._reports_health or is_observed(raw):
             return again
         self._tracker.outdated_runs[self._uid] = earlier_runs + 1
         if self._report.outcome is not Outcome.SUCCESS and not (self._has_failed() and self._is_final()):
             return again  # it is retried anyway
-        # Back off, because a handler may change the spec in every run.
-        due = now + (self._policy.retry.delay(earlier_runs, 0.5) if earlier_runs else 0)
-        return again if again is not None and again.due <= due else rerun(self._request, raw, due)
+        if metadata(raw).get("generation") != self._generation:
+            # Back off, because a handler may change the spec in every run.
+            delay = self._policy.retry.delay(earlier_runs, 0.5) if earlier_runs else 0
+            repeat = rerun(self._request, raw, now + delay)
+        else:
+            repeat = Request(self._uid, now + _CRD_RECHECK, RESYNC_ONLY, generation=self._generation, low_priority=True)
+        return again if again is not None and again.due <= repeat.due else repeat
 
     def _has_error_in(self, conditions: list[Raw]) -> bool:
         return self._tracker in self._tracker.group.errors(find_condition(conditions, READY), self._uid)

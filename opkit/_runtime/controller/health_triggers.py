@@ -31,7 +31,8 @@ class HealthTriggers:
             return False
         is_new_generation = metadata(new).get("generation") != metadata(old).get("generation")
         if tracker not in tracker.group.with_health:
-            return is_new_generation and tracker.type == READY and tracker.is_reported(new)
+            has_error = tracker.type == READY and tracker.is_reported(old)
+            return has_error and (is_new_generation or self._hides_state(new, old))
         if not is_observed(new) and (is_new_generation or observed_generation(new) != observed_generation(old)):
             return True
         return self._hides_state(new, old) or self._changes_controllers(new, old)

@@ -290,8 +290,8 @@ def test_workers_of_a_shared_queue_keep_the_backoff(registry, default_filters):
         op.advance(100)
         assert ([call.attempt for call in op.calls("main")], health(op.get(app))) == ([1, 2, 3], "Failed")
         change(op, app, mode="ready")
-        op.advance(10)
-        assert health(op.get(app)) == "Current"
+        op.advance(200)
+        assert (len(op.calls("main")), health(op.get(app))) == (4 if default_filters else 5, "Current")
 
 
 @triggering
@@ -357,6 +357,29 @@ def test_early_run_is_not_the_last_attempt(start):
     assert (len(op.calls()), health(op.get(app))) == (3, "InProgress")
     op.advance(20)
     assert health(op.get(app)) == "Failed"
+
+
+@triggering
+def test_erased_error_of_a_second_controller_returns(start, registry):
+    opkit.reconcile(APPS, registry=registry, error_condition="Ready")(backup)
+    op, app = start(spec={"backup": "permanent"})
+    op.modify_status(app, {"conditions": [OTHER]})
+    op.settle()
+    assert health(op.get(app)) == "Failed"
+
+
+@triggering
+@pytest.mark.parametrize("mode", ["ready", "permanent"])
+def test_crd_may_be_updated_after_the_operator(start, mode):
+    unknown = "x-kubernetes-preserve-unknown-fields"
+    old = crd(properties={"conditions": {unknown: True}})
+    del old["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"][unknown]
+    op, app = start(spec={"mode": mode}, definition=old)
+    op.settle()
+    assert "observedGeneration" not in op.get(app).status
+    op.modify(("customresourcedefinitions", "apps.example.com"), {"spec": CRD["spec"]})
+    op.advance(61)
+    assert (op.get(app).status["observedGeneration"], health(op.get(app))) == (1, MODES[mode][0])
 
 
 @triggering
