@@ -94,6 +94,14 @@ class Oracle:
         if not self.violations:
             self.trace.append(f"{self.world.now:7.2f}  {line}")
 
+    def cancel_orphaning(self, name):
+        """Stop protecting the children that still have their owner, because a user requests another policy."""
+        uid = self.objects[name]["metadata"]["uid"]
+        self._orphaning.discard(uid)
+        for child in self.objects.values():
+            if uid in owners(child):
+                self._kept.pop(child["metadata"]["uid"], None)
+
     def check(self, holds, rule, message):
         if not holds:
             self.log(f"VIOLATION of {rule}: {message}")

@@ -219,6 +219,8 @@ class Scenario:
             propagation = propagation or self.pick(["Background", "Foreground", "Orphan"])
             self.maybe(lambda: self.world.pause_collector(True))
             self.oracle.log(f"a user deletes {self.name}: {propagation}")
+            if propagation != "Orphan":
+                self.oracle.cancel_orphaning(self.name)
             self.store.delete(self.world.endpoint("widgets"), self.name, None, DeleteOptions(propagation=propagation))
 
     def leader(self):
