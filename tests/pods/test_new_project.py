@@ -29,13 +29,17 @@ def project(built_project, tmp_path):
     return shutil.copytree(built_project, tmp_path / "shop")
 
 
-@pytest.fixture
-def installed(cluster, project):
-    cluster.run(*OPKIT, "generate", "handlers.py", "recording.py", "--image", IMAGE, "--out", "config", cwd=project)
+def install(cluster, project, *handlers):
+    cluster.run(*OPKIT, "generate", *handlers, "--image", IMAGE, "--out", "config", cwd=project)
     cluster.kubectl("apply", "-f", "config/namespace.yaml", "-f", "config/crds", cwd=project)
     cluster.kubectl("apply", "-k", "config", cwd=project)
     cluster.kubectl("apply", "-f", "config/disruption-budget.yaml", cwd=project)
     cluster.wait_for_rollout()
+
+
+@pytest.fixture
+def installed(cluster, project):
+    install(cluster, project, "handlers.py", "recording.py")
     cluster.add_shop()
 
 
@@ -62,11 +66,12 @@ def test_the_tutorial_deploys_an_operator_that_reaps_orphans_and_has_uvloop(clus
     assert "zombie" not in statuses
 
 
-def test_a_shop_is_healthy_only_with_an_image_that_runs(cluster, installed, project, tmp_path):
+def test_a_shop_is_healthy_only_with_an_image_that_runs(cluster, project, tmp_path):
+    install(cluster, project, "handlers.py")
     chart = tmp_path / "chart"
     (chart / "templates").mkdir(parents=True)
     (chart / "Chart.yaml").write_text("{apiVersion: v2, name: shop, version: 0.1.0}")
-    sample = (project / "sample.yaml").read_text().replace("namespace: default", f"namespace: {NAMESPACE}")
+    sample = (project / "sample.yaml").read_text()
     helm = ("helm", "--kubeconfig", cluster.environment["KUBECONFIG"], "-n", NAMESPACE)
     # Helm 3 does not wait for custom resources.
     has_kstatus = not cluster.run(*helm, "version", "--short").stdout.startswith("v3")
@@ -74,13 +79,14 @@ def test_a_shop_is_healthy_only_with_an_image_that_runs(cluster, installed, proj
     def health_reports(manifest, timeout):
         (chart / "templates/shop.yaml").write_text(manifest)
         upgrade = cluster.attempt(*helm, "upgrade", "--install", "shop", chart, "--wait", timeout)
-        wait = cluster.attempt("kubectl", "wait", "shop/first", "-n", NAMESPACE, "--for=condition=Ready", timeout)
+        wait = cluster.attempt("kubectl", "wait", "shop/first", "-n", "default", "--for=condition=Ready", timeout)
+        print(f"{has_kstatus=}", upgrade.stderr, wait.stderr)  # shown if the test fails
         return {command.returncode == 0 for command in ([upgrade, wait] if has_kstatus else [wait])}
 
     assert health_reports(sample, "--timeout=2m") == {True}
     # The kubelet rejects this name without contacting a registry.
     assert health_reports(f"{sample}  image: Not-An-Image\n", "--timeout=15s") == {False}
-    assert cluster.kubectl("get", "shop/first", "-n", NAMESPACE, "--no-headers").split()[1:3] == ["False", "RollingOut"]
+    assert cluster.kubectl("get", "shop/first", "-n", "default", "--no-headers").split()[1:3] == ["False", "RollingOut"]
 
 
 def test_evicting_the_leader_during_a_run_starts_no_second_run(cluster, installed):
