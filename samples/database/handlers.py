@@ -59,6 +59,9 @@ async def reconcile(
     db: Database, cluster: opkit.Cluster, secondary: opkit.Secondary, patch: opkit.Patch, conditions: opkit.Conditions
 ) -> opkit.Result:
     """Create or repair the children of a Database, and report their state."""
+    live = await cluster.get("databases.v1.example.com", db.name, missing_ok=True)
+    if live is None or "deletionTimestamp" in live["metadata"]:
+        return opkit.success()  # the cache is behind, and a foreground deletion may have removed the server already
     claim = await get_claim(db, cluster)
     password = await cluster.get("secrets", children.password_name(db), missing_ok=True)
     if claim and not password:
