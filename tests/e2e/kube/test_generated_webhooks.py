@@ -102,7 +102,7 @@ def test_object_stored_as_v1alpha1_is_reconciled_as_v1_after_a_cold_start(site, 
     eventually(lambda: api.get(f"{NEW}/pages").status == 500)  # nothing serves the conversion yet
     with installed.at_work(tmp_path):
         eventually(lambda: api.get(f"{NEW}/pages").body.get("status", {}) != "Failure", 60)
-        eventually(lambda: api.get(f"{NEW}/pages").ok(200).get("status"), 60)
+        eventually(lambda: api.get(f"{NEW}/pages").ok(200)["status"].get("conditions"), 60)
         assert api.get(f"{NEW}/pages").ok(200)["spec"] == {
             "replicas": 3,
             "memory": {"megabytes": 32, "whenFull": "Evict"},
