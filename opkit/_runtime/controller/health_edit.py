@@ -185,7 +185,7 @@ class HealthEdit(ErrorEdit):
         return bool(self._report.validation_error) or self._policy.is_final(self._request, self._report, self._ended)
 
     def _repeats(self, final_error: str | None) -> bool:
-        """Return whether the run failed as the last attempt did. A restart or a resync counts the attempts anew."""
+        """Return whether the run failed as the last attempt did. A restart or a resync resets the attempt count."""
         if final_error is None:
             return False
         return normalize_message(final_error).split() == normalize_message(self._own_message()).split()
