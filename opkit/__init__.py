@@ -20,6 +20,7 @@ from opkit._core.api.body import Body, Meta
 from opkit._core.api.children import CreateOnly, Retained, create_only, retain
 from opkit._core.api.conditions import Condition, Conditions
 from opkit._core.api.resource import Resource
+from opkit._core.api.select import Select, select
 from opkit._core.api.watch import Watch, watch
 from opkit._core.config.settings import (
     ConflictStrategy,
@@ -158,6 +159,7 @@ __all__ = [
     "Role",
     "Scale",
     "Secondary",
+    "Select",
     "Settings",
     "Sharder",
     "Shards",
@@ -191,6 +193,7 @@ __all__ = [
     "scale",
     "schema",
     "secondary",
+    "select",
     "shutdown",
     "startup",
     "success",

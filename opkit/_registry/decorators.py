@@ -14,6 +14,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from opkit._core.api.body import Body
+from opkit._core.api.selector import AnyLabelSelector
 from opkit._core.api.watch import Watch
 from opkit._core.config.defaults import starting_with
 from opkit._core.config.settings import ReconcileStrategy
@@ -129,7 +130,7 @@ def recording_mistakes(decorator: Callable[P, R]) -> Callable[P, R]:
 def reconcile(
     *resource: ResourceNamePart,
     controller: str | None = None,
-    label_selector: str | Mapping[str, str] | None = None,
+    label_selector: AnyLabelSelector | None = None,
     field_selector: str | Mapping[str, str] | None = None,
     on_add: BodyFilter | None = None,
     on_update: UpdateFilter | None = None,
@@ -284,19 +285,32 @@ def references(
     *resource: ResourceNamePart | Watch,
     of: ResourceName | None = None,
     protect: bool = False,
+    namespace_selectors: bool = False,
+    on_add: BodyFilter | None = None,
+    on_update: UpdateFilter | None = None,
+    on_delete: DeleteFilter | None = None,
+    generic: BodyFilter | None = None,
     registry: Registry | None = None,
 ) -> Callable[[F], F]:
     """
-    Register a function that returns the names of the objects that a primary object refers to.
+    Register a function that returns the objects that a primary object refers to, by name or by label selector.
 
     Creating, changing or deleting such an object reconciles the primary objects that refer to it, and `secondary()`
     includes it. Pass the referenced resource, or an `opkit.watch(...)` of it.
 
     The function takes the primary object's `body` or `spec`, and must depend on nothing else. It returns a name (in the
-    primary object's namespace), a `(namespace, name)` pair, an iterable of these, or `None`.
+    primary object's namespace), a `(namespace, name)` pair, an `opkit.select(...)`, an iterable of these, or `None`.
 
     - `of`: the primary resource, or a resource that it refers to. The references then form a chain.
-    - `protect`: whether a finalizer keeps each named object from being deleted while any object refers to it.
+    - `protect`: whether a finalizer keeps each named object from being deleted while any object refers to it. The
+      function must then return only names.
+    - `namespace_selectors`: whether the function may use `opkit.select(..., namespace_selector=)`. The operator then
+      watches the metadata of all Namespaces, which needs a ClusterRole.
+    - `on_add`: a filter for additions, `(body)`, and for objects that start to match. There are no default filters.
+    - `on_update`: a filter for updates, `(new, old)`.
+    - `on_delete`: a filter for deletions, `(body)` or `(body, final_state_unknown)`, and for objects that stop
+      matching.
+    - `generic`: a filter for events of any kind, `(body)`.
     - `registry`: the registry to use.
 
     ```python
@@ -527,6 +541,7 @@ def _unknown_option(decorator: str, name: str, options: list[str]) -> str:
 @recording_mistakes
 def resource(
     *resource: str,
+    crd: bool | None = None,
     kind: str | None = None,
     singular: str | None = None,
     short_names: Iterable[str] = (),
@@ -541,10 +556,13 @@ def resource(
     registry: Registry | None = None,
 ) -> Callable[[T], T]:
     """
-    Declare a custom resource. opkit generates its CRD from the class.
+    Declare the class of a custom resource. opkit generates its CRD, unless you pass `crd=False`.
 
     Pass its name as `"plural.version.group"`, and decorate a subclass of `opkit.Object`.
 
+    - `crd`: whether this operator defines the kind. Pass `False` for another project's kind; the class then needs only
+      the fields that you use. Without it, opkit warns if the kind may be another project's, or fails with the "0.4"
+      defaults.
     - `kind`: the kind (default: the class's name).
     - `singular`: the singular name (default: the kind in lower case).
     - `short_names`: short names for kubectl, as in `["wa"]`.
@@ -576,6 +594,7 @@ def resource(
     scope = frame.f_globals, local_names(frame)
     words = resource
     options = {
+        "crd": crd,
         "kind": kind,
         "singular": singular,
         "short_names": short_names,

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Literal
+from collections.abc import Callable, Iterable
+from typing import Literal
 
+from opkit._core.api.selector import AnyLabelSelector
 from opkit._crd.objects import Object
 from opkit._registry.declarations.declarations import ConvertDeclaration, MutateDeclaration, ValidateDeclaration
 from opkit._registry.decorators import BodyFilter, F, ResourceNamePart, Seconds, declaring, recording_mistakes
@@ -20,8 +21,8 @@ def validate(
     on_failure: Literal["fail", "ignore"] = "fail",
     timeout: Seconds = 5,
     when: BodyFilter | None = None,
-    label_selector: str | Mapping[str, Any] | None = None,
-    namespace_selector: str | Mapping[str, Any] | None = None,
+    label_selector: AnyLabelSelector | None = None,
+    namespace_selector: AnyLabelSelector | None = None,
     all_namespaces: bool = False,
     match: Iterable[str] = (),
     dry_run_safe: bool = True,
@@ -69,8 +70,8 @@ def mutate(
     on_failure: Literal["fail", "ignore"] = "fail",
     timeout: Seconds = 5,
     when: BodyFilter | None = None,
-    label_selector: str | Mapping[str, Any] | None = None,
-    namespace_selector: str | Mapping[str, Any] | None = None,
+    label_selector: AnyLabelSelector | None = None,
+    namespace_selector: AnyLabelSelector | None = None,
     all_namespaces: bool = False,
     match: Iterable[str] = (),
     dry_run_safe: bool = True,

@@ -183,6 +183,8 @@ class _ResourceRules:
                 if reference.protect:
                     self._rules.allow(kind, ("patch",))
                     self._rules.add("", "events", _EVENTS, at=self._rules.event_namespaces(kind))
+        if resource.selects_namespaces:
+            self._rules.add("", "namespaces", ("list", "watch"), at=(None,))
 
     def _add_owned(self, controller: ControllerPlan) -> None:
         owned = dict.fromkeys(one.resource for one in controller.owned if one != ANCHORS)

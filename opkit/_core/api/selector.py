@@ -10,11 +10,13 @@ Parsed selectors are hashable and print in canonical form. Whether a server supp
 from __future__ import annotations
 
 import dataclasses
+import enum
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Any
+from typing import Any, Protocol
 
 from opkit._core.api.names import DOMAIN, KEY, bounded
+from opkit._core.safe_text import safe_repr
 
 _NAME = bounded(KEY, 63)
 _DOMAIN = bounded(DOMAIN, 253)
@@ -22,6 +24,28 @@ _TOKEN = re.compile(r"(==|!=|[=!<>(),])|([^\s=!<>(),]+)")
 _INTEGER = re.compile(r"[+-]?[0-9]{1,63}")
 
 _EXPRESSION_OPERATORS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!"}
+
+# The JSON key for each attribute that a model of a LabelSelector may have.
+_MODEL_FIELDS = {
+    "match_labels": "matchLabels",
+    "matchLabels": "matchLabels",
+    "match_expressions": "matchExpressions",
+    "matchExpressions": "matchExpressions",
+}
+
+
+class _SnakeCaseModel(Protocol):
+    @property
+    def match_labels(self) -> Any: ...
+
+
+class _CamelCaseModel(Protocol):
+    @property
+    def matchLabels(self) -> Any: ...
+
+
+AnyLabelSelector = str | Mapping[str, Any] | _SnakeCaseModel | _CamelCaseModel
+"""A label selector in kubectl's syntax, a map of labels, a LabelSelector map, or a model such as `V1LabelSelector`."""
 
 
 def is_label_key(text: str) -> bool:
@@ -101,15 +125,11 @@ class LabelSelector:
     requirements: tuple[Requirement, ...] = ()
 
     @classmethod
-    def parse(cls, source: str | Mapping[str, Any] | None) -> LabelSelector:
-        """
-        Parse kubectl syntax, a dict of labels, or a dict with `matchLabels` and `matchExpressions`.
-
-        Raises `ValueError` for an invalid selector.
-        """
+    def parse(cls, source: AnyLabelSelector | None) -> LabelSelector:
+        """Parse a label selector in any of its forms. Raises `ValueError` for an invalid one."""
         if source is None:
             return cls()
-        found = _parse_text(source) if isinstance(source, str) else _parse_mapping(source)
+        found = _parse_text(source) if isinstance(source, str) else _parse_mapping(_as_mapping(source))
         return cls(tuple(sorted(set(found))))
 
     def matches(self, labels: Mapping[str, Any] | None) -> bool:
@@ -122,6 +142,33 @@ class LabelSelector:
 
     def __str__(self) -> str:
         return ",".join(str(requirement) for requirement in self.requirements)
+
+
+def is_selector_model(value: object) -> bool:
+    """Return whether a value has the attributes of a LabelSelector, as `V1LabelSelector` does."""
+    return any(hasattr(value, name) for name in _MODEL_FIELDS)
+
+
+def _as_mapping(source: object) -> Mapping[str, Any]:
+    """Return a mapping as it is, and a model of a LabelSelector in its JSON form."""
+    if isinstance(source, Mapping):
+        return source
+    if not is_selector_model(source):
+        raise ValueError(
+            "a label selector must be a string in Kubernetes' syntax or a dict, or a model such as V1LabelSelector, "
+            f"not {safe_repr(source)}"
+        )
+    fields = {key: getattr(source, name) for name, key in _MODEL_FIELDS.items() if hasattr(source, name)}
+    if isinstance(expressions := fields.get("matchExpressions"), list | tuple):
+        fields["matchExpressions"] = [_expression_as_mapping(expression) for expression in expressions]
+    return fields
+
+
+def _expression_as_mapping(expression: object) -> Mapping[str, Any]:
+    if isinstance(expression, Mapping):
+        return expression
+    fields = {name: getattr(expression, name, None) for name in ("key", "operator", "values")}
+    return {name: value.value if isinstance(value, enum.Enum) else value for name, value in fields.items()}
 
 
 def _parse_mapping(source: Mapping[str, Any]) -> Iterator[Requirement]:
@@ -250,8 +297,12 @@ class FieldSelector:
             return cls()
         if isinstance(source, str):
             found = [_parse_term(term, source) for term in _split_terms(source) if term.strip()]
+        elif isinstance(source, Mapping):
+            found = [(path, "=", _field_text(value)) for path, value in source.items()]
         else:
-            found = [(path, "=", str(value)) for path, value in source.items()]
+            raise ValueError(
+                f"a field selector must be a string in Kubernetes' syntax or a dict, not {safe_repr(source)}"
+            )
         return cls(tuple(sorted(set(found))))
 
     def matches(self, body: Mapping[str, Any]) -> bool:
@@ -289,6 +340,10 @@ def _field(body: Mapping[str, Any], path: str) -> str:
     value: Any = body
     for part in path.split("."):
         value = value.get(part) if isinstance(value, Mapping) else None
+    return "" if value is None else _field_text(value)
+
+
+def _field_text(value: object) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
-    return "" if value is None else str(value)
+    return str(value)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from opkit._core.api.body import Body, Raw, metadata
-from opkit._core.api.selector import FieldSelector, LabelSelector
+from opkit._core.api.selector import AnyLabelSelector, FieldSelector, LabelSelector
 
 if TYPE_CHECKING:
     from opkit._core.api.protocol import WatchScope
@@ -25,6 +25,8 @@ class Watch:
     label_selector: Any
     field_selector: Any
     metadata_only: Any
+    filters: Mapping[str, Any] = dataclasses.field(default_factory=dict)
+    """The event filters, by the name of their argument."""
 
     def __repr__(self) -> str:
         return f"opkit.watch({', '.join(getattr(one, '__name__', None) or repr(one) for one in self.resource)})"
@@ -32,9 +34,13 @@ class Watch:
 
 def watch(
     *resource: str | tuple[str, ...] | type,
-    label_selector: str | Mapping[str, Any] | None = None,
+    label_selector: AnyLabelSelector | None = None,
     field_selector: str | Mapping[str, str] | None = None,
     metadata_only: bool = False,
+    on_add: Callable[..., object] | None = None,
+    on_update: Callable[..., object] | None = None,
+    on_delete: Callable[..., object] | None = None,
+    generic: Callable[..., object] | None = None,
 ) -> Watch:
     """
     Limit the watch and the cache of a secondary resource.
@@ -45,6 +51,8 @@ def watch(
     - `label_selector`, `field_selector`: the objects to watch, in Kubernetes syntax. The API server applies both.
     - `metadata_only`: cache only `apiVersion`, `kind` and `metadata`. Every change still triggers a reconcile; read the
       rest of an object with `cluster.get`.
+    - `on_add`, `on_update`, `on_delete`, `generic`: filters for the events that trigger a reconcile, as in
+      `@opkit.secondary`. They apply in addition to the decorator's own, and don't change what `secondary()` returns.
 
     ```python
     @opkit.reconcile("webapps.v1.example.com", owns=[opkit.watch("secrets", label_selector="app=webapp")])
@@ -52,9 +60,9 @@ def watch(
         logger.info("%d Secrets", len(secondary("secrets")))
     ```
     """
-    return Watch(
-        name_parts(resource[0]) if len(resource) == 1 else resource, label_selector, field_selector, metadata_only
-    )
+    parts = name_parts(resource[0]) if len(resource) == 1 else resource
+    filters = {"on_add": on_add, "on_update": on_update, "on_delete": on_delete, "generic": generic}
+    return Watch(parts, label_selector, field_selector, metadata_only, filters)
 
 
 def name_parts(resource: Any) -> tuple[Any, ...]:

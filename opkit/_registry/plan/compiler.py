@@ -329,8 +329,10 @@ class _Compiler:
     def _name_resources(self) -> None:
         for declaration in self._declarations:
             if isinstance(declaration, ResourceDeclaration) and not isinstance(declaration, _NAMED_ELSEWHERE):
-                is_secondary = isinstance(declaration, (SecondaryDeclaration, ReferenceDeclaration))
-                words = resources.without_watch(declaration.resource) if is_secondary else declaration.resource
+                takes_watch = isinstance(
+                    declaration, (ReconcileDeclaration, SecondaryDeclaration, ReferenceDeclaration)
+                )
+                words = resources.without_watch(declaration.resource) if takes_watch else declaration.resource
                 named = self.problems.attempt(declaration.place, resources.named, words)
                 if named is not None:
                     self._named[id(declaration)] = named

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 import operator
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
@@ -157,14 +157,30 @@ def compile_filter(value: Any, kind: FilterKind, what: str, place: SourceLocatio
 
 
 def compile_filters(declaration: Declaration, declared: Iterable[FilterDeclaration], problems: Problems) -> Filters:
-    """Combine a controller's event filters: those registered with `@opkit.filter.*`, then those in its own options."""
-    declared = list(declared)
+    """Combine a decorator's event filters: those from `@opkit.filter.*`, from its `opkit.watch`, and its own."""
+    given = [_filters_in_watch(declaration.resource), declaration.options]
+    return _combined_filters(list(declared), given, declaration.place, problems)
+
+
+def compile_watch_filters(resource: Any, place: SourceLocation, problems: Problems) -> Filters:
+    """Compile the event filters of the `opkit.watch(...)` that names a resource. A plain name has none."""
+    return _combined_filters([], [_filters_in_watch(resource)], place, problems)
+
+
+def _filters_in_watch(resource: Any) -> Mapping[str, Any]:
+    watch = resources.watch_in(resource)
+    return {} if watch is None else watch.filters
+
+
+def _combined_filters(
+    declared: list[FilterDeclaration], given: list[Mapping[str, Any]], place: SourceLocation, problems: Problems
+) -> Filters:
     composed: dict[str, Filter | None] = {}
     for kind, option in _OPTIONS.items():
-        found = [declared_filter(one, problems) for one in declared if one.kind is kind]
-        found.append(compile_filter(declaration.options[option], kind, option, declaration.place, problems))
-        present = [one for one in found if one is not None]
         # Resource-level filters come first, so they are evaluated and reported first.
+        found = [declared_filter(declaration, problems) for declaration in declared if declaration.kind is kind]
+        found += [compile_filter(arguments.get(option), kind, option, place, problems) for arguments in given]
+        present = [filter_ for filter_ in found if filter_ is not None]
         composed[kind.value] = functools.reduce(operator.and_, present) if present else None
     return Filters(**composed)
 

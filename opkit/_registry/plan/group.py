@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 from collections.abc import Iterable
 from typing import Any
 
@@ -21,7 +22,13 @@ from opkit._registry.declarations.declarations import (
 )
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options
-from opkit._registry.plan.functions import compile_filter, compile_filters, compile_handler, declared_filter
+from opkit._registry.plan.functions import (
+    compile_filter,
+    compile_filters,
+    compile_handler,
+    compile_watch_filters,
+    declared_filter,
+)
 from opkit._registry.plan.parts import (
     ANCHORS,
     ControllerPlan,
@@ -165,7 +172,8 @@ class ResourceGroup:
             option: attempt(place, check, declaration.options[option]) for option, check in options.CONTROLLER.items()
         }
         reconcile = compile_handler(declaration, HandlerRole.RECONCILE, self.problems)
-        owned = attempt(place, options.watched, declaration.owns, "owns")
+        filters_of = functools.partial(compile_watch_filters, place=place, problems=self.problems)
+        owned = attempt(place, options.watched, declaration.owns, "owns", filters_of)
         if checked["cross_namespace"] and owned == ():
             self.problems.add(place, "cross_namespace=True applies to the kinds in owns=, which is empty; list them")
         if checked["health"]:
@@ -266,7 +274,24 @@ class ResourceGroup:
     def _reference(self, resource: ResourceSelector, declaration: ReferenceDeclaration) -> Reference:
         function = compile_handler(declaration, HandlerRole.REFERENCES, self.problems)
         protect = self.problems.attempt(declaration.place, options.flag, declaration.protect, "protect") is True
-        return Reference(resource, function, self.resource, self._watch(declaration), protect)
+        selects_namespaces = self.problems.attempt(
+            declaration.place, options.flag, declaration.namespace_selectors, "namespace_selectors"
+        )
+        if protect and selects_namespaces:
+            self.problems.add(
+                declaration.place,
+                "protect=True can't be combined with namespace_selectors=True, because only named objects can be "
+                "protected; return the names from a function of their own",
+            )
+        return Reference(
+            resource,
+            function,
+            of=self.resource,
+            watch=self._watch(declaration),
+            protect=protect,
+            filters=compile_filters(declaration, (), self.problems),
+            namespace_selectors=bool(selects_namespaces),
+        )
 
     def _watch(self, declaration: SecondaryDeclaration | ReferenceDeclaration) -> WatchOptions:
         return self.problems.attempt(declaration.place, options.watch, declaration.resource) or EVERYTHING

@@ -9,14 +9,14 @@ from typing import Any
 from opkit._core.api.conditions import is_condition_type
 from opkit._core.api.names import DOMAIN, KEY, bounded
 from opkit._core.api.resource import ResourceSelector
-from opkit._core.api.selector import FieldSelector, LabelSelector
+from opkit._core.api.selector import FieldSelector, LabelSelector, is_selector_model
 from opkit._core.api.watch import EVERYTHING, Watch, WatchOptions
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
 from opkit._registry.declarations.signature import is_async, takes_one_argument
-from opkit._registry.plan.parts import Watched
+from opkit._registry.plan.parts import Filters, Watched
 from opkit._registry.plan.resources import named, watch_in, without_watch
 from opkit._registry.predicates.expressions import Filter, FilterKind, FunctionFilter, function_name
 
@@ -70,7 +70,7 @@ def retry(value: Any) -> Retry | None:
 
 def selector(value: Any, what: str, parse: Callable[[Any], object]) -> str | None:
     """Return a selector in canonical form, or `None` if it selects everything."""
-    if value is not None and not isinstance(value, (str, Mapping)):
+    if value is not None and not isinstance(value, (str, Mapping)) and not is_selector_model(value):
         raise TypeError(f"{what} must be a string in Kubernetes' syntax or a dict, not {value!r}")
     try:
         return str(parse(value)) or None
@@ -101,13 +101,15 @@ def watch(words: Any) -> WatchOptions:
     )
 
 
-def watched(value: Any, what: str) -> tuple[Watched, ...]:
+def watched(value: Any, what: str, filters_of: Callable[[Any], Filters]) -> tuple[Watched, ...]:
     """Parse a list of secondary resources. A single string, class or `opkit.watch(...)` counts as a list of one."""
     if isinstance(value, (str, type, Watch)):
         value = (value,)
     if not isinstance(value, Iterable):
         raise TypeError(f'{what} must be a list of resources, as in ["pods", "deployments.apps"], not {value!r}')
-    found = tuple(Watched(resource(without_watch(item), f"a resource in {what}"), watch(item)) for item in value)
+    found = tuple(
+        Watched(resource(without_watch(item), f"a resource in {what}"), watch(item), filters_of(item)) for item in value
+    )
     # Watch a resource only once, even if it is listed twice.
     return tuple(dict.fromkeys(found))
 

@@ -72,7 +72,7 @@ class Finalizer:
     """Whether it is opkit's own, which is removed even without `finalizers.auto_detach`."""
 
 
-@dataclasses.dataclass(frozen=True, eq=False, slots=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Filters:
     """Store one controller's filters, combined by event type. A filter of `None` accepts all events of that type."""
 
@@ -84,10 +84,11 @@ class Filters:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Watched:
-    """Name a secondary resource, with the options of its watch."""
+    """Name a secondary resource, with the options of its watch and the filters for its events."""
 
     resource: ResourceSelector
     watch: WatchOptions = EVERYTHING
+    filters: Filters = Filters()
 
     def __str__(self) -> str:
         return f"{self.resource} ({self.watch})" if self.watch != EVERYTHING else str(self.resource)
@@ -97,6 +98,9 @@ ANCHORS = Watched(
     ResourceSelector("controllerrevisions", group="apps", version="v1"), WatchOptions(ANCHOR_LABEL, None, True)
 )
 """The watch that `cross_namespace=True` adds to `owns`, for the objects that reveal an orphan deletion."""
+
+NAMESPACES = Watched(ResourceSelector("namespaces", group=""), WatchOptions(metadata_only=True))
+"""The watch that `namespace_selectors=True` adds."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -169,6 +173,8 @@ class Reference:
     protect: bool = False
     via: Reference | None = None
     """In a chain, the reference that leads to the objects for which the function is called."""
+    filters: Filters = Filters()
+    namespace_selectors: bool = False
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -210,6 +216,11 @@ class ResourcePlan:
     def relations(self) -> tuple[Secondary | Reference, ...]:
         """Return the secondary resources that a user's function relates to this resource."""
         return (*self.secondaries, *self.references, *self.chained)
+
+    @property
+    def selects_namespaces(self) -> bool:
+        """Return whether a references function may select namespaces by their labels."""
+        return any(reference.namespace_selectors for reference in (*self.references, *self.chained))
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -381,6 +392,8 @@ class Parts:
             for controller in plan.controllers:
                 yield from controller.owns
             yield from (relation.resource for relation in plan.relations)
+            if plan.selects_namespaces:
+                yield NAMESPACES.resource
 
     def handlers(self) -> Iterator[Handler]:
         """Yield the reconcile, delete, finalizer, poll and webhook handlers."""

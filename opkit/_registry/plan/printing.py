@@ -18,6 +18,7 @@ from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
 from opkit._registry.plan.defaults import defaults_lines
 from opkit._registry.plan.parts import (
+    NAMESPACES,
     AdmissionWebhook,
     ControllerPlan,
     Filters,
@@ -68,7 +69,9 @@ def _resource_lines(resource: ResourcePlan) -> Iterator[str]:
         yield from _indented(_filter_lines(secondary.filters))
     for reference in (*resource.references, *resource.chained):
         how = (f" through {reference.of}" if reference.via else "") + (", protected" if reference.protect else "")
+        how += ", with namespace selectors" if reference.namespace_selectors else ""
         yield f"references {Watched(reference.resource, reference.watch)}{how}: {_handler(reference.function)}"
+        yield from _indented(_filter_lines(reference.filters))
     for poll in resource.polls:
         each = ", each object" if poll.each else ""
         yield f"poll every {_time(poll.interval)}{each}: {_handler(poll.handler)}"
@@ -91,6 +94,7 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
                 yield from _filter_lines(value)
             case "owned" if value:
                 yield _row("owns", _option(value))
+                yield from (f"{line}, for {owned}" for owned in value for line in _filter_lines(owned.filters))
             case "error_condition" if value:
                 yield _row("errors", f"set the condition {value} to False")
             case "health" if value:
@@ -224,6 +228,8 @@ def watches(plan: Parts, strategy: WatchStrategy = WatchStrategy.PER_CONTROLLER)
             found[str(resource.resource), WatchOptions(labels, controller.field_selector)] = None
             found.update({(str(one.resource), one.watch): None for one in controller.owned})
         found.update({(str(one.resource), one.watch): None for one in resource.relations})
+        if resource.selects_namespaces:
+            found[str(NAMESPACES.resource), NAMESPACES.watch] = None
     return list(found)
 
 
@@ -328,6 +334,8 @@ def _reference_dict(reference: Reference) -> dict[str, Any]:
         "function": _handler_dict(reference.function),
         "through": str(reference.of) if reference.via else None,
         "protect": reference.protect,
+        "namespace_selectors": reference.namespace_selectors,
+        "filters": _filters_dict(reference.filters),
     }
 
 

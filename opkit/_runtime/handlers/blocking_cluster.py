@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import builtins
-from collections.abc import Coroutine, Iterable, Sequence
+from collections.abc import Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Literal, TypeVar, cast, overload
 
 from opkit._core.api.body import Body
 from opkit._core.api.children import CreateOnly, Retained
 from opkit._core.api.protocol import PatchType, Propagation
+from opkit._core.api.selector import AnyLabelSelector
 from opkit._crd.objects import ResourceClass
 from opkit._runtime.children.sync import as_list
 from opkit._runtime.handlers.cluster import LOG_LIMIT, AnyBody, AnyResource, Cluster, Manifest, ResourceName, Typed
@@ -149,8 +150,8 @@ class BlockingCluster:
         self,
         resource: type[Typed],
         namespace: str | None = None,
-        label_selector: str | None = None,
-        field_selector: str | None = None,
+        label_selector: AnyLabelSelector | None = None,
+        field_selector: str | Mapping[str, str] | None = None,
         *,
         all_namespaces: bool | None = None,
     ) -> builtins.list[Typed]: ...
@@ -160,8 +161,8 @@ class BlockingCluster:
         self,
         resource: ResourceName,
         namespace: str | None = None,
-        label_selector: str | None = None,
-        field_selector: str | None = None,
+        label_selector: AnyLabelSelector | None = None,
+        field_selector: str | Mapping[str, str] | None = None,
         *,
         all_namespaces: bool | None = None,
     ) -> builtins.list[Body]: ...
@@ -170,8 +171,8 @@ class BlockingCluster:
         self,
         resource: Any,
         namespace: str | None = None,
-        label_selector: str | None = None,
-        field_selector: str | None = None,
+        label_selector: AnyLabelSelector | None = None,
+        field_selector: str | Mapping[str, str] | None = None,
         *,
         all_namespaces: bool | None = None,
     ) -> builtins.list[Any]:

@@ -21,6 +21,7 @@ from opkit._core.api.owner_references import reference_to
 from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.protocol import LogOptions, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
+from opkit._core.api.selector import AnyLabelSelector, FieldSelector, LabelSelector
 from opkit._core.api.watch import Watch, WatchOptions, name_parts
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._crd.library_objects import KubernetesModel, LibraryObject
@@ -283,8 +284,8 @@ class Cluster:
         self,
         resource: type[Typed],
         namespace: str | None = None,
-        label_selector: str | None = None,
-        field_selector: str | None = None,
+        label_selector: AnyLabelSelector | None = None,
+        field_selector: str | Mapping[str, str] | None = None,
         *,
         all_namespaces: bool | None = None,
     ) -> Coroutine[Any, Any, builtins.list[Typed]]: ...
@@ -294,8 +295,8 @@ class Cluster:
         self,
         resource: ResourceName,
         namespace: str | None = None,
-        label_selector: str | None = None,
-        field_selector: str | None = None,
+        label_selector: AnyLabelSelector | None = None,
+        field_selector: str | Mapping[str, str] | None = None,
         *,
         all_namespaces: bool | None = None,
     ) -> Coroutine[Any, Any, builtins.list[Body]]: ...
@@ -304,8 +305,8 @@ class Cluster:
         self,
         resource: ResourceName | type,
         namespace: str | None = None,
-        label_selector: str | None = None,
-        field_selector: str | None = None,
+        label_selector: AnyLabelSelector | None = None,
+        field_selector: str | Mapping[str, str] | None = None,
         *,
         all_namespaces: bool | None = None,
     ) -> Coroutine[Any, Any, builtins.list[Any]]:
@@ -319,7 +320,10 @@ class Cluster:
         """
         if all_namespaces and namespace is not None:
             raise ValueError(f"cluster.list() got both namespace={namespace!r} and all_namespaces=True; remove one")
-        return self._calls.note("list", self._list(resource, namespace, label_selector, field_selector, all_namespaces))
+        # The API server checks a string, and handlers may catch its BadRequest.
+        labels = label_selector if isinstance(label_selector, str) else str(LabelSelector.parse(label_selector)) or None
+        fields = field_selector if isinstance(field_selector, str) else str(FieldSelector.parse(field_selector)) or None
+        return self._calls.note("list", self._list(resource, namespace, labels, fields, all_namespaces))
 
     async def _list(
         self,

@@ -41,6 +41,7 @@ class Link:
     primary: ServedResource
     secondary: ServedResource
     options: WatchOptions
+    filters: Filters
     relation: Secondary | Reference | None = None
     """The user's function that relates secondary and primary objects, or `None` to follow owner references."""
 
@@ -163,7 +164,7 @@ class Linker:
             "kopf_state": None if link.options.metadata_only else runtime.kopf_state(),
             "predicates": PredicateChain(
                 FilterEvaluator(scheduler.full_name, runtime.clock.now, link.controller.stats.filter_errors),
-                filters=link.relation.filters if isinstance(link.relation, Secondary) else Filters(),
+                filters=link.filters,
                 # A child's status matters most, and does not change its generation.
                 strategy=ReconcileStrategy.BY_RESOURCE_VERSION,
                 default_filters=False,
@@ -200,7 +201,7 @@ def links_of(primary: ServedResource, served: Callable[[ResourceSelector], Serve
     for controller in primary.controllers:
         for owned in controller.plan.owned:
             if (secondary := served(owned.resource)) is not None:
-                yield Link(controller, primary, secondary, owned.watch)
+                yield Link(controller, primary, secondary, owned.watch, owned.filters)
         for relation in relations:
             if (secondary := served(relation.resource)) is not None:
-                yield Link(controller, primary, secondary, relation.watch, relation)
+                yield Link(controller, primary, secondary, relation.watch, relation.filters, relation)

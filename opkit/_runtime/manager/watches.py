@@ -237,7 +237,7 @@ class Watches:
             for link in links_of(primary, served_for):
                 source = resource_keys[id(link.secondary)]
                 # Links are permanent, so a resource that is removed and reinstalled keeps them.
-                key = (resource_key, link.controller.name, source, link.options, link.relation)
+                key = (resource_key, link.controller.name, source, link.options, link.relation or link.filters)
                 if key not in self._links:
                     self._links.add(key)
                     self._linker.connect(link)
