@@ -214,7 +214,7 @@ def known_kinds(plan: Plan, source: BuildContext, crds: Sequence[Path]) -> Kinds
         named = list(named_crds(crds, warn))
     except reader.FileError as error:
         raise UsageFailure(f"--crds {error}") from error
-    return Kinds(plan.definitions, kinds_in_files([*named, *find_crds(folders, warn)], warn))
+    return Kinds(plan.definitions, kinds_in_files([*named, *find_crds(folders, warn)], warn), plan.placeholder_crds)
 
 
 def _default_name(plan: Plan) -> str:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from opkit._core.api.body import clone
+from opkit._crd import models
 from opkit._crd.columns import Column, Scale
 from opkit._crd.json_schemas import json_schema
 from opkit._crd.markers import PRESERVE, RULES, name_schema_of, rules_of
@@ -69,10 +70,8 @@ def outline(cls: type[Object], *, has_value_checks: bool = True) -> Outline:
     found = Outline({}, [], [])
     required = []
     for name, part in cls.__opkit_parts__.items():
-        if name in _METADATA or isinstance(getattr(Object, name, None), property):
-            found.problems.append(f"{cls.__name__}.{name}: this name is reserved on every object; rename the field")
-            continue
         try:
+            _check_name(name)
             made = _structure(cls, part, has_value_checks=has_value_checks)
         except TypeError as error:
             found.problems.append(f"{cls.__name__}.{name}: {error}")
@@ -101,6 +100,21 @@ def outline(cls: type[Object], *, has_value_checks: bool = True) -> Outline:
         for path in unbounded_rules(found.schema, cls.__name__)
     ]
     return found
+
+
+def reading_problems(cls: type[Object]) -> Iterator[str]:
+    """Yield the errors in the fields of a class without a CRD, whose types need no structural schema."""
+    for name, part in cls.__opkit_parts__.items():
+        try:
+            _check_name(name)
+            models.adapter(part.form)
+        except TypeError as error:
+            yield f"{cls.__name__}.{name}: {error}"
+
+
+def _check_name(name: str) -> None:
+    if name in _METADATA or isinstance(getattr(Object, name, None), property):
+        raise TypeError("this name is reserved on every object; rename the field")
 
 
 def _structure(cls: type[Object], part: ObjectField, *, has_value_checks: bool) -> StructuralSchema:

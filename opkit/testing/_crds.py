@@ -5,13 +5,13 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
 
 from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw, clone
 from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._crd.placeholders import permissive_version
 from opkit._files.crd_files import find_crds, is_v1, named_crds
 from opkit._files.reader import FileError
 from opkit._registry.plan.plan import Plan
@@ -84,7 +84,7 @@ def _resource_of(body: Raw) -> Resource:
     )
 
 
-def permissive_crd(plural: str, kind: str, group: str, version: str = "v1") -> dict[str, Any]:
+def permissive_crd(plural: str, kind: str, group: str, version: str = "v1") -> Raw:
     """Return the manifest of a namespaced CRD that accepts any fields and has a status subresource."""
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
@@ -94,14 +94,6 @@ def permissive_crd(plural: str, kind: str, group: str, version: str = "v1") -> d
             "group": group,
             "scope": "Namespaced",
             "names": {"plural": plural, "singular": kind.lower(), "kind": kind, "listKind": f"{kind}List"},
-            "versions": [
-                {
-                    "name": version,
-                    "served": True,
-                    "storage": True,
-                    "subresources": {"status": {}},
-                    "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}},
-                }
-            ],
+            "versions": [permissive_version(version)],
         },
     }

@@ -16,8 +16,10 @@ from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.storage.storage import Key
 from opkit._apiserver.store import ClusterStore
+from opkit._core.api.body import Raw, clone
 from opkit._core.api.resource import Resource, ResourceSelector, version_rank
 from opkit._core.timing.clock import time_of_day
+from opkit._crd.placeholders import as_placeholder
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import parameter_names, plural_of, singular_of
 from opkit.errors import ApiError
@@ -55,11 +57,17 @@ class PlaceholderCrds:
 
     def define_missing(self) -> None:
         """Create a permissive CRD for each resource that the handlers name but the simulated cluster lacks."""
+        for crd in self._plan.placeholder_crds:
+            spec = crd["spec"]
+            selector = ResourceSelector(spec["names"]["plural"], spec["group"])
+            if self._store.kind_at((spec["group"], selector.name)) is None:
+                self._create(clone(crd), selector)
         for one in self._plan.conversions:
             # A real CRD need not serve every version that can be converted.
-            if self._store.kind_at((one.group, one.plural)) is None:
+            if self._store.kind_at((one.group, one.plural)) is None or self.is_placeholder(one.name):
                 for version in sorted(one.versions, key=version_rank, reverse=True):  # the first is stored
-                    self._define(ResourceSelector(one.plural, one.group, version), one.group, version)
+                    if not self._is_served(selector := ResourceSelector(one.plural, one.group, version)):
+                        self._define(selector, one.group, version)
         for selector in named_resources(self._plan):
             if not self._is_served(selector):
                 self._define(selector, selector.group or _GROUP, selector.version or "v1")
@@ -155,10 +163,9 @@ class PlaceholderCrds:
     def _define(self, selector: ResourceSelector, group: str, version: str) -> None:
         """Create a placeholder CRD for a resource that the test did not define, or add a version to such a CRD."""
         plural, kind = _names(selector.name)
-        body, crds = permissive_crd(plural, kind, group, version), crds_of(self._store)
+        body = as_placeholder(permissive_crd(plural, kind, group, version))
+        crds = crds_of(self._store)
         name = body["metadata"]["name"]
-        if group.endswith(("k8s.io", "kubernetes.io")):  # such as those of the Gateway API
-            body["metadata"]["annotations"] = {"api-approved.kubernetes.io": "unapproved, guessed for a test"}
         for other in self._store.kinds():
             is_named = other.key == (group, plural) or any(map(selector.matches_kind, _resources(other)))
             if is_named and other.key not in self._made and not other.is_builtin:
@@ -170,12 +177,15 @@ class PlaceholderCrds:
             versions = [*record.body()["spec"]["versions"], {**body["spec"]["versions"][0], "storage": False}]
             self._store.patch(crds, name, None, {"spec": {"versions": versions}})
             return
+        self._create(body, selector)
+
+    def _create(self, crd: Raw, selector: ResourceSelector) -> None:
         self._is_guessing = True
         try:
-            self._store.create(crds, body)
+            self._store.create(crds_of(self._store), crd)
         finally:
             self._is_guessing = False
-        self._made[group, plural] = selector
+        self._made[crd["spec"]["group"], crd["spec"]["names"]["plural"]] = selector
 
 
 def _defined_by(write: Callable[[ClusterStore], object]) -> Kind | None:

@@ -352,7 +352,7 @@ def _extras(plan: Plan, installation: Installation) -> list[str]:
     needed = {
         "kubernetes": _uses_kubernetes_models(plan),
         "metrics": True,
-        "models": plan.definitions,
+        "models": plan.classes,
         "webhooks": installation.webhook_certs is Certificates.AUTO,
     }
     return sorted({*clients, *(name for name, is_needed in needed.items() if is_needed)})

@@ -27,7 +27,7 @@ class RbacKind:
     has_status: bool = True
     other_names: frozenset[str] = frozenset()
     is_known: bool = True
-    """Whether the resource's plural and scope come from a CRD or the built-in list, rather than from a guess."""
+    """Whether the resource's plural and scope come from a class, a CRD or the built-in list, and are no guess."""
     is_external: bool = False
     """Whether the resource needs a CRD that opkit does not generate."""
     versions: tuple[str, ...] = ()
@@ -38,7 +38,7 @@ class RbacKind:
     @property
     def is_builtin(self) -> bool:
         """Return whether the resource is part of Kubernetes."""
-        return self.is_known and self.definition is None
+        return not self.is_external and self.definition is None
 
     @property
     def categories(self) -> list[str]:
@@ -61,9 +61,13 @@ class RbacKind:
 class Kinds:
     """Look up resources by name: among `@opkit.resource` classes, then built-in kinds, then CRD files."""
 
-    def __init__(self, definitions: Iterable[Raw] = (), from_files: Iterable[RbacKind] = ()) -> None:
+    def __init__(
+        self, definitions: Iterable[Raw] = (), from_files: Iterable[RbacKind] = (), placeholders: Iterable[Raw] = ()
+    ) -> None:
+        """Create the lookup. The `placeholders` of classes with `crd=False` come last, and give names and scope."""
+        typed = (dataclasses.replace(kind_of(crd, is_external=True), definition=None) for crd in placeholders)
         first: dict[str, RbacKind] = {}
-        for kind in (*map(kind_of, definitions), *_builtin(), *from_files):
+        for kind in (*map(kind_of, definitions), *_builtin(), *from_files, *typed):
             first.setdefault(str(kind), kind)
         self._known = list(first.values())
         self.assumed: dict[RbacKind, None] = {}

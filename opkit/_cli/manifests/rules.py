@@ -89,7 +89,7 @@ def rules_for(
     Raises `RegistrationError` for resources whose group or plural cannot be determined.
     """
     rules = Rules(installation)
-    kinds = kinds or Kinds(plan.definitions)
+    kinds = kinds or Kinds(plan.definitions, placeholders=plan.placeholder_crds)
     resources = _ResourceRules(rules, kinds, usage)
     for resource in plan.resources:
         resources.add(resource)

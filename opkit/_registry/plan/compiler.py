@@ -274,7 +274,7 @@ class _Compiler:
         classes = declared_classes(self._declarations)
         primaries = named_for_metrics(self._resources(indirect))
         definitions = compile_definitions(classes, primaries, self.problems)
-        self._check_health_kinds(definitions.bodies)
+        self._check_health_kinds([*definitions.bodies, *definitions.placeholders])
         converters = [one for one in self._declarations if isinstance(one, ConvertDeclaration)]
         conversions = compile_conversions(converters, definitions.bodies, primaries, self.problems)
         named = named_classes(self._declarations, ("of", "owns", "resource"))
@@ -286,6 +286,7 @@ class _Compiler:
             probes=self._probes(),
             permissions=self._permissions(),
             definitions=definitions.bodies,
+            placeholder_crds=definitions.placeholders,
             classes=tuple(classes),
             notes=(*definitions.notes, *missing_conversions(definitions.bodies, conversions)),
             kopf_handlers=tuple(KopfHandler.of(one) for one in self._declarations if isinstance(one, KopfDeclaration)),

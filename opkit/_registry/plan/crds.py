@@ -5,17 +5,23 @@ from __future__ import annotations
 import dataclasses
 import importlib.util
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.watch import Watch
-from opkit._crd import sizes
+from opkit._crd import placeholders, sizes
 from opkit._crd.objects import Object
 from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 from opkit._registry.declarations.declarations import ClassDeclaration, Declaration
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ResourcePlan
 from opkit._registry.plan.problems import Problems
+
+if TYPE_CHECKING:
+    from opkit._crd.builder import CrdNames
+
+# The options that only a generated CRD can honor, with their defaults.
+_CRD_OPTIONS = {"columns": False, "deprecated": False, "selectable": False, "served": True}
 
 MODELS_MISSING = "typed resources need pydantic: run `pip install pydantic`, or install opkit with the extra `models`"
 
@@ -26,6 +32,8 @@ class GeneratedCrds:
 
     bodies: tuple[dict[str, Any], ...] = ()
     notes: tuple[str, ...] = ()
+    placeholders: tuple[dict[str, Any], ...] = ()
+    """The permissive CRDs of the custom kinds with `crd=False`."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -82,7 +90,7 @@ def compile_definitions(
     has_value_checks: bool = True,
 ) -> GeneratedCrds:
     """
-    Generate the CRDs of all classes decorated with `@opkit.resource`.
+    Generate the CRDs of the classes decorated with `@opkit.resource`, and placeholders for those with `crd=False`.
 
     A CRD gets the health fields if one of its controllers in `resources` has `health=True`.
 
@@ -96,19 +104,84 @@ def compile_definitions(
     found: dict[tuple[str, str], list[ClassDeclaration]] = {}
     for declaration in declarations:
         if (named := problems.attempt(declaration.place, _named, declaration)) is not None:
-            found.setdefault((str(named.group), named.name), []).append(declaration)
+            found.setdefault((named.group or "", named.name), []).append(declaration)
     kinds: dict[tuple[str, str], str] = {}
     for (group, plural), (first, *_) in found.items():
         kind = str(_common_option(first, "kind"))
         if (other := kinds.setdefault((group, kind), plural)) != plural:
             problems.add(first.place, f"{other} in {group} already use the kind {kind}: choose another one with kind=")
     with_health = [plan.resource for plan in resources if any(controller.health for controller in plan.controllers)]
-    made = [
-        _compile_crd(group, plural, classes, with_health, problems, has_value_checks=has_value_checks)
-        for (group, plural), classes in found.items()
-    ]
+    made = []
+    permissive = []
+    for (group, plural), classes in found.items():
+        _check_crd_option(plural, classes, problems)
+        if all(declaration.crd is not False for declaration in classes):
+            made.append(_compile_crd(group, plural, classes, with_health, problems, has_value_checks=has_value_checks))
+            continue
+        placeholder = _compile_placeholder(group, plural, classes, problems)
+        if not is_builtin(group, plural):
+            permissive.append(placeholder)
     notes = tuple(dict.fromkeys(note for one in made for note in one.notes))
-    return GeneratedCrds(tuple(sizes.fitted([(draft.body, draft.library_descriptions) for draft in made])), notes)
+    bodies = sizes.fitted([(draft.body, draft.library_descriptions) for draft in made])
+    return GeneratedCrds(tuple(bodies), notes, tuple(permissive))
+
+
+def is_builtin(group: str, plural: str) -> bool:
+    """Return whether a resource is part of Kubernetes."""
+    return any((builtin.group, builtin.plural) == (group, plural) for builtin in BUILTIN_RESOURCES)
+
+
+def _check_crd_option(plural: str, classes: Sequence[ClassDeclaration], problems: Problems) -> None:
+    """Report an invalid `crd=`, and classes of one resource that disagree about it."""
+    foreign = next((declaration for declaration in classes if declaration.crd is False), None)
+    for declaration in classes:
+        if declaration.crd is not None:
+            problems.attempt(declaration.place, options.flag, declaration.crd, "crd")
+        if foreign is not None and declaration.crd is not False:
+            problems.add(
+                declaration.place,
+                f"a class of {plural} has crd=False ({foreign.place}), but one CRD defines all versions: give all "
+                "its classes the same crd=",
+            )
+
+
+def _compile_placeholder(
+    group: str, plural: str, classes: Sequence[ClassDeclaration], problems: Problems
+) -> dict[str, Any]:
+    """Check the classes of a kind with `crd=False`, and return a permissive CRD with their names and versions."""
+    from opkit._crd import builder
+
+    stored = next((declaration for declaration in classes if declaration.storage), classes[0])
+    versions = {}
+    for declaration in (stored, *classes):
+        _check_common_options(plural, declaration, classes[0], ("kind", "namespaced"), problems)
+        for problem in builder.reading_problems(declaration.function):
+            problems.add(declaration.place, problem)
+        for option, default in _CRD_OPTIONS.items():
+            if declaration.crd is False and bool(declaration.options[option]) != default:
+                problems.add(declaration.place, f"{option}= only changes a generated CRD: remove it, or crd=False")
+        version = _version(declaration, builder.CrdVersion, problems)
+        if version.name not in versions:
+            versions[version.name] = placeholders.permissive_version(version.name, storage=declaration is stored)
+        if version.scale is not None:
+            versions[version.name]["subresources"]["scale"] = version.scale.as_dict()
+    crd = builder.body(_names(group, plural, classes[0], problems), [])
+    crd["spec"]["versions"] = list(versions.values())
+    return placeholders.as_placeholder(crd)
+
+
+def _names(group: str, plural: str, declaration: ClassDeclaration, problems: Problems) -> CrdNames:
+    from opkit._crd.builder import CrdNames
+
+    return CrdNames(
+        group=group,
+        plural=plural,
+        kind=str(_common_option(declaration, "kind")),
+        singular=str(_common_option(declaration, "singular")),
+        short_names=_list_option(declaration, "short_names", str, problems),
+        categories=_list_option(declaration, "categories", str, problems),
+        namespaced=problems.attempt(declaration.place, options.flag, declaration.namespaced, "namespaced") is not False,
+    )
 
 
 def check_health_kind(resource: ResourceSelector, definitions: Sequence[dict[str, Any]]) -> None:
@@ -138,10 +211,14 @@ def _named(declaration: ClassDeclaration) -> ResourceSelector:
         name = getattr(cls, "__name__", repr(cls))
         raise TypeError(f"@opkit.resource must decorate a subclass of opkit.Object, as in `class {name}(opkit.Object)`")
     named = ResourceSelector.parse(*declaration.resource)
+    is_core = not named.group and is_builtin("", named.name)
+    if is_core and declaration.crd is False and named.version is not None:
+        return named
     if not named.group or named.version is None or named.name != named.name.lower():
+        core = f'; for the built-in kind, pass "v1", "{named.name}", crd=False' if is_core else ""
         raise TypeError(
             f"{cls.__name__} needs the group, the version and the plural of its resource, as in"
-            f' "{cls.__name__.lower()}s.v1.example.com"'
+            f' "{cls.__name__.lower()}s.v1.example.com"{core}'
         )
     return named
 
@@ -160,16 +237,7 @@ def _compile_crd(
     from opkit._crd import builder, health_schema
 
     _check_versions(plural, classes, problems)
-    first = classes[0]
-    names = builder.CrdNames(
-        group=group,
-        plural=plural,
-        kind=str(_common_option(first, "kind")),
-        singular=str(_common_option(first, "singular")),
-        short_names=_list_option(first, "short_names", str, problems),
-        categories=_list_option(first, "categories", str, problems),
-        namespaced=problems.attempt(first.place, options.flag, first.namespaced, "namespaced") is not False,
-    )
+    names = _names(group, plural, classes[0], problems)
     spellings = (plural, names.kind, names.singular, *names.short_names)
     has_health = any(_selects(resource, group, *spellings) for resource in with_health)
     versions = []
@@ -246,14 +314,21 @@ def _check_versions(plural: str, classes: Sequence[ClassDeclaration], problems: 
             problems.add(
                 one.place, f"{plural} {version} is already declared by {other.function.__name__} ({other.place})"
             )
-        for option in ("kind", "singular", "namespaced", "short_names", "categories"):
-            if _common_option(one, option) != _common_option(first, option):
-                problems.add(one.place, f"versions of {plural} differ in {option}: set {option}= as at {first.place}")
+        shared = ("kind", "singular", "namespaced", "short_names", "categories")
+        _check_common_options(plural, one, first, shared, problems)
     if len([one for one in classes if one.storage]) != 1:
         problems.add(
             classes[-1].place,
             f"exactly one version of {plural} must be the storage version: set storage=False for all others",
         )
+
+
+def _check_common_options(
+    plural: str, declaration: ClassDeclaration, first: ClassDeclaration, names: Iterable[str], problems: Problems
+) -> None:
+    for name in names:
+        if _common_option(declaration, name) != _common_option(first, name):
+            problems.add(declaration.place, f"versions of {plural} differ in {name}: set {name}= as at {first.place}")
 
 
 def _common_option(one: ClassDeclaration, option: str) -> Any:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import dataclasses
 from typing import Any
 
 from opkit._registry.plan import printing
 from opkit._registry.plan.parts import Parts
 
 
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Plan(Parts):
     """
     Describe the controllers, handlers, permissions and CRDs of an operator.
@@ -26,7 +28,8 @@ class Plan(Parts):
     ```
     """
 
-    __slots__ = ()
+    placeholder_crds: tuple[dict[str, Any], ...] = ()
+    """Permissive CRDs for the classes with `crd=False`, which only a simulated API server may get."""
 
     def __str__(self) -> str:
         return printing.as_text(self)
