@@ -177,11 +177,14 @@ class Server:
         async with self._session.get(f"{self._url}/metrics", raise_for_status=True) as response:
             return await response.text()
 
-    async def apply_secrets(self, values: Mapping[str, str]) -> None:
-        """Create or update Secrets, each with one base64-encoded value, by name."""
+    async def apply_secrets(
+        self, values: Mapping[str, str], labels: Mapping[str, Mapping[str, str]] | None = None
+    ) -> None:
+        """Create or update Secrets, each with one base64-encoded value and optional labels, by name."""
 
         async def apply(name: str) -> None:
-            body = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": {"key": values[name]}}
+            meta = {"name": name, "labels": labels[name]} if labels else {"name": name}
+            body = {"apiVersion": "v1", "kind": "Secret", "metadata": meta, "data": {"key": values[name]}}
             path = f"/api/v1/namespaces/{self.namespace}/secrets/{name}?fieldManager=benchmark"
             await self._send("PATCH", path, body, "application/apply-patch+yaml")
 

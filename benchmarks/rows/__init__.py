@@ -42,6 +42,7 @@ ROWS = {
     "memory": _of("memory"),
     "ownership": _of("ownership"),
     "references": _of("secondaries", "measure_references"),
+    "selectors": _of("secondaries", "measure_selectors"),
     "unrelated": _of("secondaries", "measure_memory"),
     "runtime": _of("runtime"),
     "typed": _of("typed"),

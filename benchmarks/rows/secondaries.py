@@ -22,9 +22,14 @@ from benchmarks.process import Process, running
 from benchmarks.server import Server
 
 _HANDLERS = Path(__file__).parents[1] / "peers" / "opkit_references.py"
+_SELECTING = _HANDLERS.with_name("opkit_selectors.py")
 
 _EVENT = "CPU of an event"
 _FEW = "opkit with a tenth of the primaries"
+_FEWER_SECRETS = "opkit with a tenth of the Secrets"
+
+_SELECTORS = 100
+_MATCHES = 5
 
 # Each Secret changes once in a burst, so that no two events are merged into one reconcile.
 _BURST = 200
@@ -39,8 +44,10 @@ _WATCHES: dict[str, dict[str, Any]] = {
 
 
 @contextlib.asynccontextmanager
-async def _operator(server: Server, report: str, watch: dict[str, Any]) -> AsyncIterator[Process]:
-    command = (sys.executable, "-m", "opkit", "run", "-q", str(_HANDLERS), "-n", server.namespace)
+async def _operator(
+    server: Server, report: str, watch: dict[str, Any], handlers: Path = _HANDLERS
+) -> AsyncIterator[Process]:
+    command = (sys.executable, "-m", "opkit", "run", "-q", str(handlers), "-n", server.namespace)
     variables = {"BENCHMARK_WATCH": json.dumps(watch)}
     async with running("opkit", server.kubeconfig, report, command=command, variables=variables) as process:
         await process.report()
@@ -74,6 +81,42 @@ async def measure_references(options: Options) -> Row:
             for (peer, *_, process), cpu in zip(peers, before, strict=True):
                 row.add(peer, _EVENT, "us", (await process.at_rest() - cpu) / (bursts * burst) * 1e6)
     return row
+
+
+async def measure_selectors(options: Options) -> Row:
+    """Move Secrets into and out of selectors that have the same number of matches, among few and many Secrets."""
+    most = options.size(10_000, 10_000, options.objects)
+    owners = [f"w{number}" for number in range(min(_SELECTORS, max(1, most // 10)))]
+    bursts = max(1, options.size(2_000, 10_000, options.changes) // len(owners))
+    title = f"a label change, with {len(owners)} selectors over {most:,} Secrets"
+    row = Row("selectors", title, (Goal(_EVENT, 1.2, _FEWER_SECRETS),))
+    # Each burst changes one Secret for each selector.
+    changes = itertools.cycle([["none"] * len(owners), owners])
+    async with contextlib.AsyncExitStack() as stack:
+        peers = []
+        for peer, count in (("opkit", most), (_FEWER_SECRETS, max(1, most // 10))):
+            server = await options.target.apart()
+            await server.grow(len(owners))
+            await _label_secrets(server, (owners * _MATCHES + ["none"] * count)[:count])
+            process = await stack.enter_async_context(_operator(server, "each", {}, _SELECTING))
+            for _ in owners[1:]:
+                await process.report()
+            peers.append((peer, server, process))
+        for _ in range(options.size(5, 9, options.rounds)):
+            before = [await process.at_rest() for *_, process in peers]
+            for labels, (_, server, process) in itertools.product(itertools.islice(changes, bursts), peers):
+                with process.stopped():
+                    await _label_secrets(server, labels)
+                for _ in owners:
+                    await process.report()
+            for (peer, _, process), cpu in zip(peers, before, strict=True):
+                row.add(peer, _EVENT, "us", (await process.at_rest() - cpu) / (bursts * len(owners)) * 1e6)
+    return row
+
+
+async def _label_secrets(server: Server, owners: list[str]) -> None:
+    labels = {f"s{number}": {"app": "shop", "widget": owner} for number, owner in enumerate(owners)}
+    await server.apply_secrets(dict.fromkeys(labels, ""), labels)
 
 
 async def measure_memory(options: Options) -> Row:

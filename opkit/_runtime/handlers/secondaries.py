@@ -63,12 +63,16 @@ class ObjectReader(Protocol):
     options: WatchOptions
     is_owned: bool
     is_cached: bool
+    source: Handler | None
 
     @property
     def resource(self) -> Resource: ...
 
     @property
     def via(self) -> ObjectReader | None: ...
+
+    @property
+    def namespace_reader(self) -> ObjectReader | None: ...
 
     def read(self, primary: Raw, namespace: str | None = None) -> list[Raw]: ...
 
@@ -211,13 +215,15 @@ class Secondaries:
     def bind(self, handler: Handler, primary: Raw, readings: Readings | None = None) -> Secondary:
         """Return the `secondary` argument of one handler call: a function that reads the object's related objects."""
 
-        def secondary(resource: Any, name: str | None = _ALL, namespace: str | None = None) -> Any:
+        def secondary(
+            resource: Any, name: str | None = _ALL, namespace: str | None = None, *, source: object = None
+        ) -> Any:
             if name is not _ALL and name is not None and not isinstance(name, str):
                 raise TypeError(f"secondary() takes the name of one object as a string, not a {type(name).__name__}")
             self._callers.add(handler)
             words = name_parts(resource)
             cls = words[0] if words and isinstance(words[0], type) else None
-            bodies = self._runtime.in_loop(self._read, resource, primary, handler, name, namespace)
+            bodies = self._runtime.in_loop(self._read, resource, primary, handler, name, namespace, source)
             found = [read_object(cls, body, readings) if cls else body for body in bodies]
             return found if name is _ALL else next(iter(found), None)
 
@@ -318,10 +324,12 @@ class Secondaries:
         return self._group if handler in self._finalizers else [self]
 
     def _read(
-        self, resource: Any, primary: Raw, handler: Handler, child: str | None, namespace: str | None
+        self, resource: Any, primary: Raw, handler: Handler, child: str | None, namespace: str | None, source: object
     ) -> list[Body]:
         self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
         readers = self._readers_for(resource, primary, handler)
+        if source is not None and readers:
+            readers = _from_source(readers, source)
         # A list of an object's own Secrets must not also have the credentials of what it refers to.
         direct = [reader for reader in readers if reader.via is None]
         chained = [reader for reader in readers if reader.via is not None]
@@ -333,7 +341,8 @@ class Secondaries:
     def _readers_for(self, resource: Any, primary: Raw, handler: Handler) -> list[ObjectReader]:
         """Return the readers of the resource that a handler names. Raises `LookupError` or `NotSynced`."""
         members = self._visible_to(handler)
-        available = [reader for member in members for reader in member._readers]
+        internal = {reader.namespace_reader for member in members for reader in member._readers}
+        available = [reader for member in members for reader in member._readers if reader not in internal]
         reasons = {kind: reason for member in members for kind, reason in member._unserved.items()}
         selector = selector_of(name_parts(resource))
         readers = _selected(available, selector, resource)
@@ -429,6 +438,18 @@ def _selected(available: list[ObjectReader], selector: ResourceSelector, resourc
     return [reader for reader in readers if reader.options == wanted]
 
 
+def _from_source(readers: list[ObjectReader], function: object) -> list[ObjectReader]:
+    """Return the readers of one mapper or references function. Raises `LookupError`."""
+    sources = {reader: reader.source for reader in readers if reader.source is not None}
+    if found := [reader for reader, source in sources.items() if function in (source.function, source.resolve())]:
+        return found
+    declared = ", ".join(sorted({source.name for source in sources.values()})) or "there is none"
+    raise LookupError(
+        f"secondary(): source= must be the function itself that @opkit.references or @opkit.secondary declares for "
+        f"{readers[0].resource.kind_name} ({declared})"
+    )
+
+
 def _not_watched(
     controller: str, resource: Any, available: list[ObjectReader], unserved: Iterable[ResourceSelector]
 ) -> LookupError:
@@ -440,7 +461,7 @@ def _not_watched(
 
 
 def _chain_of(reader: ObjectReader | None) -> list[ObjectReader]:
-    return [] if reader is None else [*_chain_of(reader.via), reader]
+    return [] if reader is None else [*_chain_of(reader.via), *_chain_of(reader.namespace_reader), reader]
 
 
 def _narrowed(found: list[Raw], primary: Raw, name: str | None, namespace: str | None) -> list[Raw]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Protocol, TypeVar, overload
 
 from opkit._core.api.body import Body
@@ -136,6 +136,8 @@ class Secondary(Protocol):
     class such as `V1Pod`, return instances of it. The result includes the operator's own writes. Raises `NotSynced`
     until the resource is listed.
 
+    `source` limits the result to the objects of one `@opkit.references` or `@opkit.secondary` function.
+
     ```python
     @opkit.reconcile("widgets.v1.example.com", owns=["jobs"])
     def reconcile(name, secondary: opkit.Secondary, patch):
@@ -145,17 +147,31 @@ class Secondary(Protocol):
     """
 
     @overload
-    def __call__(self, resource: type[Typed]) -> list[Typed]: ...
-
-    @overload
-    def __call__(self, resource: str | tuple[str, ...] | Watch) -> list[Body]: ...
-
-    @overload
-    def __call__(self, resource: type[Typed], name: str | None, namespace: str | None = None) -> Typed | None: ...
+    def __call__(self, resource: type[Typed], *, source: Callable[..., Any] | None = None) -> list[Typed]: ...
 
     @overload
     def __call__(
-        self, resource: str | tuple[str, ...] | Watch, name: str | None, namespace: str | None = None
+        self, resource: str | tuple[str, ...] | Watch, *, source: Callable[..., Any] | None = None
+    ) -> list[Body]: ...
+
+    @overload
+    def __call__(
+        self,
+        resource: type[Typed],
+        name: str | None,
+        namespace: str | None = None,
+        *,
+        source: Callable[..., Any] | None = None,
+    ) -> Typed | None: ...
+
+    @overload
+    def __call__(
+        self,
+        resource: str | tuple[str, ...] | Watch,
+        name: str | None,
+        namespace: str | None = None,
+        *,
+        source: Callable[..., Any] | None = None,
     ) -> Body | None: ...
 
 

@@ -12,7 +12,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector, TrackedResource
 from opkit._core.api.watch import WatchOptions
 from opkit._core.config.settings import ConflictStrategy, ReconcileStrategy
-from opkit._registry.plan.parts import Filters, Handler, Reference, Secondary
+from opkit._registry.plan.parts import NAMESPACES, Filters, Handler, Reference, Secondary
 from opkit._runtime.apply.no_op_applies import OwnedCache
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.predicates import FilterEvaluator, PredicateChain
@@ -21,13 +21,16 @@ from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.modes import Mode
 from opkit._runtime.manager.served_resource import Controller, ServedResource
 from opkit._runtime.manager.wiring import secondary_informer
+from opkit._runtime.sources.label_index import LabelIndex
 from opkit._runtime.sources.mapper import Mapper
 from opkit._runtime.sources.object_usage import ObjectUsage
 from opkit._runtime.sources.protected_references import Hop
 from opkit._runtime.sources.protection import Protector, Referrers
 from opkit._runtime.sources.reader import SecondaryReader
-from opkit._runtime.sources.references import ChainedIndex, Referenced, ReferenceIndex
-from opkit._runtime.sources.secondary import Dependents, Name, named, owners
+from opkit._runtime.sources.referenced import NamespaceSource, Referenced, SelectedNamespaces
+from opkit._runtime.sources.references import ChainedIndex, ReferenceIndex
+from opkit._runtime.sources.secondary import Dependents, owners
+from opkit._runtime.sources.targets import Target, namespace_targets, targets_in
 from opkit._runtime.sources.wait_reports import WaitReports
 
 logger = logging.getLogger("opkit.objects")
@@ -44,6 +47,8 @@ class Link:
     filters: Filters
     relation: Secondary | Reference | None = None
     """The user's function that relates secondary and primary objects, or `None` to follow owner references."""
+    namespaces: ServedResource | None = None
+    """The resource `namespaces`, if the function may return namespace selectors."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -91,12 +96,14 @@ class Linker:
         via = self._references[controller, relation.via] if relation.via is not None else None
         referring = link.primary if via is None else via.served
         source = link.primary.caches.informers[controller.watch] if via is None else via.hop.informer
-        names_in = _names_from(relation.function, referring.served_as, link.secondary.served_as, self._runtime)
-        index = ReferenceIndex(relation.function.name, names_in, source.store)
+        targets_of = _targets_from(relation, referring.served_as, link.secondary.served_as, self._runtime)
+        index = ReferenceIndex(relation.function.name, targets_of, source.store, LabelIndex(watch.store))
         source.add_index(index.update)
-        chained = index if via is None else ChainedIndex(index, via.reader.read, via.dependents.related)
-        dependents = Referenced(chained, **self._options(link, watch))
+        # Readers are refreshed in the order of their attachment, and this one needs the Namespaces.
+        namespaces, namespace_reader = self._connect_namespaces(link, index, source, via)
+        dependents = Referenced(_chained(index, via), namespaces, **self._options(link, watch))
         reader = self._attach(link, watch, dependents)
+        reader.namespace_reader = namespace_reader
         reader.via = via.reader if via is not None else None
         hop = Hop(index, link.secondary.served_as, watch, reader.read, via.hop if via is not None else None)
         self._references[controller, relation] = _Connected(link.secondary, hop, dependents, reader)
@@ -110,6 +117,25 @@ class Linker:
         if relation.protect:
             link.secondary.kind.has_in_use_finalizers = True
             controller.protections.hops.append((dataclasses.replace(hop, informer=watch), protector))
+
+    def _connect_namespaces(
+        self, link: Link, referrers: ReferenceIndex, source: Informer, via: _Connected | None
+    ) -> tuple[NamespaceSource | None, SecondaryReader | None]:
+        """Connect the Namespaces that the namespace selectors of a references function match."""
+        if link.namespaces is None:
+            return None, None
+        link = dataclasses.replace(link, secondary=link.namespaces, options=NAMESPACES.watch, filters=Filters())
+        watch = secondary_informer(link.secondary, link.options)
+        index = ReferenceIndex(
+            referrers.function,
+            lambda raw: namespace_targets(referrers.targets(raw)),
+            source.store,
+            LabelIndex(watch.store),
+        )
+        source.add_index(index.update)
+        dependents = SelectedNamespaces(_chained(index, via), **self._options(link, watch))
+        reader = self._attach(link, watch, dependents)
+        return NamespaceSource(reader.read, dependents.queries_of), reader
 
     def _protector(self, referring: ServedResource, referenced: ServedResource) -> Protector:
         """Return the protector for a pair of kinds, whose functions and API versions share one finalizer."""
@@ -136,6 +162,8 @@ class Linker:
         reader = self._mode.secondary_reader(
             dependents, watch, secondaries.wake, runtime.cluster, runtime.writer, runtime.settings.watch
         )
+        if link.relation is not None:
+            reader.source = link.relation.mapper if isinstance(link.relation, Secondary) else link.relation.function
         secondaries.attach(reader)
         if self._can_skip_applies(link):
             cache = OwnedCache(watch.store, watch.progress, dependents.related, runtime.cluster)
@@ -146,7 +174,7 @@ class Linker:
         return reader
 
     def _can_skip_applies(self, link: Link) -> bool:
-        """Return whether whole children are cached, and no filter or conflict strategy can drop their events."""
+        """Return whether whole children are cached, and no conflict strategy can drop their events."""
         settings = self._runtime.settings
         is_complete = link.relation is None and not link.options.metadata_only
         is_wanted = settings.reconcile.skip_no_op_applies and link.controller.secondaries.is_used
@@ -172,28 +200,34 @@ class Linker:
         }
 
 
+def _chained(index: ReferenceIndex, via: _Connected | None) -> ReferenceIndex | ChainedIndex:
+    return index if via is None else ChainedIndex(index, via.reader.read, via.dependents.related)
+
+
 def _call(handler: Handler, resource: TrackedResource, runtime: Runtime, raw: Raw) -> Any:
     """Call a mapper or a references function for an object."""
     source = ObjectSource(raw, resource.current, logger=logger, memo=runtime.memo, settings=runtime.settings)
     return runtime.invoker.call_now(handler, source)
 
 
-def _names_from(
-    handler: Handler, given: TrackedResource, returned: TrackedResource, runtime: Runtime
-) -> Callable[[Raw], Iterator[Name]]:
-    """Wrap a user's function that takes an object of the resource `given`, and names objects of `returned`."""
+def _targets_from(
+    relation: Reference, given: TrackedResource, returned: TrackedResource, runtime: Runtime
+) -> Callable[[Raw], Iterator[Target]]:
+    """Wrap a user's function that takes an object of the resource `given`, and refers to objects of `returned`."""
 
-    def names(raw: Raw) -> Iterator[Name]:
-        result = _call(handler, given, runtime, raw)
-        yield from named(result, metadata(raw).get("namespace"), namespaced=returned.current.namespaced)
+    def targets(raw: Raw) -> Iterator[Target]:
+        result = _call(relation.function, given, runtime, raw)
+        return targets_in(result, metadata(raw).get("namespace"), relation, returned.current)
 
-    return names
+    return targets
 
 
 def links_of(primary: ServedResource, served: Callable[[ResourceSelector], ServedResource | None]) -> Iterator[Link]:
     """Yield a link from each controller of a primary resource to each secondary resource that `served` can resolve."""
 
     def is_reachable(relation: Secondary | Reference) -> bool:
+        if _selects_namespaces(relation) and served(NAMESPACES.resource) is None:
+            return False
         via = relation.via if isinstance(relation, Reference) else None
         return via is None or (served(via.resource) is not None and is_reachable(via))
 
@@ -204,4 +238,9 @@ def links_of(primary: ServedResource, served: Callable[[ResourceSelector], Serve
                 yield Link(controller, primary, secondary, owned.watch, owned.filters)
         for relation in relations:
             if (secondary := served(relation.resource)) is not None:
-                yield Link(controller, primary, secondary, relation.watch, relation.filters, relation)
+                namespaces = served(NAMESPACES.resource) if _selects_namespaces(relation) else None
+                yield Link(controller, primary, secondary, relation.watch, relation.filters, relation, namespaces)
+
+
+def _selects_namespaces(relation: Secondary | Reference) -> bool:
+    return isinstance(relation, Reference) and relation.namespace_selectors

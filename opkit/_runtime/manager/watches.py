@@ -242,6 +242,8 @@ class Watches:
                     self._links.add(key)
                     self._linker.connect(link)
                     self._gates.add_source(resource_key, source)
+                    if link.namespaces is not None:
+                        self._gates.add_source(resource_key, resource_keys[id(link.namespaces)])
 
     def _adjust_polls(self, resources: dict[ResourceKey, Resource]) -> None:
         """Start the poll handlers of these resources, and stop those of any other resource."""

@@ -19,7 +19,7 @@ from opkit._runtime.cache.store import Store
 from opkit._runtime.observers.observer import Write
 from opkit._runtime.sources.overlay import Overlay
 from opkit._runtime.sources.reader import SecondaryReader, both_selectors
-from opkit._runtime.sources.secondary import Dependents
+from opkit._runtime.sources.secondary import Dependents, ResolvedSelector
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import Writer
 
@@ -70,6 +70,23 @@ class LiveReader(SecondaryReader):
         for name in names or ():
             if name[0] in namespaces:
                 await self._list(name, snapshot)
+        for selector in self._dependents.selectors(primary):
+            await self._list_matches(primary, selector)
+
+    async def _list_matches(self, primary: Raw, selector: ResolvedSelector) -> None:
+        uid = identity(primary)
+        labels = both_selectors(self.options.label_selector, str(selector.query.selector))
+
+        def take(raw: Raw) -> None:
+            if selector.matches(raw):
+                self._put(self._snapshots[uid], raw)
+
+        async def list_in(namespace: Scope) -> None:
+            with self._skip_if_forbidden(primary, namespace, self._denied_for[uid]):
+                await self._stream((namespace, None), self.options._replace(label_selector=labels), take)
+
+        namespaces = [selector.query.namespace] if None in self._listed_for[uid] else self._listed_for[uid]
+        await map_concurrently(list_in, list(filter(selector.includes, namespaces)))
 
     def release(self, uid: str) -> None:
         self._snapshots.pop(uid, None)
@@ -98,7 +115,7 @@ class LiveReader(SecondaryReader):
 
     def _read_known(self, primary: Raw, required: list[str | None] | None = None) -> list[Raw]:
         if (snapshot := self._snapshots.get(identity(primary))) is not None:
-            return snapshot.merge([], self._dependents.keys_of(primary))
+            return self._merge(snapshot, [], primary)
         return super()._read_known(primary, required)
 
     def _denied_lists(self, primary: Raw) -> set[Scope]:

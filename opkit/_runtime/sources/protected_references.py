@@ -52,15 +52,17 @@ class Protections:
                 return
 
     async def _follow(self, hop: Hop, primary: Raw) -> list[tuple[Raw, Raw]]:
-        """Return the existing objects at the end of a hop, each after the object that refers to it."""
-        referrers = [primary] if hop.previous is None else [raw for _, raw in await self._follow(hop.previous, primary)]
-        try:
-            seen = {name_of(raw): raw for raw in hop.read(primary)}  # these may be newer than the cache
-        except (NotSynced, PermanentError):
-            seen = {}
+        """Return the existing named objects at the end of a hop, each after the object that refers to it."""
+        referrers = [primary] if hop.previous is None else await self._reached(hop.previous, primary)
+        seen = _seen_by_handler(hop, primary)  # these may be newer than the cache
         names = [(one, name) for one in referrers for name in hop.index.names(one)]
         found = [(one, seen.get(name) or await self._get(hop, name)) for one, name in names]
         return [(one, raw) for one, raw in found if raw is not None]
+
+    async def _reached(self, hop: Hop, primary: Raw) -> list[Raw]:
+        """Return the objects at the end of a hop, whether they are named or selected."""
+        named = {name_of(raw): raw for _, raw in await self._follow(hop, primary)}
+        return list((_seen_by_handler(hop, primary) | named).values())
 
     async def _get(self, hop: Hop, name: Name) -> Raw | None:
         """Return a watched object. A handler may find one on the API server that the cache lacks, so look there too."""
@@ -80,3 +82,10 @@ class Protections:
                 raise
             return None
         return raw if informer.options.selects(raw) else None
+
+
+def _seen_by_handler(hop: Hop, primary: Raw) -> dict[Name, Raw]:
+    try:
+        return {name_of(raw): raw for raw in hop.read(primary)}
+    except (NotSynced, PermanentError):
+        return {}  # `secondary()` raises the same error

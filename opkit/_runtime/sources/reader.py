@@ -20,6 +20,7 @@ from opkit._core.api.protocol import ClusterApi, Mark, WatchScope
 from opkit._core.api.resource import Resource
 from opkit._core.api.watch import WatchOptions, cached_metadata
 from opkit._core.config.settings import WatchSettings
+from opkit._registry.plan.parts import Handler
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.observers.observer import Write
@@ -55,8 +56,12 @@ class SecondaryReader:
     ) -> None:
         self.options = watch.options
         self.is_owned = dependents.owner is not None
+        self.source: Handler | None = None
+        """The mapper or references function that relates the objects, if any."""
         self.via: SecondaryReader | None = None
         """In a chain of references, the reader of the objects that refer to this one's."""
+        self.namespace_reader: SecondaryReader | None = None
+        """The reader of the Namespaces that this one's namespace selectors match."""
         self._dependents = dependents
         self._progress = watch.progress
         self._cluster = cluster
@@ -118,6 +123,8 @@ class SecondaryReader:
         denied = self._denied_lists(primary)
         if not denied or denied >= self._progress.scopes or not self._spans_namespaces(primary):
             return set()
+        if self._dependents.names(primary) is not None:
+            denied = denied.intersection(self._namespaces(primary)) - self._named_namespaces(primary)
         return denied - {metadata(primary).get("namespace")}
 
     def _denied_lists(self, primary: Raw) -> set[Scope]:
@@ -129,7 +136,8 @@ class SecondaryReader:
             return False
         if self.is_owned:
             return self._dependents.crosses_namespaces or not metadata(primary).get("namespace")
-        return self._dependents.names(primary) is None
+        selectors = self._dependents.selectors(primary)
+        return self._dependents.names(primary) is None or any(not selector.query.namespace for selector in selectors)
 
     @contextlib.contextmanager
     def _skip_if_forbidden(self, primary: Raw, namespace: Scope, denied: set[Scope]) -> Iterator[None]:
@@ -161,8 +169,10 @@ class SecondaryReader:
                     f"{kind}{where} have not been listed, or the last list failed; if this persists, check the log for "
                     "the watch error and that the operator has the RBAC permissions list and watch"
                 )
-        keys = self._dependents.keys_of(primary)
-        return self._overlay.merge(self._dependents.cached(keys), keys)
+        return self._merge(self._overlay, self._dependents.cached(primary), primary)
+
+    def _merge(self, overlay: Overlay, cached: list[Raw], primary: Raw) -> list[Raw]:
+        return self._dependents.narrow(overlay.merge(cached, self._dependents.keys_of(primary)), primary)
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]:
         """
@@ -174,7 +184,9 @@ class SecondaryReader:
         return self._read_known(primary, [] if self._dependents.crosses_namespaces else None)
 
     def _belonging(self, raw: Raw, primary: Raw) -> Iterable[Raw]:
-        return () if set(self._dependents.keys_of(primary)).isdisjoint(self._dependents.lookup_keys(raw)) else (raw,)
+        if set(self._dependents.keys_of(primary)).isdisjoint(self._dependents.lookup_keys(raw)):
+            return ()
+        return self._dependents.narrow([raw], primary)
 
     def includes(self, raw: Raw, primary: Raw) -> bool:
         """Return whether an object is watched as one of a primary object's secondary objects."""
@@ -238,14 +250,25 @@ class SecondaryReader:
         ):
             return [namespace]
         scopes = self._scopes(namespace)
-        if (names := self._dependents.names(primary)) is None or not scopes:
+        if self._dependents.names(primary) is None or not scopes:
             return sorted(scopes, key=str)
-        # The names come from a spec, so they may be invalid.
-        wanted = {one for one, _ in names if not (self.resource.namespaced and dns_label_problems(one or ""))}
+        wanted = self._named_namespaces(primary)
         if None not in scopes and not wanted <= scopes:
             self._warn_of_reference(primary, min(map(str, wanted - scopes)))
             wanted &= scopes
+        for selector in self._dependents.selectors(primary):
+            if selector.query.namespace is None:
+                wanted.update(filter(selector.includes, scopes))
         return sorted(wanted, key=str)
+
+    def _named_namespaces(self, primary: Raw) -> set[Scope]:
+        """Return the namespaces of a primary object's references by name, and of its selectors for one namespace."""
+        named = {namespace for namespace, _ in self._dependents.names(primary) or ()}
+        if not self.resource.namespaced:
+            return named
+        named.update(selector.query.namespace for selector in self._dependents.selectors(primary))
+        # The names come from a spec, so they may be invalid.
+        return {namespace for namespace in named if namespace and not dns_label_problems(namespace)}
 
     def _scopes(self, namespace: str | None) -> frozenset[Scope]:
         """Return the namespaces in which to look for the secondary objects of a primary object in `namespace`."""

@@ -1,5 +1,5 @@
 """
-Follow the references that `@opkit.references` functions declare, from primary objects to secondary objects by name.
+Index the references that `@opkit.references` functions declare, by name or by label selector.
 
 A reverse index makes the cost of a secondary object's event independent of the number of primary objects.
 """
@@ -7,88 +7,102 @@ A reverse index makes the cost of a secondary object's event independent of the 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Iterable
-from typing import Any
+from collections.abc import Callable, Iterable
 
 from opkit._core.api.body import Raw, identity, reference
-from opkit._runtime.cache.store import Change, Store
-from opkit._runtime.sources.secondary import Dependents, Key, Name, name_of
+from opkit._runtime.cache.store import Store
+from opkit._runtime.sources.label_index import LabelIndex, add_member, remove_member
+from opkit._runtime.sources.secondary import Key, Name
+from opkit._runtime.sources.targets import SelectorTarget, Target
 from opkit.errors import InvalidObject, NotSynced, PermanentError, describe
 
 logger = logging.getLogger("opkit.secondary")
 
 
 class ReferenceIndex:
-    """Index the cached primary objects by the names of the objects that they refer to."""
+    """Index the cached primary objects by their targets: the names and selectors that they refer to."""
 
-    def __init__(self, function: str, names_in: Callable[[Raw], Iterable[Name]], primaries: Store) -> None:
-        """Create the index. `names_in` calls the user's function, which is named `function`, for a primary object."""
-        self._function = function
-        self._names_in = names_in
+    def __init__(
+        self, function: str, targets_in: Callable[[Raw], Iterable[Target]], primaries: Store, labels: LabelIndex
+    ) -> None:
+        """
+        Create the index. `targets_in` calls the user's function, which is named `function`, for a primary object.
+        `labels` indexes the referenced objects, and is told which selectors are in use.
+        """
+        self.function = function
+        self._targets_in = targets_in
         self._primaries = primaries
-        self._names: dict[str, tuple[Name, ...]] = {}
-        self._uids: dict[Name, dict[str, None]] = {}
-        self._last: tuple[Raw, tuple[Name, ...], str | None] | None = None
-        """The last body passed to the function, its names and any error. One reconcile needs them several times."""
+        self.labels = labels
+        self._targets: dict[str, tuple[Target, ...]] = {}
+        self._uids: dict[Target, dict[str, None]] = {}
+        self._last: tuple[Raw, tuple[Target, ...], str | None] | None = None
+        """The last body passed to the function, its targets and any error. One reconcile needs them several times."""
         self._is_last_known = False
 
     def update(self, uid: str) -> None:
         """Index the newest cached body of a primary object, or remove the object if it is no longer cached."""
         raw = self._primaries.get(uid)
-        before, after = self._names.get(uid, ()), self.names(raw) if raw is not None else ()
+        before = self._targets.get(uid, ())
+        after = self.targets(raw) if raw is not None else ()
         if before == after:
             return
-        for name in before:
-            del self._uids[name][uid]
-            if not self._uids[name]:
-                del self._uids[name]
-        for name in after:
-            self._uids.setdefault(name, {})[uid] = None
+        remove_member(self._uids, before, uid)
+        add_member(self._uids, after, uid)
+        # Add first, so that an unchanged selector keeps its matches.
+        for target in selectors_among(after):
+            self.labels.add_query(target.objects)
+        for target in selectors_among(before):
+            self.labels.remove_query(target.objects)
         if after:
-            self._names[uid] = after
+            self._targets[uid] = after
         else:
-            del self._names[uid]
+            del self._targets[uid]
+
+    def targets(self, primary: Raw) -> tuple[Target, ...]:
+        """Return what a primary object refers to, or its last indexed targets if the function fails."""
+        return self._evaluate(primary)[0]
 
     def names(self, primary: Raw) -> tuple[Name, ...]:
-        """Return the names that a primary object refers to, or its last indexed names if the function fails."""
-        return self._evaluate(primary)[0]
+        """Return the names among a primary object's targets."""
+        return names_among(self.targets(primary))
 
     def check(self, primary: Raw) -> None:
         """Raise `PermanentError` if the function fails for a primary object, so that its references are unknown."""
         if (error := self._evaluate(primary)[1]) is not None:
-            raise PermanentError(f"the references function {self._function} failed: {error}")
+            raise PermanentError(f"the references function {self.function} failed: {error}")
 
     def is_known(self, primary: Raw) -> bool:
-        """Return whether the function succeeds for a primary object, or has returned names for it earlier."""
+        """Return whether the function succeeds for a primary object, or has returned targets for it earlier."""
         self._evaluate(primary)
         return self._is_last_known
 
-    def _evaluate(self, primary: Raw) -> tuple[tuple[Name, ...], str | None]:
+    def _evaluate(self, primary: Raw) -> tuple[tuple[Target, ...], str | None]:
         if self._last is None or self._last[0] is not primary:
-            names, problem = self._names.get(identity(primary), ()), None
-            self._is_last_known = bool(names)
+            targets = self._targets.get(identity(primary), ())
+            problem = None
+            self._is_last_known = bool(targets)
             try:
-                names = tuple(dict.fromkeys(name for name in self._names_in(primary) if name[1]))
+                targets = tuple(dict.fromkeys(self._targets_in(primary)))
                 self._is_last_known = True
             except InvalidObject:
                 pass  # the object's reconcile reports this
             except Exception as error:
                 problem = describe(error)
-                logger.exception("The references function %s failed on %s.", self._function, reference(primary))
-            self._last = (primary, names, problem)
+                logger.exception("The references function %s failed on %s.", self.function, reference(primary))
+            self._last = (primary, targets, problem)
         return self._last[1:]
 
-    def referrers(self, name: Name) -> tuple[str, ...]:
-        """Return the UIDs of the primary objects that refer to a name."""
-        return tuple(self._uids.get(name, ()))
+    def referrers(self, target: Target) -> tuple[str, ...]:
+        """Return the UIDs of the primary objects that have a target."""
+        return tuple(self._uids.get(target, ()))
 
-    def bodies(self, name: Name) -> list[Raw]:
-        """Return the cached objects that refer to a name."""
-        return [raw for uid in self._uids.get(name, ()) if (raw := self._primaries.get(uid)) is not None]
+    def bodies(self, target: Target) -> list[Raw]:
+        """Return the cached objects that have a target."""
+        return [raw for uid in self._uids.get(target, ()) if (raw := self._primaries.get(uid)) is not None]
 
 
 class ChainedIndex:
-    """Relate primary objects to the names that their referenced objects refer to in turn."""
+    """Relate primary objects to the targets that their referenced objects have in turn."""
 
     def __init__(
         self, index: ReferenceIndex, read: Callable[[Raw], list[Raw]], related: Callable[[Raw], Iterable[Key]]
@@ -100,11 +114,12 @@ class ChainedIndex:
         self._index = index
         self._read = read
         self._related = related
+        self.labels = index.labels
 
-    def names(self, primary: Raw) -> tuple[Name, ...]:
-        """Return the names at the end of a primary object's chain, as far as they are known."""
+    def targets(self, primary: Raw) -> tuple[Target, ...]:
+        """Return the targets at the end of a primary object's chain, as far as they are known."""
         try:
-            return tuple(dict.fromkeys(name for raw in self._read(primary) for name in self._index.names(raw)))
+            return tuple(dict.fromkeys(target for raw in self._read(primary) for target in self._index.targets(raw)))
         except (NotSynced, PermanentError):
             return ()  # `check` raises it
 
@@ -113,37 +128,16 @@ class ChainedIndex:
         for raw in self._read(primary):
             self._index.check(raw)
 
-    def referrers(self, name: Name) -> tuple[Key, ...]:
-        """Return the UIDs of the primary objects whose chain ends at a name."""
-        return tuple(key for raw in self._index.bodies(name) for key in self._related(raw))
+    def referrers(self, target: Target) -> tuple[Key, ...]:
+        """Return the UIDs of the primary objects whose chain ends at a target."""
+        return tuple(key for raw in self._index.bodies(target) for key in self._related(raw))
 
 
-class Referenced(Dependents):
-    """Relate the objects of one secondary resource to the primary objects that refer to them by name."""
+def names_among(targets: Iterable[Target]) -> tuple[Name, ...]:
+    """Return the targets that are names."""
+    return tuple(target for target in targets if not isinstance(target, SelectorTarget))
 
-    def __init__(self, index: ReferenceIndex | ChainedIndex, **options: Any) -> None:
-        super().__init__(relate=lambda raw: index.referrers(name_of(raw)), **options)
-        self._references = index
 
-    def names(self, primary: Raw) -> tuple[Name, ...]:
-        return self._references.names(primary)
-
-    def check(self, primary: Raw) -> None:
-        self._references.check(primary)
-
-    def lookup_keys(self, raw: Raw) -> tuple[Key, ...]:
-        # Not the referrers, which can change while the secondary object stays the same.
-        return (name_of(raw),)
-
-    def keys_of(self, primary: Raw) -> tuple[Key, ...]:
-        return self.names(primary)
-
-    def cached(self, keys: Iterable[Key]) -> list[Raw]:
-        found = (self._store.find(key[1], key[0]) for key in keys)
-        return [raw for raw in found if raw is not None]
-
-    def _index(self, change: Change) -> Collection[Key]:
-        return self.related(change.body)
-
-    def _indexed(self, name: Name) -> Collection[Key]:
-        return self._references.referrers(name) if name in self._store.names() else ()
+def selectors_among(targets: Iterable[Target]) -> list[SelectorTarget]:
+    """Return the targets that are selectors."""
+    return [target for target in targets if isinstance(target, SelectorTarget)]

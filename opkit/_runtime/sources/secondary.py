@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.children import is_kept, labeled_owner_of
@@ -20,6 +20,7 @@ from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import EVENT_TYPES, Change, ChangeType, Store, WrittenBy
 from opkit._runtime.observers.observer import FilteredEvent
 from opkit._runtime.scheduling.scheduler import Scheduler
+from opkit._runtime.sources.label_index import Labeled, LabelQuery
 
 if TYPE_CHECKING:
     from opkit._registry.predicates.kopf_state import KopfState
@@ -37,6 +38,24 @@ Key = str | Name
 
 Relate = Callable[[Raw], Iterable[Key]]
 """A function that returns the primary objects of a secondary object."""
+
+
+class ResolvedSelector(NamedTuple):
+    """Pair a query with the namespaces that its namespace selector matches now, or with `None` if it has none."""
+
+    query: LabelQuery
+    namespaces: frozenset[str] | None
+
+    def matches(self, raw: Raw) -> bool:
+        """Return whether an object is selected."""
+        labeled = Labeled.of(raw)
+        return self.includes(labeled.namespace) and self.query.matches(labeled)
+
+    def includes(self, namespace: str | None) -> bool:
+        """Return whether a namespace can have matches. `None` stands for the whole cluster."""
+        if self.namespaces is None:
+            return namespace is None or self.query.namespace in (None, namespace)
+        return bool(self.namespaces) if namespace is None else namespace in self.namespaces
 
 
 def owners(resource: TrackedResource, *, cross_namespace: bool = False) -> Relate:
@@ -148,7 +167,10 @@ class Dependents:
     def on_change(self, change: Change) -> None:
         """Index a change of a secondary object, and queue reconciles of its primary objects."""
         # Index before filtering, because a filtered-out change may still change the owner.
-        concerned = self._index(change)
+        for seen_as, concerned in self._index(change):
+            self._deliver(seen_as, concerned)
+
+    def _deliver(self, change: Change, concerned: Collection[Key]) -> None:
         name = name_of(change.body)
         # Keep tracking the object for the primaries that this event does not reach, such as a newer owner.
         if (met := self._tracked.pop(name, None)) and (waiting := tuple(key for key in met if key not in concerned)):
@@ -225,17 +247,17 @@ class Dependents:
             return key == written_by[1]
         return self._scheduler.uid_of(key[1], key[0]) == written_by[1]
 
-    def _index(self, change: Change) -> Collection[Key]:
+    def _index(self, change: Change) -> Iterable[tuple[Change, Collection[Key]]]:
         """
-        Update the index for a change of a secondary object, and return its primary objects from before and after the
-        change.
+        Update the index for a change of a secondary object. Return its primary objects from before and after the
+        change, grouped by the event that their filters get.
         """
         before = self._keys.get(change.uid, ())
         # Also for a deletion: a mapper that uses an index may name other primaries than it did before.
         after = self.related(change.body, before)
         self._move(change.uid, before, () if change.type is ChangeType.DELETED else after)
         # An object that moves to another primary object also affects the old one.
-        return {*before, *after}
+        return [(change, {*before, *after})]
 
     def _move(self, uid: str, before: tuple[Key, ...], after: tuple[Key, ...]) -> None:
         if before == after:
@@ -268,6 +290,14 @@ class Dependents:
         """Return the names of a primary object's secondary objects, or `None` if only the objects can tell."""
         return None
 
+    def selectors(self, primary: Raw) -> list[ResolvedSelector]:
+        """Return the selectors that add secondary objects to those in `names`."""
+        return []
+
+    def narrow(self, found: list[Raw], primary: Raw) -> list[Raw]:
+        """Return those of the objects under a primary object's keys that belong to it."""
+        return found
+
     def check(self, primary: Raw) -> None:
         """Raise an exception if it is unknown which secondary objects belong to a primary object."""
 
@@ -280,10 +310,10 @@ class Dependents:
         meta = metadata(primary)
         return str(meta.get("uid")), (meta.get("namespace"), str(meta.get("name")))
 
-    def cached(self, keys: Iterable[Key]) -> list[Raw]:
-        """Return the cached secondary objects with any of these keys."""
+    def cached(self, primary: Raw) -> list[Raw]:
+        """Return the cached secondary objects of a primary object."""
         uids: set[str] = set()
-        for key in keys:
+        for key in self.keys_of(primary):
             uids.update(self._uids.get(key, ()))
         return [raw for uid in uids if (raw := self._store.get(uid)) is not None]
 

@@ -10,7 +10,7 @@ from benchmarks.rows import ROWS
 from benchmarks.server import serving
 
 
-@pytest.mark.parametrize("name", ["references", "unrelated"])
+@pytest.mark.parametrize("name", ["references", "selectors", "unrelated"])
 def test_each_goal_is_measured(name, monkeypatch):
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
     monkeypatch.setattr(process, "_SETTLE", 0.1)

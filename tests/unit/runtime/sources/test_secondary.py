@@ -431,7 +431,7 @@ def test_deleted_and_unrelated_secondaries_are_released():
     show("MODIFIED", "two", "4", owner=None)
     assert len(dependents) == 0 and len(asked) == 4
     show("MODIFIED", "two", "5", owner=None)
-    assert len(asked) == 4 and dependents.cached(["u"]) == []
+    assert len(asked) == 4 and dependents.cached({"metadata": {"uid": "u"}}) == []
     assert not dependents._uids
 
 
