@@ -128,7 +128,7 @@ def recording_mistakes(decorator: Callable[P, R]) -> Callable[P, R]:
 
 @recording_mistakes
 def reconcile(
-    *resource: ResourceNamePart,
+    *resource: ResourceNamePart | Watch,
     controller: str | None = None,
     label_selector: AnyLabelSelector | None = None,
     field_selector: str | Mapping[str, str] | None = None,
@@ -137,6 +137,7 @@ def reconcile(
     on_delete: DeleteFilter | None = None,
     generic: BodyFilter | None = None,
     when: BodyFilter | None = None,
+    terminating: bool = False,
     default_filters: bool = True,
     strategy: ReconcileStrategy | None = None,
     owns: Iterable[ResourceName | type | Watch] | Watch = (),  # mypy infers `list[type]` for several models
@@ -157,7 +158,8 @@ def reconcile(
     Each reconcile handler defines one controller. Options that you omit come from the settings.
 
     - `controller`: the controller's name, unique within the resource (default: the function's name).
-    - `label_selector`, `field_selector`: the objects to reconcile, in Kubernetes syntax. Use only one selector.
+    - `label_selector`, `field_selector`: the objects to reconcile, in Kubernetes syntax. To use both, or to cache only
+      metadata, name the resource with `opkit.watch(...)`.
     - `on_add`: a filter for additions, `(body)`. This and the next three apply in addition to the filters declared for
       the resource.
     - `on_update`: a filter for updates, `(new, old)`.
@@ -166,6 +168,8 @@ def reconcile(
     - `when`: a condition on the object, checked before every reconcile regardless of its trigger. While it is false,
       only finalizers are called; a change that makes it true triggers a reconcile. With the "0.4" defaults, an
       exception fails the reconcile without calling the handler.
+    - `terminating`: whether to call the handler also while the object is being deleted. This adds no finalizer, so the
+      object can disappear before or during the call.
     - `default_filters`: `False` disables the default filters, so that only your own filters apply to updates.
     - `strategy`: which updates the default filters accept.
     - `owns`: secondary resources with owner references to this one. Their events reconcile the owner. Each is a
@@ -198,7 +202,7 @@ def reconcile(
 
 @recording_mistakes
 def delete(
-    *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None
+    *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]:
     """
     Register a handler that is called after an object is deleted, on a best-effort basis.
@@ -219,7 +223,7 @@ def delete(
 
 @recording_mistakes
 def finalizer(
-    *resource: ResourceNamePart,
+    *resource: ResourceNamePart | Watch,
     name: str | None = None,
     when: BodyFilter | None = None,
     order: int = 0,
@@ -251,7 +255,7 @@ def finalizer(
 @recording_mistakes
 def secondary(
     *resource: ResourceNamePart | Watch,
-    of: ResourceName | None = None,
+    of: ResourceName | Watch | None = None,
     on_add: BodyFilter | None = None,
     on_update: UpdateFilter | None = None,
     on_delete: DeleteFilter | None = None,
@@ -283,7 +287,7 @@ def secondary(
 @recording_mistakes
 def references(
     *resource: ResourceNamePart | Watch,
-    of: ResourceName | None = None,
+    of: ResourceName | Watch | None = None,
     protect: bool = False,
     namespace_selectors: bool = False,
     on_add: BodyFilter | None = None,
@@ -325,7 +329,7 @@ def references(
 @recording_mistakes
 def poll(
     *,
-    of: ResourceName | None = None,
+    of: ResourceName | Watch | None = None,
     interval: Seconds | None = None,
     each: bool = False,
     registry: Registry | None = None,
@@ -527,7 +531,11 @@ def _unknown_option(decorator: str, name: str, options: list[str]) -> str:
     import difflib  # only needed for invalid calls
 
     close = difflib.get_close_matches(name, options, n=1)
-    if decorator in ("secondary", "references") and name in ("label_selector", "field_selector", "metadata_only"):
+    if decorator in ("reconcile", "secondary", "references") and name in (
+        "label_selector",
+        "field_selector",
+        "metadata_only",
+    ):
         return f"{message}; pass it to opkit.watch, as in @opkit.{decorator}(opkit.watch('secrets', {name}=...), ...)"
     if decorator in ("validate", "mutate") and name in _KOPF_WEBHOOK_OPTIONS:
         return f"{message}; you may be looking for {_KOPF_WEBHOOK_OPTIONS[name]}"

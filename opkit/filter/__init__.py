@@ -42,6 +42,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar, overload
 
 from opkit._core.api.body import Body
+from opkit._core.api.watch import Watch
 from opkit._crd.objects import is_resource_class
 from opkit._registry.decorators import ResourceNamePart, event_filter
 from opkit._registry.predicates.expressions import Filter, FilterDecision, FilterKind, FunctionFilter
@@ -54,7 +55,7 @@ __all__ = ["Filter", "FilterDecision", "FilterKind", "add", "delete", "generic",
 
 @overload
 def add(  # type: ignore[overload-overlap]
-    *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None
+    *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]: ...
 @overload
 def add(function: Callable[[Body], object], /) -> Filter: ...
@@ -73,7 +74,7 @@ def add(*args: Any, **options: Any) -> Any:
 
 @overload
 def update(  # type: ignore[overload-overlap]
-    *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None
+    *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]: ...
 @overload
 def update(function: Callable[[Body, Body], object], /) -> Filter: ...
@@ -96,7 +97,7 @@ def update(*args: Any, **options: Any) -> Any:
 
 @overload
 def delete(  # type: ignore[overload-overlap]
-    *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None
+    *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]: ...
 @overload
 def delete(function: Callable[[Body], object] | Callable[[Body, bool], object], /) -> Filter: ...
@@ -117,7 +118,7 @@ def delete(*args: Any, **options: Any) -> Any:
 
 @overload
 def generic(  # type: ignore[overload-overlap]
-    *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None
+    *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]: ...
 @overload
 def generic(function: Callable[[Body], object], /) -> Filter: ...

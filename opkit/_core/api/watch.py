@@ -1,4 +1,4 @@
-"""Describe the watch of a secondary resource: which objects it selects, and which part of them it caches."""
+"""Describe the watch of a resource: which objects it selects, and which part of them it caches."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from opkit._core.api.body import Body, Raw, metadata
+from opkit._core.api.patches import would_change
 from opkit._core.api.selector import AnyLabelSelector, FieldSelector, LabelSelector
 
 if TYPE_CHECKING:
@@ -43,14 +44,14 @@ def watch(
     generic: Callable[..., object] | None = None,
 ) -> Watch:
     """
-    Limit the watch and the cache of a secondary resource.
+    Limit the watch and the cache of a resource.
 
-    Use the result in place of the resource's name in `owns=`, `@opkit.secondary` or `@opkit.references`. Objects that
-    the selectors exclude trigger no reconcile, and `secondary()` omits them.
+    Use the result in place of the resource's name in `@opkit.reconcile`, `owns=`, `@opkit.secondary` or
+    `@opkit.references`. Objects that the selectors exclude trigger no reconcile, and `secondary()` omits them.
 
     - `label_selector`, `field_selector`: the objects to watch, in Kubernetes syntax. The API server applies both.
-    - `metadata_only`: cache only `apiVersion`, `kind` and `metadata`. Every change still triggers a reconcile; read the
-      rest of an object with `cluster.get`.
+    - `metadata_only`: cache only `apiVersion`, `kind` and `metadata`. A change of the content still triggers a
+      reconcile; read the rest of an object with `cluster.get`.
     - `on_add`, `on_update`, `on_delete`, `generic`: filters for the events that trigger a reconcile, as in
       `@opkit.secondary`. They apply in addition to the decorator's own, and don't change what `secondary()` returns.
 
@@ -110,6 +111,20 @@ _fields = functools.lru_cache(maxsize=256)(FieldSelector.parse)
 
 class MetadataBody(Body):
     """Mark a body from a metadata-only cache, which would erase the object's content if it were written back."""
+
+
+def has_only_metadata(raw: Raw) -> bool:
+    """Return whether a body has no content, as in a metadata-only cache."""
+    return raw.keys() <= {"apiVersion", "kind", "metadata"}
+
+
+def keeps_metadata(patch: Raw, cached: Raw) -> bool:
+    """Return whether a body from a metadata-only cache shows that a merge patch would change nothing."""
+    meta = patch.get("metadata")
+    if patch.keys() != {"metadata"} or not isinstance(meta, dict) or would_change(cached, patch):
+        return False
+    annotations = meta.get("annotations", {})
+    return "managedFields" not in meta and annotations is not None and LAST_APPLIED not in annotations
 
 
 def cached_metadata(raw: Raw) -> Raw:

@@ -237,8 +237,9 @@ def _reasons(operator: Operator, served: ServedResource, namespace: str | None, 
             if watched
             else MISSING
         )
-    selectors = {one.plan.label_selector or one.plan.field_selector for one in served.controllers}
-    if None not in selectors:
+    plans = [controller.plan for controller in served.controllers]
+    selectors = {",".join(filter(None, (plan.label_selector, plan.field_selector))) for plan in plans}
+    if "" not in selectors:
         yield f"the object does not match the selector {' or '.join(sorted(map(str, selectors)))}"
     yield "the object does not exist, or was deleted long ago"
 

@@ -222,6 +222,9 @@ _ALL = (
 
 ARGUMENTS: Mapping[str, Argument] = {one.name: one for one in _ALL}
 
+NEED_CONTENT = frozenset({"spec", "status", "conditions", "external"})
+"""The arguments that can't be built from an object's metadata."""
+
 
 def names(*groups: ArgumentGroup) -> frozenset[str]:
     """Return the names of the arguments in these groups, including legacy names."""

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from opkit._core.api.health import READY
 from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit._core.api.watch import EVERYTHING, WatchOptions
 from opkit._registry.declarations.declarations import (
     Declaration,
@@ -29,6 +30,7 @@ from opkit._registry.plan.functions import (
     compile_watch_filters,
     declared_filter,
 )
+from opkit._registry.plan.metadata_only import metadata_only_problems
 from opkit._registry.plan.parts import (
     ANCHORS,
     ControllerPlan,
@@ -96,7 +98,7 @@ class ResourceGroup:
         )
         self._find_duplicates(controllers)
         self._check_health(controllers)
-        return ResourcePlan(
+        plan = ResourcePlan(
             resource=self.resource,
             controllers=controllers,
             finalizers=self._finalizers(),
@@ -104,6 +106,10 @@ class ResourceGroup:
             polls=tuple(self._poll(one) for one in self.polls),
             references=tuple(self._reference(resource, one) for resource, one in self.references),
         )
+        for controller, declaration in zip(controllers, self.reconciles, strict=True):
+            for problem in metadata_only_problems(controller, plan) if controller.metadata_only else ():
+                self.problems.add(declaration.place, problem)
+        return plan
 
     def _name(self, declaration: ReconcileDeclaration) -> str:
         default = function_name(declaration.function)
@@ -165,17 +171,26 @@ class ResourceGroup:
         if declaration.label_selector and declaration.field_selector:
             self.problems.add(
                 place,
-                "label_selector and field_selector can't be combined; use two controllers, or one of the two"
-                " and a generic filter",
+                "label_selector and field_selector can't be combined; use two controllers, or require both with "
+                "@opkit.reconcile(opkit.watch(..., label_selector=..., field_selector=...))",
             )
         checked: dict[str, Any] = {
             option: attempt(place, check, declaration.options[option]) for option, check in options.CONTROLLER.items()
         }
+        watch = self._watch(declaration)
+        checked["label_selector"] = _both(LabelSelector.parse, checked["label_selector"], watch.label_selector)
+        checked["field_selector"] = _both(FieldSelector.parse, checked["field_selector"], watch.field_selector)
         reconcile = compile_handler(declaration, HandlerRole.RECONCILE, self.problems)
         filters_of = functools.partial(compile_watch_filters, place=place, problems=self.problems)
         owned = attempt(place, options.watched, declaration.owns, "owns", filters_of)
         if checked["cross_namespace"] and owned == ():
             self.problems.add(place, "cross_namespace=True applies to the kinds in owns=, which is empty; list them")
+        if checked["cross_namespace"] and checked["terminating"]:
+            self.problems.add(
+                place,
+                "with terminating=True, the handler would recreate the children that cross_namespace=True deletes; "
+                "give the two options to separate controllers",
+            )
         if checked["health"]:
             checked["error_condition"] = checked["error_condition"] or READY
         return ControllerPlan(
@@ -188,6 +203,7 @@ class ResourceGroup:
             filters=compile_filters(declaration, filters, self.problems),
             when=compile_filter(declaration.when, FilterKind.GENERIC, "when", place, self.problems),
             owned=(*owned, ANCHORS) if owned and checked["cross_namespace"] else owned or (),
+            metadata_only=watch.metadata_only,
             **checked,
         )
 
@@ -293,7 +309,7 @@ class ResourceGroup:
             namespace_selectors=bool(selects_namespaces),
         )
 
-    def _watch(self, declaration: SecondaryDeclaration | ReferenceDeclaration) -> WatchOptions:
+    def _watch(self, declaration: Declaration) -> WatchOptions:
         return self.problems.attempt(declaration.place, options.watch, declaration.resource) or EVERYTHING
 
     def _poll(self, declaration: PollDeclaration) -> Poll:
@@ -309,6 +325,11 @@ class ResourceGroup:
             each=each,
             handler=compile_handler(declaration, role, self.problems),
         )
+
+
+def _both(parse: Callable[[str], object], first: str | None, second: str | None) -> str | None:
+    """Return a selector in canonical form that requires two optional selectors."""
+    return str(parse(f"{first},{second}")) if first and second else first or second
 
 
 def _selects_all_of(first: ControllerPlan, second: ControllerPlan) -> bool:

@@ -91,7 +91,7 @@ def resource(value: Any, what: str) -> ResourceSelector:
 
 
 def watch(words: Any) -> WatchOptions:
-    """Validate the options of the `opkit.watch(...)` that names a secondary resource. A plain name has none."""
+    """Validate the options of the `opkit.watch(...)` that names a resource. A plain name has none."""
     if (given := watch_in(words)) is None:
         return EVERYTHING
     return WatchOptions(
@@ -165,6 +165,7 @@ CONTROLLER: Mapping[str, Callable[[Any], Any]] = {
     "field_selector": functools.partial(selector, what="field_selector", parse=FieldSelector.parse),
     "default_filters": functools.partial(flag, what="default_filters"),
     "cross_namespace": functools.partial(flag, what="cross_namespace"),
+    "terminating": functools.partial(flag, what="terminating"),
     "strategy": strategy,
     "retry": retry,
     "timeout": _limit("timeout"),

@@ -142,6 +142,14 @@ class ControllerPlan:
     """The status fields that are declared to hold the IDs of external resources."""
     health: bool = False
     """Whether the controller reports its objects' health. Its error condition is then `Ready`."""
+    metadata_only: bool = False
+    terminating: bool = False
+    """Whether the reconcile handler is also called for objects that are being deleted."""
+
+    def watch(self, *, is_shared: bool) -> WatchOptions:
+        """Return the options of the controller's watch. Only a watch without a field selector can be shared."""
+        labels = None if is_shared and self.field_selector is None else self.label_selector
+        return WatchOptions(labels, self.field_selector, self.metadata_only)
 
     @property
     def owns(self) -> tuple[ResourceSelector, ...]:

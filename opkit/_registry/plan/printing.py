@@ -101,6 +101,10 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
                 yield _row("health", "report Ready, Stalled and observedGeneration for every generation")
             case "cross_namespace" if value:
                 yield _row("children", "also in other namespaces, and cluster-scoped")
+            case "metadata_only" if value:
+                yield _row("cache", "metadata only")
+            case "terminating" if value:
+                yield _row("deletion", "also reconcile terminating objects")
             case "throttle_key" if value:
                 yield _row("throttle", f"by {function_name(value)}")
             case "external_fields" if value is not None:
@@ -224,8 +228,7 @@ def watches(plan: Parts, strategy: WatchStrategy = WatchStrategy.PER_CONTROLLER)
     for resource in plan.resources:
         shared = strategy is WatchStrategy.SHARED and len(resource.controllers) > 1
         for controller in resource.controllers:
-            labels = None if shared else controller.label_selector
-            found[str(resource.resource), WatchOptions(labels, controller.field_selector)] = None
+            found[str(resource.resource), controller.watch(is_shared=shared)] = None
             found.update({(str(one.resource), one.watch): None for one in controller.owned})
         found.update({(str(one.resource), one.watch): None for one in resource.relations})
         if resource.selects_namespaces:

@@ -22,8 +22,8 @@ def named(words: Any) -> ResourceSelector:
     given = (words,) if isinstance(words, (str, type, Watch)) else tuple(words)
     if any(isinstance(word, Watch) for word in given):
         raise TypeError(
-            "opkit.watch(...) stands for a whole secondary resource, in owns=, @opkit.secondary or @opkit.references; "
-            "name the resource directly here"
+            "opkit.watch(...) declares a watch only in @opkit.reconcile, owns=, @opkit.secondary and "
+            "@opkit.references; name the resource directly here"
         )
     selector = selector_of(given)
     # As in kubectl, `pods` of another API group must be qualified with the group.
@@ -33,7 +33,7 @@ def named(words: Any) -> ResourceSelector:
 
 
 def without_watch(words: Any) -> Any:
-    """Return the arguments that name a secondary resource, which may be wrapped in an `opkit.watch(...)`."""
+    """Return the arguments that name a resource, which may be wrapped in an `opkit.watch(...)`."""
     found = watch_in(words)
     return words if found is None else found.resource
 

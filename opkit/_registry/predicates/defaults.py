@@ -19,8 +19,15 @@ DefaultFilter = Callable[[Raw, Raw, Collection[str]], bool]
 """A default filter, called with the new body, the old body and this operator's finalizer names."""
 
 
-def default_filter(strategy: ReconcileStrategy) -> DefaultFilter:
-    return by_resource_version if strategy == ReconcileStrategy.BY_RESOURCE_VERSION else by_generation
+def default_filter(strategy: ReconcileStrategy, *, metadata_only: bool = False) -> DefaultFilter:
+    if strategy == ReconcileStrategy.BY_RESOURCE_VERSION:
+        return by_resource_version
+    return by_metadata if metadata_only else by_generation
+
+
+def by_metadata(new: Raw, old: Raw, finalizers: Collection[str] = ()) -> bool:
+    """Accept what `by_generation` does, and changes of the metadata, which is all that the handler can see."""
+    return by_generation(new, old, finalizers) or bool(ignored_parts(new, old))
 
 
 def by_resource_version(new: Raw, old: Raw, finalizers: Collection[str] = ()) -> bool:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
+from opkit._core.api.watch import cached_metadata
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._registry.plan.parts import Filters, Finalizer
@@ -71,10 +72,13 @@ class FilterEvaluator:
         errors: collections.Counter[str] | None = None,
         when: Filter | None = None,
         defaults: DefaultsInEffect | None = None,
+        *,
+        metadata_only: bool = False,
     ) -> None:
         """Create the evaluator. `errors` counts the exceptions by filter name."""
         self.controller = controller
         self.when = when
+        self._metadata_only = metadata_only
         self._defaults = defaults or DefaultsInEffect()
         self._now = now
         self._errors = errors if errors is not None else collections.Counter()
@@ -89,7 +93,11 @@ class FilterEvaluator:
 
     def wants(self, finalizer: Finalizer, raw: Raw) -> bool:
         """Return whether an object meets a finalizer's `when=` condition. A condition that raises counts as met."""
-        return self.run((finalizer.when, (raw,))).accepted
+        return self.run((finalizer.when, (self._visible(raw),))).accepted
+
+    def _visible(self, raw: Raw) -> Raw:
+        """Return the cached part of an object, so that a condition has the same result for an API response."""
+        return cached_metadata(raw) if self._metadata_only else raw
 
     def admits(self, raw: Raw) -> PredicateResult:
         """Evaluate the controller's `when=` condition, which an object must meet to be reconciled."""
@@ -97,7 +105,7 @@ class FilterEvaluator:
             return _ACCEPTED
         runs_anyway = self._defaults.values.runs_if_when_raises
         try:
-            decision = self.when.decide(Body.of(raw))
+            decision = self.when.decide(Body.of(self._visible(raw)))
         except RecursionError as error:  # too deep to copy
             return _ACCEPTED if runs_anyway else PredicateResult(False, str(self.when), error)
         if decision.error is None:
@@ -160,6 +168,7 @@ class PredicateChain:
         finalizers: Collection[Finalizer] = (),
         inherited: Callable[[Raw], Collection[Finalizer]] = lambda raw: (),
         kopf_state: KopfState | None = None,
+        metadata_only: bool = False,
     ) -> None:
         """
         Create the chain of event filters.
@@ -169,8 +178,8 @@ class PredicateChain:
         """
         self._evaluator = evaluator
         self._filters = filters
-        self._accepts = default_filter(strategy)
-        if kopf_state is not None:
+        self._accepts = default_filter(strategy, metadata_only=metadata_only)
+        if kopf_state is not None and not metadata_only:  # the content may have changed too
             self._accepts = kopf_state.ignored_by(self._accepts)
         self._default_filters = default_filters
         self._ours = frozenset(finalizer.name for finalizer in finalizers)

@@ -332,6 +332,8 @@ class Store:
         """
         Cache an object that was fetched with a GET and not by a watch, without reporting a change. `evict` removes it.
         """
+        if self.metadata_only:
+            raw = cached_metadata(raw)
         meta, uid = raw["metadata"], identity(raw)
         if not self._keep_managed_fields:
             meta.pop("managedFields", None)

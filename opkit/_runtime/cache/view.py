@@ -16,7 +16,7 @@ from opkit._runtime.cache.store import Change, ChangeType
 
 class View:
     """
-    Filter a cache and its changes by one controller's label selector, or by a field selector that its watch lacks.
+    Filter a cache and its changes by one controller's label selector, and by `local_fields`, which its watch lacks.
 
     `by_server` means that the watch already applies the selector, and `fields` that the watch has a field selector.
     `needs_finalizing` returns whether an object that does not match still has this operator's finalizers; the
@@ -25,29 +25,31 @@ class View:
 
     def __init__(
         self,
-        selector: LabelSelector | FieldSelector | None,
+        selector: LabelSelector | None,
+        local_fields: FieldSelector | None = None,
         *,
         by_server: bool,
         fields: bool = False,
         needs_finalizing: Callable[[Raw], bool] = lambda raw: False,
     ) -> None:
         self._selector = selector
+        self.local_fields = local_fields
         self._needs_finalizing = needs_finalizing
         self.may_leave_unseen = (selector is not None and by_server) or fields
         """
         Whether the watch has a selector, so that a DELETED event may only mean that the object stopped matching it.
         """
-        self.matches_all = selector is None
+        self.matches_all = selector is None and local_fields is None
         """Whether the view has no selector, so that every object matches."""
-        self.shows_all = selector is None or by_server
+        self.shows_all = self.matches_all or by_server
         """
         Whether the cache's changes need no filtering here, because there is no selector or the watch applies it.
         """
 
     def selects(self, raw: Raw) -> bool:
         """Return whether the selector matches an object."""
-        if isinstance(self._selector, FieldSelector):
-            return self._selector.matches(raw)
+        if self.local_fields is not None and not self.local_fields.matches(raw):
+            return False
         return self._selector is None or self._selector.matches(metadata(raw).get("labels"))
 
     def matches(self, raw: Raw) -> bool:
@@ -63,7 +65,7 @@ class View:
 
         Return `None` if the object matched neither before nor after the change.
         """
-        if self.shows_all or self._selector is None:
+        if self.shows_all:
             return change
         if change.type is ChangeType.ADDED:
             return change if self.matches(change.body) else None

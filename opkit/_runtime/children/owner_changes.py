@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.patches import same
+from opkit._core.api.watch import MetadataBody, cached_metadata
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 from opkit._runtime.writer.writer import version_of
 
@@ -18,6 +19,13 @@ def has_changed(received: Raw, own_writes: Iterable[OwnWrite], live: Raw, *, pos
     if version_of(live) == version_of(received):
         return False  # only the defaults of a changed CRD can differ
     with_status = postponements < _MAX_POSTPONEMENTS
+    if isinstance(received, MetadataBody):
+        # The handler may have read the content, whose change shows only in the resource version.
+        own_writes = list(own_writes)
+        if with_status and all(version_of(response) != version_of(live) for _, response in own_writes):
+            return True
+        known = cached_metadata(as_known(received, own_writes))
+        return not same(_inputs(known, False), _inputs(cached_metadata(live), False))
     return not same(_inputs(as_known(received, own_writes), with_status), _inputs(live, with_status))
 
 

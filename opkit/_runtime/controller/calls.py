@@ -10,6 +10,7 @@ from typing import Any
 from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.conditions import are_changed, were_read
 from opkit._core.api.resource import TrackedResource
+from opkit._core.api.watch import MetadataBody, cached_metadata
 from opkit._core.config.settings import Settings
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Call, Outcome, Report, Subject, failed_request, skipped
@@ -19,6 +20,7 @@ from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.declarations.declarations import FromSettings
 from opkit._registry.plan.parts import ControllerPlan, Handler
+from opkit._runtime.cache.predicates import FilterEvaluator
 from opkit._runtime.children.collector_wait import CollectorWait
 from opkit._runtime.controller.results import Results
 from opkit._runtime.handlers.failures import describe_failure, split_throttled
@@ -76,27 +78,37 @@ class HandlerCalls:
         self._has_default_timeout = isinstance(plan.timeout, FromSettings) and settings.reconcile._has_default_timeout
         self._on_call = observer.on_call if observer.wants("on_call") else None
 
-    async def reconcile(self, raw: Raw, request: Request) -> Report:
+    async def reconcile(self, raw: Raw, request: Request, collector_wait: CollectorWait | None = None) -> Report:
         """Call the reconcile handler, or `on_invalid` if the object fails validation against its typed parameters."""
+        raw = self._visible(raw)
         if wait := self._throttle.wait(raw):
             return _waiting(wait)
         handler = self._plan.reconcile
         call = self._call_typed if handler.typed else self._call
         if not (self._secondaries.is_used or self._protections.hops):
-            return await call(handler, self._make_run(raw, request), request.key)
+            return await call(handler, self._make_run(raw, request, collector_wait=collector_wait), request.key)
         try:
             await self._secondaries.prepare(raw, handler, self._plan.on_invalid)
             try:
-                await self._protections.protect(raw)
+                if not is_deleting(raw):  # its references may be released already
+                    await self._protections.protect(raw)
             except ApiError as error:
                 return failed_request("protecting the referenced objects", error)
-            return await call(handler, self._make_run(raw, request), request.key)
+            return await call(handler, self._make_run(raw, request, collector_wait=collector_wait), request.key)
         finally:
             self._secondaries.release(raw, handler)
 
-    def failed_condition(self, raw: Raw, request: Request, name: str, error: BaseException) -> Report:
-        """Return the report of a reconcile whose `when=` condition has raised an exception."""
-        report = _failed(error, f"when={name} raised {describe_failure(error)}; the handler was not called")
+    def _visible(self, raw: Raw) -> Raw:
+        """Return the part of an object that the controller watches, even if this body is from an API response."""
+        return MetadataBody(cached_metadata(raw)) if self._plan.metadata_only else raw
+
+    def unmet_condition(self, filters: FilterEvaluator, raw: Raw, request: Request) -> Report | None:
+        """Return the report of a reconcile whose `when=` condition is false or has raised, or `None` if it is met."""
+        if (result := filters.admits(raw)).accepted:
+            return None
+        if (error := result.error) is None:
+            return Report(Outcome.SKIPPED, why=f"filtered out by {result.by}", filtered_by=result.by)
+        report = _failed(error, f"when={result.by} raised {describe_failure(error)}; the handler was not called")
         report.handler = self._plan.reconcile.name
         report.subject = _subject(self._make_run(raw, request))
         return report
@@ -129,14 +141,21 @@ class HandlerCalls:
         assert self._plan.delete is not None and request.body is not None
         if wait := self._throttle.wait(request.body):
             return _waiting(wait)
-        raw, handler = request.body, self._plan.delete
+        raw = self._visible(request.body)
+        handler = self._plan.delete
         try:
             await self._secondaries.prepare(raw, handler)
             return await self._call(handler, self._make_run(raw, request, reason), request.key)
         finally:
             self._secondaries.release(raw, handler)
 
-    def _make_run(self, raw: Raw, request: Request, reason: DeleteReason | None = None) -> Run:
+    def _make_run(
+        self,
+        raw: Raw,
+        request: Request,
+        reason: DeleteReason | None = None,
+        collector_wait: CollectorWait | None = None,
+    ) -> Run:
         """Create the `Run`, which holds one call's arguments. Raises `CancelledError` if leadership was lost."""
         if not self._leader_state.is_held:
             raise asyncio.CancelledError  # the process was suspended while this request awaited a response
@@ -154,6 +173,7 @@ class HandlerCalls:
             trigger=request.triggers,
             tools=self._tools,
             reason=reason,
+            collector_wait=collector_wait,
             has_default_timeout=self._has_default_timeout,
         )
 

@@ -11,6 +11,7 @@ from collections.abc import Collection
 
 from opkit._core.api.body import Raw, is_deleting
 from opkit._core.api.resource import TrackedResource
+from opkit._core.api.watch import has_only_metadata
 from opkit._core.reconcile.report import Outcome, Report, failed_request, skipped
 from opkit._core.reconcile.results import success
 from opkit._registry.plan.parts import Finalizer
@@ -22,6 +23,7 @@ from opkit._runtime.sources.object_usage import ObjectUsage
 from opkit._runtime.sources.usage_graph import Node
 from opkit._runtime.sources.wait_reports import WaitReports
 from opkit._runtime.writer.unsent import UnsentPatches
+from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError
 
@@ -45,6 +47,7 @@ class FinalizerCalls:
         calls: HandlerCalls,
         results: Results,
         unsent: UnsentPatches,
+        writer: Writer,
         auto_detach: bool,
         has_error_condition: bool,
     ) -> None:
@@ -57,6 +60,7 @@ class FinalizerCalls:
         self._calls = calls
         self._results = results
         self._unsent = unsent
+        self._writer = writer
         self._auto_detach = auto_detach
         self._has_error_condition = has_error_condition
 
@@ -89,6 +93,13 @@ class FinalizerCalls:
         for finalizer in pending:
             if only is not None and finalizer.name not in only:
                 continue
+            if self._selector.store.metadata_only and has_only_metadata(raw):
+                try:  # a cleanup must not take an uncached spec for an empty one
+                    raw = await self._writer.refresh(self._resource.current, raw)
+                except ObjectGone:
+                    return skipped("the object is gone")
+                except ApiError as error:
+                    return failed_request("reading the object", error, finalizing=True)
             previous = report
             report = await self._finalize_one(finalizer, self._unsent.applied_to(raw), request, is_settled)
             report.finalizing = True

@@ -8,10 +8,12 @@ is being deleted, it runs the finalizers instead. It returns a report, and leave
 from __future__ import annotations
 
 from opkit._core.api.body import Raw, is_deleting
-from opkit._core.reconcile.report import Outcome, Report, failed_request, skipped
+from opkit._core.api.watch import keeps_metadata
+from opkit._core.reconcile.report import Report, failed_request, skipped
 from opkit._runtime.controller.calls import HandlerCalls
 from opkit._runtime.controller.current_state import CurrentState
 from opkit._runtime.controller.finalizer_calls import FinalizerCalls
+from opkit._runtime.controller.terminating import TerminatingRuns
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.selection import ControllerSelector, Selection
 from opkit._runtime.writer.writer import ObjectGone
@@ -31,6 +33,7 @@ class Reconciler:
         finalizers: Finalizers,
         calls: HandlerCalls,
         finalizer_calls: FinalizerCalls,
+        terminating: TerminatingRuns | None,
         auto_attach: bool,
     ) -> None:
         self._selector = selector
@@ -39,6 +42,7 @@ class Reconciler:
         self._finalizers = finalizers
         self._calls = calls
         self._finalizer_calls = finalizer_calls
+        self._terminating = terminating
         self._attaches = auto_attach and bool(finalizers.declared)  # most controllers have none
 
     async def reconcile(self, request: Request) -> Report:
@@ -63,19 +67,26 @@ class Reconciler:
         if not view.matches_all and not view.matches(raw):
             return skipped("the selector does not match any more")
         if raw["metadata"].get("deletionTimestamp"):
-            return await self._finalizer_calls.finalize_if_ours(raw, request)
-        if filters.when is not None and not (result := filters.admits(raw)).accepted:
-            if result.error is not None:
-                return self._calls.failed_condition(raw, request, result.by, result.error)
-            return Report(Outcome.SKIPPED, why=f"filtered out by {result.by}", filtered_by=result.by)
+            return await self._handle_deletion(raw, request)
+        if filters.when is not None and (unmet := self._calls.unmet_condition(filters, raw, request)) is not None:
+            return unmet
         if self._attaches:
             attached = await self._attach(raw)
             if isinstance(attached, Report):
                 return attached
             raw = attached
             if is_deleting(raw):
-                return await self._finalizer_calls.finalize(raw, request, is_settled=True)
-        return await self._calls.reconcile(raw, request)
+                return await self._handle_deletion(raw, request)
+        report = await self._calls.reconcile(raw, request)
+        # The writer compares a patch only with whole objects.
+        if store.metadata_only and report.patch and keeps_metadata(report.patch, store.get(request.key) or {}):
+            report.patch = None
+        return report
+
+    async def _handle_deletion(self, raw: Raw, request: Request) -> Report:
+        if self._terminating is not None and self._selector.view.selects(raw):
+            return await self._terminating.run(raw, request)
+        return await self._finalizer_calls.finalize_if_ours(raw, request)
 
     async def _attach(self, raw: Raw) -> Raw | Report:
         """

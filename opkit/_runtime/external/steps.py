@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, NoReturn, Protocol, TypeVar
 
-from opkit._core.api.body import Raw
+from opkit._core.api.body import Raw, is_deleting
 from opkit._core.api.external_records import digest_of, is_set, stored_id, token_of
 from opkit._core.reconcile.missing_evidence import MissingEvidence
 from opkit._core.safe_text import safe_repr
@@ -32,7 +32,7 @@ from opkit._runtime.external.executor import Executor, State, as_id
 from opkit._runtime.external.phases import Absence
 from opkit._runtime.external.reports import Reports
 from opkit._runtime.writer.own_writes import as_known
-from opkit.errors import NotCreated, OpkitError, Throttled
+from opkit.errors import NotCreated, OpkitError, PermanentError, Throttled
 
 T = TypeVar("T")
 
@@ -99,9 +99,15 @@ class Steps:
 
     async def create_once(self, create: Function, grace: float, *, adopt: bool) -> Any:
         """Return the object's ID, after finding or creating the resource if there is none."""
-        state = await self._step(self._executor.read(may_create=True))
+        is_too_late = is_deleting(self._caller.subject.body) and not self._caller.is_cleanup
+        state = await self._step(self._executor.read(may_create=not is_too_late))
         if state.absence is None:
             return await self._checked(state.value)
+        if is_too_late:
+            raise PermanentError(
+                "external.create_once(): the object is being deleted, so no finalizer might delete a new resource; "
+                "return earlier if meta.deletion_timestamp is set"
+            )
         action = self._decide(state.absence, adopt=adopt)
         if (found := await self._search(action, state, grace)) is None:
             return await self._create(create, state.absence, grace)

@@ -12,6 +12,7 @@ from opkit._core.api.external_records import is_set, stored_id
 from opkit._core.api.patch_fields import Path, fields_of, value_at
 from opkit._core.api.patches import combined, merged, same
 from opkit._core.api.placeholder import dump_as_dict
+from opkit._core.api.watch import MetadataBody
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.safe_text import safe_repr
 from opkit._crd.objects import as_json, is_model
@@ -189,6 +190,7 @@ class Patch(dict[str, Any]):
                 f"patch.edit_status() takes the class of the status: a pydantic model, a dataclass or a TypedDict, not "
                 f'{given}. Without one, use patch.status["field"] = value'
             )
+        self._check_stored("status")
         if self._edit is None:
             from opkit._crd.status_edit import StatusEdit  # loads pydantic
 
@@ -202,6 +204,13 @@ class Patch(dict[str, Any]):
                 f"{self._edit.type.__name__}; pass the same class in each call"
             )
         return cast(Status, self._edit.model)
+
+    def _check_stored(self, part: str) -> None:
+        if isinstance(self._stored, MetadataBody):
+            raise TypeError(
+                f"with metadata_only=True, a model's defaults would overwrite the stored {part}; set single fields, as "
+                f'in patch.{part}["field"] = value'
+            )
 
     def _take_edits(self) -> None:
         """Move the changes so far from the model of `edit_status` into the patch."""
@@ -294,6 +303,7 @@ class Patch(dict[str, Any]):
             return
         if not is_model(type(value)):
             raise TypeError(f"patch.{part} takes a dict or a model, not {value!r}")
+        self._check_stored(part)
         self.pop(part, None)
         changed = self._changes(part, value)
         self._restored[part] = changed

@@ -20,13 +20,14 @@ from opkit._aliases.names import HANDLER_ARGUMENTS
 from opkit._core.api.body import Body, Meta, Raw, clone, metadata
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
+from opkit._core.api.watch import MetadataBody
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._crd.objects import Object, read_object, read_part
 from opkit._crd.write_back.readings import Readings
-from opkit._registry.declarations.arguments import ArgumentGroup, names
+from opkit._registry.declarations.arguments import NEED_CONTENT, ArgumentGroup, names
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.children.collector_wait import CollectorWait
@@ -158,7 +159,7 @@ def _body(source: ObjectSource) -> Body:
     """
     Build a handler's `body` argument. It shares its dicts with `spec`, `status` and `meta`, so edits show in both.
     """
-    body = Body()
+    body = MetadataBody() if isinstance(source.raw, MetadataBody) else Body()
     for key, value in source.raw.items():
         body[key] = getattr(source, key) if key in _PARTS and value else clone(value)
     body["metadata"] = source.meta
@@ -268,7 +269,7 @@ class Run(ObjectSource):
     The delay in seconds that the handler passed to `requeue()` for its own object, or `None` if it did not call that.
     """
     collector_wait: CollectorWait | None = None
-    """The wait for the garbage collector, if a finalizer is called for a terminating object."""
+    """The wait for the garbage collector, if the handler is called for a terminating object."""
     retry: int
     logger: logging.LoggerAdapter[logging.Logger]
     patch: Patch
@@ -303,6 +304,7 @@ class Run(ObjectSource):
         trigger: frozenset[Trigger],
         tools: Tools,
         reason: DeleteReason | None = None,
+        collector_wait: CollectorWait | None = None,
         has_default_timeout: bool = False,
     ) -> None:
         self.raw = raw
@@ -313,6 +315,7 @@ class Run(ObjectSource):
         self.attempt = attempt
         self.trigger = trigger
         self.reason = reason
+        self.collector_wait = collector_wait
         self.tools = tools
         self.has_default_timeout = has_default_timeout
         self.own_writes: list[OwnWrite] = []
@@ -321,6 +324,11 @@ class Run(ObjectSource):
         """The seconds after which `sync` needs another call, for each pruning that it has postponed."""
 
     def names(self) -> Iterable[str]:
+        if isinstance(self.raw, MetadataBody):
+            return [name for name in self._all_names() if name not in NEED_CONTENT]
+        return self._all_names()
+
+    def _all_names(self) -> Iterable[str]:
         if "errors" in self.__dict__:
             return (*_WITH_EXTERNAL, "errors")
         return _WITH_EXTERNAL if self.reason is None else (*_ALL, "reason")

@@ -41,6 +41,7 @@ from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.run_spans import traced
 from opkit._runtime.controller.runner import Runner
 from opkit._runtime.controller.selector_exit import SelectorExit
+from opkit._runtime.controller.terminating import TerminatingRuns
 from opkit._runtime.controller.throttle_events import ThrottleEvents
 from opkit._runtime.handlers.children_finalizer import children_finalizer
 from opkit._runtime.handlers.runtime import Runtime
@@ -54,7 +55,7 @@ from opkit._runtime.resource.caches import Caches
 from opkit._runtime.resource.finalizers import FinalizerResults, Finalizers, kopf_finalizer_of
 from opkit._runtime.resource.kind import KindState
 from opkit._runtime.resource.kopf_leftovers import KopfLeftovers, WatchedVersion
-from opkit._runtime.resource.selection import ControllerSelector, KeptObjects, Selection
+from opkit._runtime.resource.selection import ControllerSelector, KeptObjects, Selection, selects_content
 from opkit._runtime.resource.tracking import ObjectTracker
 from opkit._runtime.resource.undeclared_finalizers import UndeclaredFinalizers
 from opkit._runtime.scheduling.priority import LowPriorityRuns
@@ -66,6 +67,7 @@ from opkit._runtime.sources.wait_reports import WaitReports
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
 from opkit._runtime.writer.unsent import UnsentPatches
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
+from opkit.errors import StartupError
 
 logger = logging.getLogger("opkit.operator")
 
@@ -111,7 +113,8 @@ class Wiring:
         can_leave = bool(declared) and _can_be_unselected(planned)
         kept = KeptObjects(names if can_leave and on_leave is OnLeave.KEEP else [])
         informers = self._informers(planned, caches, keeps_finalizers=bool(kept.names))
-        selectors = [self._selector(*pair, resource, kept) for pair in zip(planned, informers, strict=True)]
+        is_partial = any(plan.metadata_only for plan in planned)
+        selectors = [self._selector(*pair, resource, kept, is_partial) for pair in zip(planned, informers, strict=True)]
         selection = Selection(
             tracked,
             selectors,
@@ -208,7 +211,7 @@ class Wiring:
         return self._runtime.counters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
 
     def _selector(
-        self, plan: ControllerPlan, informer: Informer, resource: Resource, kept: KeptObjects
+        self, plan: ControllerPlan, informer: Informer, resource: Resource, kept: KeptObjects, gets_partial_bodies: bool
     ) -> ControllerSelector:
         operator = self._runtime.settings.name
         # Include the resource: controllers of different resources may share a name, but their writes must differ.
@@ -219,17 +222,24 @@ class Wiring:
         return ControllerSelector(
             store=informer.store,
             view=View(
-                labels if fields is None or watches_fields else fields,
-                by_server=informer.options != EVERYTHING,
+                labels,
+                None if watches_fields else fields,
+                by_server=informer.options.label_selector is not None,
                 fields=watches_fields,
                 needs_finalizing=kept.needs_finalizing,
             ),
             fields=fields if watches_fields else None,
             filters=FilterEvaluator(
-                full_name, self._runtime.clock.now, self._stats(plan).filter_errors, plan.when, self._runtime.defaults
+                full_name,
+                self._runtime.clock.now,
+                self._stats(plan).filter_errors,
+                plan.when,
+                self._runtime.defaults,
+                metadata_only=plan.metadata_only,
             ),
             field_manager=field_manager(operator, plan.name),
             finalizer_manager=finalizer_manager(operator, plan.name, plan.label_selector, plan.field_selector),
+            gets_partial_bodies=gets_partial_bodies,
         )
 
     def _controller(
@@ -257,6 +267,7 @@ class Wiring:
             finalizers=finalizers.declared,
             inherited=finalizers.inherited,
             kopf_state=runtime.kopf_state(),
+            metadata_only=plan.metadata_only,
         )
         scheduler = mode.scheduler(
             controller_queue,
@@ -345,6 +356,7 @@ class Wiring:
             calls=calls,
             results=results,
             unsent=kind.unsent,
+            writer=runtime.writer,
             auto_detach=settings.finalizers.auto_detach,
             has_error_condition=plan.error_condition is not None,
         )
@@ -357,6 +369,17 @@ class Wiring:
             writer=runtime.writer,
             leader_state=runtime.leader_state,
         )
+        terminating = None
+        if plan.terminating:
+            terminating = TerminatingRuns(
+                resource,
+                selector=selector,
+                current=current,
+                finalizers=finalizers,
+                calls=calls,
+                finalizer_calls=finalizer_calls,
+                results=results,
+            )
         reconciler = Reconciler(
             selector=selector,
             selection=selection,
@@ -364,6 +387,7 @@ class Wiring:
             finalizers=finalizers,
             calls=calls,
             finalizer_calls=finalizer_calls,
+            terminating=terminating,
             auto_attach=settings.finalizers.auto_attach,
         )
         controller_queue.serve = Runner(
@@ -474,16 +498,23 @@ def _add_trackers(served: ServedResource, informers: list[Informer], selectors: 
         if served.selector_exit is not None:
             unseen = any(selector.view.may_leave_unseen for selector in selectors if selector.store is informer.store)
             informer.trackers.append(functools.partial(served.selector_exit.on_change, unseen))
-        informer.trackers.append(functools.partial(served.tracker.on_change, True, informer.options == EVERYTHING))
+        is_complete = not (informer.options.label_selector or informer.options.field_selector)
+        informer.trackers.append(functools.partial(served.tracker.on_change, True, is_complete))
 
 
 def _watch_options(plan: ControllerPlan, *, is_shared: bool, keeps_finalizers: bool) -> WatchOptions:
     """Return the selectors of the watch that feeds a controller. An object that keeps finalizers must stay in it."""
-    if plan.field_selector is None:
-        return EVERYTHING if is_shared or keeps_finalizers else WatchOptions(plan.label_selector)
-    paths = {path for path, _, _ in FieldSelector.parse(plan.field_selector).terms}
-    is_immutable = paths <= {"metadata.name", "metadata.namespace"}
-    return EVERYTHING if keeps_finalizers and not is_immutable else WatchOptions(field_selector=plan.field_selector)
+    if not keeps_finalizers:
+        return plan.watch(is_shared=is_shared)
+    if not selects_content(FieldSelector.parse(plan.field_selector)):
+        return WatchOptions(None, plan.field_selector, plan.metadata_only)
+    if plan.metadata_only:
+        raise StartupError(
+            f"{plan.name} can't combine metadata_only=True with the field selector {plan.field_selector}: unselected "
+            "objects keep their finalizers, so opkit must read that field itself. Watch whole objects, select by "
+            'label, or set settings.finalizers.on_leave to "finalize" or "detach".'
+        )
+    return EVERYTHING
 
 
 def _note_external_fields(fields: ExternalFields, plans: Sequence[ResourcePlan]) -> None:

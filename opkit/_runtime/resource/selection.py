@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, reference
 from opkit._core.api.resource import TrackedResource
 from opkit._core.api.selector import FieldSelector
+from opkit._core.api.watch import has_only_metadata
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.cache.predicates import FilterEvaluator
 from opkit._runtime.cache.store import Store
@@ -28,6 +29,11 @@ if TYPE_CHECKING:
     from opkit._leaderelection.shard_ownership import ShardOwnership
 
 logger = logging.getLogger("opkit.finalizers")
+
+
+def selects_content(fields: FieldSelector) -> bool:
+    """Return whether a field selector needs more than an object's name and namespace, which never change."""
+    return any(path not in ("metadata.name", "metadata.namespace") for path, _, _ in fields.terms)
 
 
 class KeptObjects:
@@ -68,25 +74,40 @@ class ControllerSelector:
     field_manager: str
     finalizer_manager: str
     """The field manager that attaches finalizers. Its name depends on the selectors."""
+    gets_partial_bodies: bool = False
+    """Whether any controller of the resource caches only metadata."""
+
+    def _completed(self, raw: Raw) -> Raw:
+        """Return a body from another controller's metadata-only cache with the content that this one has cached."""
+        if self.gets_partial_bodies and has_only_metadata(raw):
+            return {**(self.store.get(identity(raw)) or {}), **raw}
+        return raw
+
+    def _matches_fields(self, raw: Raw) -> bool:
+        if self.fields is None:
+            return True
+        if self.gets_partial_bodies and has_only_metadata(raw) and selects_content(self.fields):
+            return identity(raw) in self.store  # only the API server can tell
+        return self.fields.matches(raw)
 
     def selects(self, raw: Raw) -> bool:
         """Return whether an object matches the label and field selectors."""
-        return (self.fields is None or self.fields.matches(raw)) and self.view.selects(raw)
+        return self._matches_fields(raw) and self.view.selects(self._completed(raw))
 
     def wants(self, raw: Raw) -> bool:
         """Return whether an object matches the selectors, or is being deleted and has kept its finalizers."""
-        return (self.fields is None or self.fields.matches(raw)) and self.view.matches(raw)
+        return self._matches_fields(raw) and self.view.matches(self._completed(raw))
 
     def reconciles(self, raw: Raw) -> bool:
         """Return whether an object matches the selectors and the `when=` condition."""
-        return self.selects(raw) and self.filters.admits(raw).accepted
+        return self.selects(raw) and self.filters.admits(self._completed(raw)).accepted
 
     def may_reconcile(self, raw: Raw) -> bool:
         """Return whether an object matches the selectors, and the `when=` condition is true or raises."""
         return self.selects(raw) and self._false_condition(raw) is None
 
     def _false_condition(self, raw: Raw) -> str | None:
-        result = self.filters.admits(raw)
+        result = self.filters.admits(self._completed(raw))
         return None if result.accepted or result.error is not None else result.by
 
     def paused_by(self, raw: Raw) -> str | None:

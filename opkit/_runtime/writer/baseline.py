@@ -14,6 +14,7 @@ from typing import Any
 from opkit._core.api.body import Raw, metadata, without_nulls
 from opkit._core.api.patch_fields import Path, dotted, fields_of, value_at, without
 from opkit._core.api.patches import same
+from opkit._core.api.watch import MetadataBody
 from opkit._crd.objects import as_json
 from opkit._runtime.writer.own_writes import OwnWrite, as_known
 from opkit._runtime.writer.writer import newest_of
@@ -93,6 +94,8 @@ class Baseline:
         """Raise `StalePatch` if a patch would undo another client's change in the object `current`."""
         if self.version is not None or (current is self.received and not self.own_writes):
             return
+        if isinstance(self.received, MetadataBody):  # the rest of the patch was not based on this body
+            patch = {key: value for key, value in patch.items() if key == "metadata"}
         if changed := changed_fields(patch, self.known(), current):
             unedited = self.unedited()
             if stale := [path for path in changed if path in unedited or replaces_list(path, patch, current)]:

@@ -78,7 +78,7 @@ def test_the_error_condition_can_be_written_even_if_no_test_fails(plan):
         ("secondary", [opkit.watch("secrets", field_selector="a")], {"of": APPS}, names, "is not PATH=VALUE"),
         ("secondary", [opkit.watch()], {"of": APPS}, names, "name the resource"),
         ("secondary", ["secrets"], {"of": opkit.watch(*APPS)}, names, "name the resource directly"),
-        ("reconcile", [opkit.watch("pods")], {}, names, "name the resource directly"),
+        ("reconcile", [opkit.watch("pods", metadata_only=1)], {}, names, "True or False"),
         ("reconcile", ["pods"], {"owns": [opkit.watch("secrets", metadata_only="yes")]}, names, "True or False"),
         ("reconcile", ["pods"], {"error_condition": True}, names, "error_condition must be the type"),
     ],
