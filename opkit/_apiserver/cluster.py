@@ -222,9 +222,12 @@ class SimulatedCluster:
         uid: str | None = None,
         propagation: Propagation = "background",
         version: str | None = None,
+        grace_period: int | None = None,
     ) -> Raw:
         """Delete an object and return its last state, which has no `deletionTimestamp` if it was removed at once."""
-        options = DeleteOptions(uid=uid, version=version, propagation=propagation.capitalize())
+        options = DeleteOptions(
+            uid=uid, version=version, propagation=propagation.capitalize(), grace_period=grace_period
+        )
 
         def request(endpoint: Endpoint) -> Raw:
             return endpoint.decode(self.store.delete(endpoint, name, namespace, options).record)

@@ -208,10 +208,13 @@ class RemoteCluster(Connection):
         uid: str | None = None,
         propagation: Propagation = "background",
         version: str | None = None,
+        grace_period: int | None = None,
     ) -> Raw:
         options: Raw = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": propagation.capitalize()}
         if preconditions := without_nulls({"uid": uid, "resourceVersion": version}):
             options["preconditions"] = preconditions
+        if grace_period is not None:
+            options["gracePeriodSeconds"] = grace_period
         return await self.json("DELETE", resource.path(namespace, name), payload=options)
 
     # Lists and watches.

@@ -76,11 +76,17 @@ class DeleteOptions:
     version: str | None = None
     propagation: str | None = None
     dry_run: bool = False
+    grace_period: int | None = None
+    """The requested seconds. Only webhooks see them, because no kubelet would end a Pod's grace period."""
 
     def as_json(self) -> Raw:
         """Return the options as admission webhooks receive them."""
-        given = {"propagationPolicy": self.propagation, "dryRun": self.dry_run and ["All"]}
-        return {key: value for key, value in given.items() if value}
+        given = {
+            "propagationPolicy": self.propagation,
+            "dryRun": ["All"] if self.dry_run else None,
+            "gracePeriodSeconds": self.grace_period,
+        }
+        return {key: value for key, value in given.items() if value is not None}
 
     @classmethod
     def parse(cls, body: Any) -> DeleteOptions:
@@ -96,11 +102,13 @@ class DeleteOptions:
         # The deprecated equivalent of `propagationPolicy`.
         if propagation is None and body.get("orphanDependents") is not None:
             propagation = "Orphan" if body["orphanDependents"] else "Background"
+        grace_period = body.get("gracePeriodSeconds")
         return cls(
             uid=_text(preconditions, "uid"),
             version=_text(preconditions, "resourceVersion"),
             propagation=check_propagation(propagation),
             dry_run=check_dry_run(body.get("dryRun")),
+            grace_period=grace_period if isinstance(grace_period, int) else None,
         )
 
 

@@ -234,10 +234,11 @@ class ClusterApi(Protocol):
         uid: str | None = None,
         propagation: Propagation = "background",
         version: str | None = None,
+        grace_period: int | None = None,
     ) -> Raw:
         """
         Delete an object. If it has another UID or resource version than a given `uid` or `version`, the request
-        fails with 409.
+        fails with 409. `grace_period` is in seconds, and `None` means the object's own.
 
         The propagation policy is always sent, because the default differs by kind: Jobs would orphan their Pods.
         """

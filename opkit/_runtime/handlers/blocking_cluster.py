@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import builtins
+import datetime
 from collections.abc import Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Literal, TypeVar, cast, overload
 
@@ -259,8 +260,21 @@ class BlockingCluster:
         propagation: Propagation = "background",
         *,
         missing_ok: bool = False,
+        grace_period: float | datetime.timedelta | None = None,
+        resource_version: str | None = None,
     ) -> None:
-        return self._wait(self._access.delete(resource, name, namespace, uid, propagation, missing_ok=missing_ok))
+        return self._wait(
+            self._access.delete(
+                resource,
+                name,
+                namespace,
+                uid,
+                propagation,
+                missing_ok=missing_ok,
+                grace_period=grace_period,
+                resource_version=resource_version,
+            )
+        )
 
     def attach_finalizer(self, name: str) -> None:
         return self._wait(self._access.attach_finalizer(name))

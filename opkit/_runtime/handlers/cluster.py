@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import builtins
 import dataclasses
+import datetime
 import functools
 import logging
+import math
 import re
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Literal, TypeVar, get_args, overload
@@ -24,6 +26,7 @@ from opkit._core.api.resource import Resource, ResourceSelector, path_segment
 from opkit._core.api.selector import AnyLabelSelector, FieldSelector, LabelSelector
 from opkit._core.api.watch import Watch, WatchOptions, name_parts
 from opkit._core.config.defaults import DefaultsInEffect
+from opkit._core.reconcile.results import seconds
 from opkit._crd.library_objects import KubernetesModel, LibraryObject
 from opkit._crd.objects import Object, ResourceClass, as_json, body_of, read_object, selector_of
 from opkit._crd.write_back.payloads import restored_body, restored_patch
@@ -606,17 +609,27 @@ class Cluster:
         propagation: Propagation = "background",
         *,
         missing_ok: bool = False,
+        grace_period: float | datetime.timedelta | None = None,
+        resource_version: str | None = None,
     ) -> Coroutine[Any, Any, None]:
         """
-        Delete an object. Raises `NotFound`, or `Conflict` if it does not have the given `uid`.
+        Delete an object. Raises `NotFound`, or `Conflict` if it does not have the given `uid` or `resource_version`.
 
         `propagation` decides what happens to the objects that it owns: they are deleted after it (`"background"`),
         deleted before it (`"foreground"`), or kept (`"orphan"`).
 
         With `missing_ok`, do nothing if the object is missing, as defined for `get`, or if the object with that name
-        has another UID than `uid`.
+        has another UID than `uid`. Another resource version still raises `Conflict`.
+
+        `grace_period`, in seconds or as a timedelta, replaces a Pod's `terminationGracePeriodSeconds`. It is rounded up
+        to whole seconds. With 0, the Pod is removed without waiting for its containers to stop.
         """
-        return self._calls.note("delete", self._delete(resource, name, namespace, uid, propagation, missing_ok))
+        period = seconds(grace_period, "cluster.delete(): grace_period")
+        _check_resource_version(resource_version)
+        # Rounding down could turn a short period into a forced deletion.
+        whole_seconds = None if period is None else math.ceil(period)
+        request = self._delete(resource, name, namespace, uid, propagation, missing_ok, whole_seconds, resource_version)
+        return self._calls.note("delete", request)
 
     async def _delete(
         self,
@@ -625,7 +638,9 @@ class Cluster:
         namespace: str | None,
         uid: str | None,
         propagation: Propagation,
-        missing_ok: bool = False,
+        missing_ok: bool,
+        grace_period: int | None,
+        version: str | None,
     ) -> None:
         path_segment(name, "name")
         if propagation not in get_args(Propagation):
@@ -639,7 +654,14 @@ class Cluster:
             meant = self._handled_body_if_named(target, name, within) if uid is None else None
             wanted = metadata(meant).get("uid") if meant else uid
             return self._writer.delete(
-                target, name, within, uid=wanted, propagation=propagation, written_by=self._written_by
+                target,
+                name,
+                within,
+                uid=wanted,
+                version=version,
+                propagation=propagation,
+                grace_period=grace_period,
+                written_by=self._written_by,
             )
 
         try:
@@ -786,6 +808,14 @@ class Cluster:
             owning = dict(body_of(owner))
             add_owner(prepared, owning, owner_reference(owning))
         return target
+
+
+def _check_resource_version(version: object) -> None:
+    remedy = "pass the object's metadata.resourceVersion, or None to delete any version"
+    if not isinstance(version, str | None):
+        raise TypeError(f"cluster.delete(): resource_version must be a string, not {version!r}; {remedy}")
+    if version == "":
+        raise ValueError(f"cluster.delete(): resource_version is empty; {remedy}")
 
 
 def _note_missing(secondaries: Secondaries | None, handled: HandledObject | None, selector: ResourceSelector) -> None:

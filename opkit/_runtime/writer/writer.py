@@ -536,6 +536,7 @@ class Writer:
         uid: str | None = None,
         version: str | None = None,
         propagation: Propagation = "background",
+        grace_period: int | None = None,
         written_by: WrittenBy | None = None,
     ) -> Raw:
         """Delete an object; with `uid` or `version`, only if it has that UID or resource version."""
@@ -546,6 +547,8 @@ class Writer:
         )
         if version is not None:
             request = functools.partial(request, version=version)
+        if grace_period is not None:
+            request = functools.partial(request, grace_period=grace_period)
         response = await self._send_uncached(write, request, written_by)
         self._settled(self._shared.watched(resource), write, response)
         return response
