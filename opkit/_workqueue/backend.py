@@ -99,22 +99,25 @@ def shift_times(entry: Entry, by: float) -> Entry:
         return opkit.shared_queue.shift_times(entry, now)
     ```
     """
-    one = entry.request
-    retry_due = None if one.retry_due is None else one.retry_due + by
+    original = entry.request
+    retry_due = None if original.retry_due is None else original.retry_due + by
     request = Request(
-        one.key,
-        one.due + by,
-        one.triggers,
-        one.attempt,
-        one.generation,
+        original.key,
+        original.due + by,
+        original.triggers,
+        original.attempt,
+        original.generation,
         None,
         retry_due,
-        one.backoff_shortened,
-        one.conflicts,
-        one.reset_backoff,
-        one.low_priority,
+        original.backoff_shortened,
+        original.conflicts,
+        original.reset_backoff,
+        original.low_priority,
+        edit_delay=original.edit_delay,
+        failed_at=None if original.failed_at is None else original.failed_at + by,
+        edited_runs=original.edited_runs,
     )
-    request.requested = one.requested + by
+    request.requested = original.requested + by
     return Entry(entry.resource, entry.controller, entry.namespace, entry.name, request, entry.expirations)
 
 

@@ -22,9 +22,12 @@ The trigger set of a periodic resync. Nearly every object has a resync queued, s
 memory.
 """
 
-# Seconds until a further change of a secondary object interrupts a backoff. It may be the fix, such as a corrected
-# Secret, but also an effect of the failed run.
-_SECONDARY_DELAY = 5.0
+# Seconds until a further edit, or change of a secondary object, interrupts a backoff. It may be the fix, such as a
+# corrected Secret, but also an effect of the failed run.
+INTERRUPT_DELAY = 5.0
+
+# Seconds after a run in which the events of its writes may still arrive.
+_WATCH_LAG = 2.0
 
 _RETRY = Trigger.RETRY
 _FOLLOW_UPS = frozenset({Trigger.RETRY, Trigger.REQUEUE})
@@ -85,6 +88,12 @@ class Request:
     """The monotonic time, in seconds, when the requested reconcile started."""
     requested: float = -math.inf
     """The time when this request was queued, if known. `merge` tells by it whether a request is already due."""
+    edit_delay: float | None = None
+    """For an edit of an object without a generation: the seconds after which it interrupts a backoff."""
+    failed_at: float | None = None
+    """For a retry that edits may bring forward: the time when the failed reconcile ended."""
+    edited_runs: int = 0
+    """For a retry: the number of consecutive failed reconciles that may have followed the handler's own edit."""
 
     @property
     def in_backoff(self) -> bool:
@@ -103,8 +112,8 @@ def merge(waiting: Request, arriving: Request) -> bool:
 
     The result has the earlier due time, the union of the triggers and the newest body. It keeps the attempt number,
     unless a change with a new generation resets it to 1. During a backoff, one change without a new generation may
-    cause an early reconcile, and further changes of secondary objects do so after 5 seconds; the attempt number and the
-    time of the retry are kept.
+    cause an early reconcile, and further edits (see `Request.edit_delay`) and changes of secondary objects do so after
+    a delay; the attempt number and the time of the retry are kept.
 
     A high-priority request that is due raises a low-priority one (see `Request.low_priority`), and the result is
     ordered by its due time. A manual trigger for later does not, and a list lowers a waiting retry or requeue.
@@ -149,6 +158,8 @@ def merge(waiting: Request, arriving: Request) -> bool:
     elif waiting.triggers != arriving.triggers:
         waiting.triggers = (waiting.triggers | arriving.triggers) - RESYNC_ONLY
     waiting.reset_backoff = waiting.reset_backoff or arriving.reset_backoff
+    if arriving.edit_delay is not None:
+        waiting.edit_delay = min(arriving.edit_delay, waiting.edit_delay or math.inf)
     if arriving.body is not None:
         waiting.body = arriving.body
     return waiting.due < before
@@ -201,8 +212,8 @@ def _merge_with_retry(waiting: Request, arriving: Request) -> None:
     """
     Merge two reconcile requests into `waiting`, when exactly one of them is a retry that waits for its backoff.
 
-    An external event may bring the retry forward once, and a change of a secondary object again after a delay. A manual
-    trigger or a requeue always does.
+    An external event may bring the retry forward once, and an edit or a change of a secondary object again after a
+    delay. A manual trigger or a requeue always does.
     """
     backoff, other = (waiting, arriving) if waiting.in_backoff else (arriving, waiting)
     retry_due = backoff.retry_due if backoff.retry_due is not None else backoff.due
@@ -211,7 +222,18 @@ def _merge_with_retry(waiting: Request, arriving: Request) -> None:
     if explicit or not backoff.backoff_shortened:
         due = min(due, other.due)
     elif Trigger.SECONDARY in other.triggers:
-        due = min(due, other.due + _SECONDARY_DELAY)
+        due = min(due, other.due + INTERRUPT_DELAY)
+    edited_runs = backoff.edited_runs
+    if other.edit_delay is not None and backoff.failed_at is not None:
+        if other is waiting or other.due <= backoff.failed_at + _WATCH_LAG:
+            # The handler may have made the edit with another client, so the delay doubles while that repeats.
+            doublings = min(max(edited_runs - 1, 0), 20)
+            due = min(due, backoff.failed_at + other.edit_delay * 2**doublings)
+        elif other.due + other.edit_delay < backoff.due:
+            due = min(due, other.due + other.edit_delay)
+            edited_runs = 0
+    waiting.edited_runs = edited_runs
+    waiting.failed_at = backoff.failed_at
     backoff_shortened = backoff.backoff_shortened or (not explicit and due < retry_due)
     waiting.attempt = max(backoff.attempt, other.attempt)
     waiting.conflicts = max(backoff.conflicts, other.conflicts)

@@ -54,6 +54,7 @@ class Runner:
         self._leader_state = leader_state
         self._flush_client_writes = flush_client_writes
         self._now = now
+        scheduler.secondary_listeners.append(follow_ups.note_change)
 
     async def serve(self, request: Request) -> Request | None:
         """Reconcile an object. Before another process may take it over, try to deliver its unsent patches."""

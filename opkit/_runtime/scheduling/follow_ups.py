@@ -11,10 +11,11 @@ import logging
 from collections.abc import Callable
 from typing import NamedTuple
 
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.triggers import Trigger
+from opkit._runtime.cache.store import Change, ChangeType
 from opkit._workqueue.requests import Request
 
 logger = logging.getLogger("opkit.objects")
@@ -51,6 +52,12 @@ class _Chain:
     length: int = 0
     has_deleted: bool = False
     last_created: set[Child] = dataclasses.field(default_factory=set)
+    changed: set[str] = dataclasses.field(default_factory=set)
+    """The UIDs of the existing secondary objects that another client has changed."""
+    deletions: int = 0
+    """The number of other secondary objects that have disappeared since the last run."""
+    replacements: int = 0
+    """The number of runs that may create a child without being counted: one for each that others changed or deleted."""
 
     def is_repeated_by(self, run: _Run) -> bool:
         """Return whether a run has only added more children with the `generateName` of the previous run."""
@@ -58,8 +65,9 @@ class _Chain:
 
     def ends_with(self, run: _Run, request: Request) -> bool:
         """Return whether a run shows that the object has converged."""
-        # The event of the handler's own deletion may come much later, and lead to the same creation again.
-        may_follow_deletion = self.has_deleted and Trigger.SECONDARY in request.triggers
+        # The event of the handler's own deletion may come much later, and lead to the same creation again. But a run
+        # that keeps the children of the previous one has undone nothing.
+        may_follow_deletion = self.has_deleted and not self.last_created and Trigger.SECONDARY in request.triggers
         return not (run.created or run.has_deleted or may_follow_deletion)
 
 
@@ -91,6 +99,18 @@ class FollowUps:
         if self.is_used:
             self._runs.setdefault(uid, _Run()).has_deleted = True
 
+    def note_change(self, uid: str, change: Change) -> None:
+        """Record a change of a secondary object that may call for a replacement, as the end of a Pod does."""
+        if not self.is_used or change.type is ChangeType.ADDED or change.written_by is not None:
+            return
+        chain = self._chains.setdefault(uid, _Chain())
+        if change.type is ChangeType.DELETED:
+            chain.deletions += change.uid not in chain.changed
+            chain.changed.discard(change.uid)
+        elif not is_deleting(change.body) and change.uid not in chain.changed:
+            chain.changed.add(change.uid)
+            chain.replacements += 1
+
     def finish(self, request: Request, report: Report) -> bool:
         """End the record of a run, and return whether another run must follow at once."""
         uid = request.key
@@ -99,6 +119,9 @@ class FollowUps:
         run = self._runs.pop(uid, None) or _Run()
         chain = self._chains.get(uid) or _Chain()
         chain.has_deleted |= run.has_deleted
+        if not chain.has_deleted:  # an event does not say who has deleted its object
+            chain.replacements += chain.deletions
+        chain.deletions = 0
         if report.outcome is not Outcome.SUCCESS or report.finalizing:
             return False  # the retry policy alone times the next run
         if chain.ends_with(run, request):
@@ -108,6 +131,9 @@ class FollowUps:
         if not run.created:
             return False
         self._chains[uid] = chain
+        if chain.replacements and chain.length < _MAX_RUNS:
+            chain.replacements -= 1
+            return True
         chain.length += 1
         if is_repeated or chain.length >= _MAX_RUNS:
             self._warn(report, chain.length)

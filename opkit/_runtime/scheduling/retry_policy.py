@@ -56,9 +56,12 @@ class RetryPolicy:
         if report.subject is not None:
             # Tie the failure to the generation that ran, so that a new generation resets the backoff.
             request.generation = metadata(report.subject.body).get("generation")
-        if (again := _after_conflict(request, report, now, rng)) is not None:
-            return again
-        return self._after_failure(request, report, now, rng)
+        again = _after_conflict(request, report, now, rng) or self._after_failure(request, report, now, rng)
+        # A requested delay may protect an overloaded service, so further edits don't shorten it.
+        if again is not None and again.in_backoff and not _requests_delay(report):
+            again.failed_at = now
+            again.edited_runs = 0 if request.edit_delay is None else request.edited_runs + 1
+        return again
 
     def after_delete(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
         """Return the request for the retry of a delete handler call, or `None`."""
@@ -190,6 +193,14 @@ def _after_conflict(request: Request, report: Report, now: float, rng: random.Ra
     again.attempt, again.conflicts = request.attempt, request.conflicts + 1
     again.retry_due, again.backoff_shortened = request.retry_due, request.backoff_shortened
     return again
+
+
+def _requests_delay(report: Report) -> bool:
+    error = report.error
+    if isinstance(error, ApiError) and error.retry_after is not None:
+        return True
+    is_timed_failure = report.result is not None and not report.result.ok and report.requeue_after is not None
+    return is_timed_failure or (is_temporary(error) and getattr(error, "delay", None) is not None)
 
 
 def _requested_delay(report: Report, rng: random.Random | None) -> float | None:

@@ -16,6 +16,7 @@ from opkit._runtime.cache.store import Change, ChangeType
 from opkit._runtime.observers.decision_log import DecisionLog
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.resource.selection import ControllerSelector, Selection
+from opkit._runtime.scheduling.edits import Edits
 from opkit._runtime.scheduling.priority import ListedObjects, LowPriorityRuns
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import Added
@@ -64,6 +65,9 @@ class Scheduler:
         self._decision_log = decision_log
         self._now = now
         self._listed = ListedObjects(resource)
+        self._edits = Edits()
+        self.secondary_listeners: list[Callable[[str, Change], None]] = []
+        """The callbacks for each change of a secondary object that queues a reconcile. They get the primary UID."""
         self._unsynced: dict[str, None] = {}
         """The UIDs of the objects that wait for the cache of a secondary resource to sync."""
 
@@ -82,6 +86,7 @@ class Scheduler:
         reset_backoff = begins_deletion or (old is not None and self._selector.filters.ends_pause(body, old))
         generation = body["metadata"].get("generation")
         request = Request(change.uid, now, triggers, generation=generation, body=body, reset_backoff=reset_backoff)
+        request.edit_delay = self._edits.note(change, now)
         # In the low-priority share, a recreated object could overtake its predecessor's delete handler.
         if not follows_delete:
             if change.is_initial:
@@ -129,6 +134,9 @@ class Scheduler:
         low = change is None or change.is_initial or self._low_runs.caused(change)
         if self.schedule(uid, 0.0, Trigger.SECONDARY, low=low):
             self._decision_log.note_source(uid, resource, namespace, name)
+            if change is not None:
+                for listener in self.secondary_listeners:
+                    listener(uid, change)
 
     def schedule_named(
         self, name: str, namespace: str | None, after: float, trigger: Trigger, by: str | None = None

@@ -54,6 +54,12 @@ def to_text(entry: Entry, now: float) -> str:
         text += ',"f":1'
     if request.low_priority:
         text += ',"l":1'
+    if request.edit_delay is not None:
+        text += f',"ed":{request.edit_delay:.3f}'
+    if request.failed_at is not None:
+        text += f',"fa":{now + request.failed_at:.3f}'
+    if request.edited_runs:
+        text += f',"er":{request.edited_runs:d}'
     return text + "}"
 
 
@@ -73,5 +79,8 @@ def from_text(text: str, place: EntryKey, due: float, now: float) -> Entry:
         get("c", 0),
         "f" in fields,
         "l" in fields,
+        edit_delay=get("ed"),
+        failed_at=fields["fa"] - now if "fa" in fields else None,
+        edited_runs=get("er", 0),
     )
     return Entry(place.resource, place.controller, get("ns"), fields["n"], request, get("x", 0))

@@ -1,5 +1,7 @@
 """Test the run that follows the creation of a child that the handler had found absent."""
 
+import asyncio
+
 import pytest
 
 import opkit
@@ -123,3 +125,66 @@ def test_a_failure_keeps_its_backoff(run):
         raise opkit.TemporaryError("not yet", delay=100)
 
     assert len(run(reconcile).calls()) == 1
+
+
+@pytest.mark.parametrize("interval", [0.7, 60])
+@pytest.mark.parametrize("style", ["generated", "fixed", "graceful", "synced", "kept", "deleted by others"])
+@pytest.mark.parametrize("resource", ["pods", pytest.param("jobs", marks=pytest.mark.full)])
+def test_a_pool_that_replaces_finished_children_is_no_loop(event_injector, registry, caplog, resource, style, interval):
+    def runner(name):
+        meta = {"generateName": "ci-"} if style in ("generated", "kept", "deleted by others") else {"name": name}
+        meta["finalizers"] = ["example.com/kubelet"] if style == "graceful" else []
+        pod = {"containers": [{"name": "main", "image": "work:1"}], "restartPolicy": "Never"}
+        if resource == "pods":
+            return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": pod}
+        return {"apiVersion": "batch/v1", "kind": "Job", "metadata": meta, "spec": {"template": {"spec": pod}}}
+
+    def active(children):
+        return {found.name for found in children if not finished.items() <= found.status.items()}
+
+    finished = {"phase": "Succeeded"} if resource == "pods" else {"succeeded": 1}
+
+    @opkit.reconcile("apps.v1.example.com", owns=[resource], registry=registry)
+    async def reconcile(body, cluster, secondary, patch):
+        await asyncio.sleep(1)
+        live = active(secondary(resource))
+        done = {found.name for found in secondary(resource)} - live
+        patch.status["replicas"] = len(live)
+        if style == "synced":
+            await cluster.sync(map(runner, sorted(set("abcd") - done)))
+            return
+        for name in () if style == "kept" else done:
+            await cluster.delete(resource, name, missing_ok=True)
+        for name in sorted(set("abcd") - live - done)[: 4 - len(live)]:
+            await cluster.create(runner(name), owner=body)
+
+    op = event_injector(registry)
+    pool = op.add("apps", "ci")
+    op.settle()
+    for step in range(45):
+        for found in op.list(resource):
+            if found.metadata.get("deletionTimestamp"):
+                op.modify((resource, found.name), {"metadata": {"finalizers": None}})
+        for name in sorted(active(op.list(resource)))[:1] if step < 40 else ():
+            op.delete((resource, name)) if style == "deleted by others" else op.modify_status(
+                (resource, name), finished
+            )
+        op.advance(interval)
+    op.settle()
+    assert op.get(pool).status["replicas"] == 4
+    assert "without converging" not in caplog.text
+
+
+def test_a_loop_is_stopped_although_its_children_terminate_slowly(run, caplog):
+    async def reconcile(body, cluster, secondary):
+        if not (found := secondary("configmaps", "c")):
+            await cluster.create(child() | {"metadata": {"name": "c", "finalizers": ["example.com/x"]}}, owner=body)
+        elif not found.metadata.get("deletionTimestamp"):
+            await cluster.delete("configmaps", "c")
+
+    op = run(reconcile)
+    for _ in range(9):
+        op.modify(("configmaps", "c"), {"metadata": {"finalizers": None}})
+        op.advance(30)
+    assert not op.get("configmaps", "c").metadata.get("deletionTimestamp")
+    assert "without converging" in caplog.text
