@@ -10,23 +10,26 @@ ordinary child, the *anchor*: the loss of its owner reference is the lasting evi
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import functools
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Literal
 
+from opkit._client.transport.retries import has_unknown_outcome
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
 from opkit._core.api.children import CHILDREN_FINALIZER
 from opkit._core.api.marks import ANCHOR_LABEL, OWNER_LABEL
 from opkit._core.api.owner_references import reference_to, references_of
-from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import dns_label
 from opkit._registry.plan.parts import ANCHORS
 from opkit._runtime.children.decisions import PruneAction, PruneContext, decide_prune
 from opkit._runtime.children.executor import Executor
 from opkit._runtime.children.failures import Failures
+from opkit._runtime.children.lifetimes import Lifetime
 from opkit._runtime.children.marks import is_cross_namespace, read_marks
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.writer import finalizer_list
@@ -37,6 +40,9 @@ from opkit.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound,
 logger = logging.getLogger("opkit.objects")
 
 _TEMPORARY = "-temporary"
+
+# The API server's default limit on the duration of a request, in seconds.
+_REQUEST_TIMEOUT = 60.0
 
 
 def finalizer_name(operator: str) -> str:
@@ -77,6 +83,41 @@ class CrossNamespaceChildren:
         self._author = executor.state.author
         self._label_selector = f"{OWNER_LABEL}={identity(parent.raw)}"
 
+    @property
+    def lifetime(self) -> Lifetime:
+        """Return what this process remembers about the children."""
+        return self._executor.state.lifetime_of(self._owner)
+
+    def note_listed(self) -> None:
+        """Record that the current run lists a child."""
+        lifetime = self.lifetime
+        lifetime.listed_by.add(self._parent.manager)
+        lifetime.is_listed_now = True
+        lifetime.next_check = None
+
+    def end_run(self, *, has_succeeded: bool) -> None:
+        """Record the end of a reconcile. Only a successful one shows that its controller lists no child."""
+        if (lifetime := self._executor.state.lifetimes.get(identity(self._owner))) is None:
+            return
+        if has_succeeded and not lifetime.is_listed_now:
+            lifetime.listed_by.discard(self._parent.manager)
+        lifetime.is_listed_now = False
+
+    def are_listed(self) -> bool:
+        """Return whether a controller that still reconciles the owner has listed a child in its last run."""
+        listed_by = self.lifetime.listed_by
+        return self._parent.manager in listed_by or not listed_by.isdisjoint(self._parent.other_managers())
+
+    @contextlib.contextmanager
+    def track_write(self) -> Iterator[None]:
+        """Keep the owner's finalizer for a while if the write of a child gets no response."""
+        try:
+            yield
+        except (ApiError, asyncio.CancelledError) as error:
+            if not isinstance(error, ApiError) or has_unknown_outcome(error):
+                self.lifetime.unconfirmed_until = self._executor.state.now() + _REQUEST_TIMEOUT
+            raise
+
     def check_watched(self, child: Raw) -> None:
         """Raise `ApiError` for a child that could be neither repaired nor found again."""
         namespace = metadata(child).get("namespace")
@@ -91,23 +132,83 @@ class CrossNamespaceChildren:
         """Make sure that the owner has the finalizer and the anchor, before a child is written. Raises `ApiError`."""
         writer = self._executor.writer
         name = finalizer_name(self._author.operator)
+        cached = writer.newest(self._parent.resource, self._owner)
         owner = await finalizer_list.append(
             writer,
             self._parent.resource,
-            writer.newest(self._parent.resource, self._owner),
-            lambda body: [] if name in finalizers(body) else [name],
+            cached,
+            lambda body: [] if name in finalizers(body) or not self._parent.may_attach(body) else [name],
             self._parent.finalizer_manager,
         )
+        if name not in finalizers(owner) and not is_deleting(owner):
+            raise Conflict(f"{reference(owner)} is no longer selected, so it gets no child outside its namespace")
         if name not in finalizers(owner) or is_deleting(owner) != is_deleting(self._owner):
             raise self._too_late()
-        if not is_deleting(owner):  # a new anchor says nothing about a deletion that has already begun
-            await self._create_anchor()
+        if is_deleting(owner):
+            return  # a new anchor says nothing about a deletion that has already begun
+        # Another replica may have deleted the cached anchor along with the finalizer.
+        await self._create_anchor(trusts_cache=name in finalizers(cached))
 
-    async def _create_anchor(self) -> None:
+    async def has_cached_anchor(self) -> bool:
+        """Return whether the cache has the owner's anchor."""
+        return bool(self._cached_anchors(await self._executor.server.resolve(ANCHORS.resource), identity(self._owner)))
+
+    async def are_known(self) -> bool:
+        """Return whether a watch shows a child that needs the finalizer."""
+        return any(self._needs_finalizer(raw) for _, raw in await self._parent.find(self._label_selector))
+
+    async def free_owner(self) -> bool:
+        """
+        Remove the finalizer and the anchor if the API server has no child that needs them, and return whether so.
+
+        Raises `ApiError` if a list fails, or the owner changes meanwhile.
+        """
+        writer = self._executor.writer
+        live = await writer.get_live(self._parent.resource, self._owner)
+        if is_deleting(live):
+            return False
+        for resource in await self._owned_resources():
+            if any(map(self._needs_finalizer, await self._list_everywhere(resource))):
+                return False
+        anchors = await self._executor.server.resolve(ANCHORS.resource)
+        name = self._anchor_name(identity(live))
+        found = [anchor for suffix in (_TEMPORARY, "") if (anchor := await self._read_anchor(anchors, name + suffix))]
+        # The finalizer goes first, because it would take an orphan deletion without an anchor for a cascading one.
+        await finalizer_list.remove_if_unchanged(
+            writer, self._parent.resource, live, finalizer_name(self._author.operator), self._parent.finalizer_manager
+        )
+        if found:
+            self.lifetime.deleted_anchors = frozenset(map(identity, found))
+        for anchor in found:
+            await self._delete_anchor(anchors, metadata(anchor)["name"], identity(anchor))
+        return True
+
+    def _needs_finalizer(self, raw: Raw) -> bool:
+        if not is_cross_namespace(self._owner, raw) or is_deleting(raw):
+            return False
+        marks = read_marks(raw, self._author.operator, self._owner)
+        return decide_prune(marks, PruneContext(installation=self._author.installation)) is not PruneAction.IGNORE
+
+    async def _list_everywhere(self, resource: Resource) -> Sequence[Raw]:
+        """List the children of one kind, also in unwatched namespaces if the role allows that. Raises `ApiError`."""
+        list_in = functools.partial(self._executor.writer.list_live, resource, labels=self._label_selector)
+        token = is_optional_request.set(True)
+        try:
+            return await list_in(None)
+        except Forbidden:
+            if None in self._parent.namespaces or not (self._parent.namespaces and resource.namespaced):
+                raise
+        finally:
+            is_optional_request.reset(token)
+        results = await map_concurrently(list_in, sorted(self._parent.namespaces, key=str))
+        return [raw for listed in results for raw in listed]
+
+    async def _create_anchor(self, *, trusts_cache: bool) -> None:
         anchors = await self._executor.server.resolve(ANCHORS.resource)
         uid = identity(self._owner)
-        if any(reference_to(anchor, uid) for anchor in self._cached_anchors(anchors, uid)):
-            return
+        for cached in self._cached_anchors(anchors, uid) if trusts_cache else ():
+            if reference_to(cached, uid) and identity(cached) not in self.lifetime.deleted_anchors:
+                return
         name = self._anchor_name(uid)
         if (anchor := await self._read_anchor(anchors, name)) is None:
             await self._replace_anchor(anchors, name, None)
@@ -128,10 +229,10 @@ class CrossNamespaceChildren:
             await self._executor.create(anchors, self._anchor(anchors, name))
         await self._check_not_deleting()
 
-    async def _delete_anchor(self, anchors: Resource, name: str) -> None:
+    async def _delete_anchor(self, anchors: Resource, name: str, uid: str | None = None) -> None:
         with contextlib.suppress(NotFound):
             namespace = metadata(self._owner)["namespace"]
-            await self._executor.writer.delete(anchors, name, namespace, written_by=self._executor.written_by)
+            await self._executor.writer.delete(anchors, name, namespace, uid=uid, written_by=self._executor.written_by)
 
     async def delete_anchor_of(self, predecessor: str) -> None:
         """Delete the restored anchor of an earlier object with the owner's name, given that object's UID."""

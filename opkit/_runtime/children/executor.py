@@ -150,6 +150,8 @@ class Executor:
     async def prune(self, resource: Resource, live: Raw, owner: Raw, action: PruneAction, marks: Marks) -> None:
         """Delete, release, orphan or report an unlisted child that was just read."""
         child = f"{resource.kind} {reference(live)}"
+        if action.is_write and marks.is_from_other_namespace:
+            self.state.lifetime_of(owner).next_check = None
         if action is PruneAction.DELETE:
             await self.delete(resource, live)
             if marks.is_from_other_namespace:

@@ -35,6 +35,8 @@ class Parent:
     namespaces: Collection[str | None]
     """The watched namespaces. `None` stands for the whole cluster."""
     crosses_namespaces: bool
+    may_attach: Callable[[Raw], bool]
+    """A function that returns whether this operator would ever remove a finalizer that it adds to an object now."""
 
     def rivals(self, marks: Marks) -> Collection[str]:
         """Return the field managers of the object's other controllers that have synced a child."""

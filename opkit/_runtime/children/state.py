@@ -12,6 +12,7 @@ from opkit._core.api.resource import Resource
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._runtime.apply.state import ApplyState, remember
 from opkit._runtime.children.claims import Author
+from opkit._runtime.children.lifetimes import Lifetime
 from opkit._runtime.children.marks import Marks
 from opkit._runtime.children.reports import Reports
 
@@ -49,6 +50,14 @@ class ChildrenState:
     """By the UIDs of owner and child: the children that are deleted unless another operator claims them."""
     postponed: dict[tuple[str, str], int] = dataclasses.field(default_factory=dict)
     """By owner UID, and group or child UID: the number of consecutive runs during which the owner has changed."""
+    lifetimes: dict[str, Lifetime] = dataclasses.field(default_factory=dict)
+    """By owner UID: what is known about its cross-namespace children."""
+
+    def lifetime_of(self, owner: Raw) -> Lifetime:
+        """Return the record of an owner's cross-namespace children, and create it if needed."""
+        if identity(owner) not in self.lifetimes:
+            remember(self.lifetimes, identity(owner), Lifetime())
+        return self.lifetimes[identity(owner)]
 
     def author_for(self, child: Raw, marks: Marks) -> Author:
         """Return whom a child's marks should name. Another's are replaced only once, or the two would alternate."""

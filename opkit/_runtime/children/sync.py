@@ -285,7 +285,8 @@ class ChildSync:
         for child in children:
             try:
                 if not failures.blocks(child.manifest):
-                    stored.append(await self._write(child))
+                    write = self._write_outside if child.claim.intent.is_cross_namespace else self._write
+                    stored.append(await write(child))
             except ApiError as error:
                 failures.add(child.manifest, error)
         return stored
@@ -294,12 +295,17 @@ class ChildSync:
         """Give the owner what deletes its cross-namespace children, in place of what its predecessor had."""
         lifetime = CrossNamespaceChildren(self._parent, self._executor)
         if not all(child.claim.intent.is_retained for child in outside):
+            lifetime.note_listed()
             await lifetime.prepare()
         known = [child.known_marks for child in outside if child.known_marks is not None]
         for uid in sorted(
             {marks.provenance.uid for marks in known if marks.provenance and marks.synced_for is Relation.PREDECESSOR}
         ):
             await lifetime.delete_anchor_of(uid)
+
+    async def _write_outside(self, child: _Child) -> Body:
+        with CrossNamespaceChildren(self._parent, self._executor).track_write():
+            return await self._write(child)
 
     async def _write(self, child: _Child) -> Body:
         if self._earlier_crds.of(child.manifest) is not None:

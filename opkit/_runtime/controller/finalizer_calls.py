@@ -16,6 +16,7 @@ from opkit._core.reconcile.report import Outcome, Report, failed_request, skippe
 from opkit._core.reconcile.results import success
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.controller.calls import HandlerCalls
+from opkit._runtime.controller.children_cleanup import ChildrenCleanup
 from opkit._runtime.controller.results import Results
 from opkit._runtime.resource.finalizers import Finalizers
 from opkit._runtime.resource.selection import ControllerSelector, Selection
@@ -45,6 +46,7 @@ class FinalizerCalls:
         selector: ControllerSelector,
         selection: Selection,
         calls: HandlerCalls,
+        children_cleanup: ChildrenCleanup | None,
         results: Results,
         unsent: UnsentPatches,
         writer: Writer,
@@ -58,6 +60,7 @@ class FinalizerCalls:
         self._selector = selector
         self._selection = selection
         self._calls = calls
+        self.children_cleanup = children_cleanup
         self._results = results
         self._unsent = unsent
         self._writer = writer

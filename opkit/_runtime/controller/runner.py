@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._runtime.controller.children_cleanup import ChildrenCleanup
 from opkit._runtime.controller.current_state import LAST_PATCH, CurrentState
 from opkit._runtime.controller.reconciler import Reconciler, undecodable
 from opkit._runtime.controller.reporter import Reporter
@@ -34,6 +35,7 @@ class Runner:
         current: CurrentState,
         results: Results,
         follow_ups: FollowUps,
+        children_cleanup: ChildrenCleanup | None,
         pollers: Sequence[Poller],
         reporter: Reporter,
         on_finalizer_error: Callable[[str], None],
@@ -48,6 +50,7 @@ class Runner:
         self._current = current
         self._results = results
         self._follow_ups = follow_ups
+        self._children_cleanup = children_cleanup
         self._pollers = pollers
         self._reporter = reporter
         self._on_finalizer_error = on_finalizer_error
@@ -87,6 +90,8 @@ class Runner:
         again = await self._results.settle(request, report)
         if report.finalizing and report.by_runtime:
             self._on_finalizer_error(str(report.error))
+        if self._children_cleanup is not None and (raw := store.get(uid)) is not None:
+            await self._children_cleanup.after_run(raw, request, report)
         now = self._now()
         if self._follow_ups.is_used and self._follow_ups.finish(request, report):
             again = follow_up(request, now)

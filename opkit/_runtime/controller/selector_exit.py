@@ -215,12 +215,12 @@ class SelectorExit:
 
     async def _finalize(self, raw: Raw, request: Request, only: Collection[str] | None) -> Request | None:
         """Call an object's finalizers, or `only` these. Return a retry request if needed."""
-        builtin = [finalizer.name for finalizer in self._present(raw, only) if finalizer.is_builtin]
+        builtin = [finalizer for finalizer in self._present(raw, only) if finalizer.is_builtin]
         report = await self._finalizer_calls.finalize(raw, request, only)
         _tracing.note_report(report)
         again = self._retries.after_selector_exit(request, report, self._now(), self._random)
         if again is None and not is_deleting(raw):  # the children of a live object are not deleted
-            self._report_skipped(raw, builtin)
+            self._report_skipped(raw, await self._drop_unneeded(raw, builtin))
         return again
 
     async def _detach(self, raw: Raw, only: Collection[str] | None) -> None:
@@ -228,9 +228,16 @@ class SelectorExit:
         level = logging.WARNING if is_deleting(raw) else logging.INFO
         logger.log(level, "%s is no longer selected: its finalizers are removed without calling them.", reference(raw))
         # Report first, because a retry finds no finalizer if only the removal's response was lost.
-        self._report_skipped(raw, [finalizer.name for finalizer in self._present(raw, only)])
+        self._report_skipped(raw, await self._drop_unneeded(raw, self._present(raw, only)))
         await self._finalizers.strip(raw, self._field_manager, only)
         _tracing.note_outcome(Outcome.SUCCESS)
+
+    async def _drop_unneeded(self, raw: Raw, skipped: list[Finalizer]) -> list[str]:
+        """Remove opkit's finalizer and the anchor if no child needs them, and return the other finalizers' names."""
+        cleanup = self._finalizer_calls.children_cleanup
+        has_builtin = any(finalizer.is_builtin for finalizer in skipped)
+        is_free = has_builtin and cleanup is not None and await cleanup.after_selector_exit(raw)
+        return [finalizer.name for finalizer in skipped if not (is_free and finalizer.is_builtin)]
 
     def _present(self, raw: Raw, only: Collection[str] | None) -> list[Finalizer]:
         return [finalizer for finalizer in self._finalizers.of(raw) if only is None or finalizer.name in only]

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from opkit._registry.plan.parts import Finalizer, Handler
 from opkit._runtime.children.cross_namespace import finalizer_name
 from opkit._runtime.handlers.cluster import Cluster
 
 
-def children_finalizer(operator: str) -> Finalizer:
-    """Return the finalizer that deletes cross-namespace children. It must follow the user's finalizers."""
+def children_finalizer(operator: str, declared: Iterable[Finalizer]) -> Finalizer:
+    """Return the finalizer that deletes cross-namespace children. It must follow the `declared` ones."""
     code = delete_children.__code__
     handler = Handler(
         delete_children, "opkit.delete_children", code.co_filename, code.co_firstlineno, True, frozenset({"cluster"})
     )
-    return Finalizer(finalizer_name(operator), handler, is_builtin=True)
+    # A user's finalizer may sync such a child, when it is too late to add this one.
+    may_sync = any(finalizer.handler.takes_all or "cluster" in finalizer.handler.arguments for finalizer in declared)
+    return Finalizer(finalizer_name(operator), handler, is_builtin=True, is_on_demand=not may_sync)
 
 
 async def delete_children(cluster: Cluster) -> None:
     """Delete the cross-namespace children of the handled object, or release them in an orphan deletion."""
-    await cluster._finalize_children()
+    await cluster._cross_namespace_children().finalize()

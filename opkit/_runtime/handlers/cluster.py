@@ -494,9 +494,9 @@ class Cluster:
         call = ChildSync(self._parent(), self._executor, self._synced)
         return self._calls.note("sync", call.sync(as_list(children), group, adopt))
 
-    async def _finalize_children(self) -> None:
+    def _cross_namespace_children(self) -> CrossNamespaceChildren:
         assert self._parent is not None
-        await CrossNamespaceChildren(self._parent(), self._executor).finalize()
+        return CrossNamespaceChildren(self._parent(), self._executor)
 
     def apply(
         self,

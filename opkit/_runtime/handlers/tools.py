@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import datetime
 import functools
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, identity, metadata
@@ -17,6 +18,7 @@ from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._crd.library_objects import KubernetesModel
 from opkit._crd.objects import Object, body_of
 from opkit._registry.plan.parts import ControllerPlan, Handler
+from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.parent import Parent
 from opkit._runtime.children.targets import HandledObject
 from opkit._runtime.external.caller import Caller
@@ -119,6 +121,22 @@ class HandlerTools:
         cluster._readings = run.readings
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
+    @contextlib.contextmanager
+    def cross_namespace_children(self, handler: Handler, raw: Raw) -> Iterator[CrossNamespaceChildren]:
+        """Provide an object's cross-namespace children outside a call, as a finalizer's handler would see them."""
+        cluster = Cluster(
+            self._runtime.cluster,
+            self._runtime.writer.for_run(),
+            manager=self._selector.field_manager,
+            origin=(self._full_name, identity(raw)),
+            parent=functools.partial(self._parent, handler, raw, (), []),
+            children=self._runtime.children,
+        )
+        try:
+            yield cluster._cross_namespace_children()
+        finally:
+            self._secondaries.release(raw, handler)
+
     def external(self, run: Run) -> External | BlockingExternal:
         """Return a handler's `external` argument, async or blocking like the handler."""
         return (External if run.handler.is_async else BlockingExternal)(self._caller(run, run.handler), run.calls)
@@ -172,6 +190,7 @@ class HandlerTools:
             referenced=functools.partial(self._secondaries.referenced, raw),
             namespaces=self._selection.namespaces,
             crosses_namespaces=self._secondaries.crosses_namespaces(handler),
+            may_attach=lambda body: bool(self._selection.kept.names) or self._selection.is_wanted(body),
         )
 
     def _other_managers(self, raw: Raw) -> list[str]:

@@ -15,7 +15,7 @@ from opkit._core.api.resource import Resource
 from opkit._runtime.writer.field_managers import with_finalizers_moved
 from opkit._runtime.writer.kopf_cleanups import recording
 from opkit._runtime.writer.writer import ObjectGone, Writer
-from opkit.errors import ApiError, NotFound
+from opkit.errors import ApiError, Conflict, NotFound
 
 logger = logging.getLogger("opkit.finalizers")
 
@@ -52,6 +52,24 @@ async def remove(writer: Writer, resource: Resource, raw: Raw, name: str, manage
         # An admission policy that rejects the annotation must not block the deletion.
         logger.debug("Failed to record the cleanup of %s: %s", reference(raw), error)
         return await _change(writer, resource, raw, lambda body: _removing(body, name), manager)
+
+
+async def remove_if_unchanged(writer: Writer, resource: Resource, live: Raw, name: str, manager: str) -> None:
+    """Remove one finalizer from this exact state of an object. Raises `Conflict` if the object has changed."""
+    version = metadata(live)["resourceVersion"]
+
+    def patch_of(body: Raw) -> list[Raw] | None:
+        if (removal := _removing(body, name)) is None:
+            return None
+        if metadata(body)["resourceVersion"] != version:
+            raise Conflict(f"{reference(live)} has changed, and may need the finalizer again")
+        return [{"op": "test", "path": "/metadata/resourceVersion", "value": version}, *removal]
+
+    try:
+        await _change(writer, resource, live, patch_of, manager)
+    finally:
+        if name in finalizers(writer.newest(resource, live)):
+            writer.require_read(resource, live)  # the response may have been lost
 
 
 async def take_over(

@@ -37,6 +37,8 @@ class Scenario:
                 await cluster.sync(
                     [{"apiVersion": f"{GROUP}/v1", "kind": "Thing", "metadata": meta, "spec": spec["child"]}]
                 )
+            else:
+                await cluster.sync([])
 
         @opkit.references(*THINGS, of=THINGS, protect=True, registry=registry)
         def used(spec):
@@ -95,3 +97,45 @@ def test_the_last_installation_cleans_up_an_unselected_object(site, propagation)
         scenario.delete("moved", propagation)
         eventually(lambda: not things.exists("moved"), 60)
     assert (scenario.cleaned, scenario.children.exists("child")) == ([("blue", "moved")], propagation == "Orphan")
+
+
+@pytest.mark.rule("13.27")
+def test_the_finalizer_and_the_anchor_come_and_go_with_the_child(site, propagation):
+    scenario = Scenario(*site)
+    things = scenario.things
+    anchors = f"/apis/apps/v1/namespaces/{things.namespace}/controllerrevisions"
+    with scenario.installation("red"):
+        things.create("owner", {"child": {}}, labels={"team": "red"})
+        eventually(lambda: scenario.children.exists("child"))
+        things.patch("owner", {"spec": {"child": None}})
+        eventually(lambda: not things.api.get(anchors).ok()["items"])
+        assert things.get("owner")["metadata"]["finalizers"] == [CLEANUP]
+        things.patch("owner", {"spec": {"child": {}}})
+        eventually(lambda: scenario.children.exists("child"))
+        scenario.delete("owner", propagation)
+        eventually(lambda: not things.exists("owner") and not things.api.get(anchors).ok()["items"], 60)
+    assert scenario.children.exists("child") == (propagation == "Orphan")
+
+
+@pytest.mark.rule("7.21")
+def test_a_pod_is_deleted_with_a_grace_period_and_a_version(site, propagation):
+    scenario = Scenario(*site)
+    registry = opkit.Registry()
+    periods = []
+
+    @opkit.reconcile(*THINGS, registry=registry)
+    async def reconcile(cluster):
+        spec = {"nodeName": "node", "containers": [{"name": "main", "image": "work:1"}]}
+        meta = {"name": "pod", "finalizers": [CLEANUP]}
+        pod = await cluster.create({"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec})
+        version = pod.metadata["resourceVersion"]
+        await cluster.delete("pods", "pod", propagation=propagation.lower(), grace_period=20, resource_version=version)
+        with pytest.raises(opkit.Conflict):
+            await cluster.delete("pods", "pod", grace_period=0, resource_version=version, missing_ok=True)
+        periods.append((await cluster.get("pods", "pod")).metadata["deletionGracePeriodSeconds"])
+        await cluster.delete("pods", "pod", grace_period=0)
+        periods.append((await cluster.get("pods", "pod")).metadata["deletionGracePeriodSeconds"])
+
+    with Running(registry, scenario.server.kubeconfig, None, scenario.namespaces):
+        scenario.things.create("drainer", {})
+        eventually(lambda: periods == [20, 0])
