@@ -93,7 +93,7 @@ class FilterEvaluator:
 
     def wants(self, finalizer: Finalizer, raw: Raw) -> bool:
         """Return whether an object meets a finalizer's `when=` condition. A condition that raises counts as met."""
-        return self.run((finalizer.when, (self._visible(raw),))).accepted
+        return not finalizer.is_on_demand and self.run((finalizer.when, (self._visible(raw),))).accepted
 
     def _visible(self, raw: Raw) -> Raw:
         """Return the cached part of an object, so that a condition has the same result for an API response."""
@@ -183,7 +183,10 @@ class PredicateChain:
             self._accepts = kopf_state.ignored_by(self._accepts)
         self._default_filters = default_filters
         self._ours = frozenset(finalizer.name for finalizer in finalizers)
-        self._always = tuple(finalizer.name for finalizer in finalizers if finalizer.when is None)
+        self._always = tuple(
+            finalizer.name for finalizer in finalizers if finalizer.when is None and not finalizer.is_on_demand
+        )
+        self._on_demand = tuple(finalizer.name for finalizer in finalizers if finalizer.is_on_demand)
         self._conditional = tuple(finalizer for finalizer in finalizers if finalizer.when is not None)
         self._inherited = inherited
         self.unreconciled: dict[str, _UnreconciledChanges] = {}
@@ -239,6 +242,8 @@ class PredicateChain:
             return _ACCEPTED
         if self._default_filters:
             wanted = self._required_finalizers(new) if self._conditional else self._always
+            if self._on_demand:
+                wanted += tuple(name for name in self._on_demand if name in finalizers(old))
             if not self._accepts(new, old, wanted) and not self._evaluator.ends_pause(new, old):
                 return _BY_DEFAULT
         if filters.generic is None and filters.update is None:

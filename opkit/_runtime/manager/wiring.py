@@ -28,6 +28,7 @@ from opkit._runtime.cache.store import first_body
 from opkit._runtime.cache.view import View
 from opkit._runtime.children import cross_namespace
 from opkit._runtime.controller.calls import HandlerCalls
+from opkit._runtime.controller.children_cleanup import ChildrenCleanup
 from opkit._runtime.controller.delete_queue import DeleteQueue
 from opkit._runtime.controller.error_tracker import ErrorTracker, ErrorTrackers
 from opkit._runtime.controller.event_handler import EventHandler
@@ -100,7 +101,7 @@ class Wiring:
         planned = [controller for plan in plans for controller in plan.controllers]
         crosses_namespaces = resource.namespaced and any(plan.cross_namespace for plan in planned)
         if crosses_namespaces:
-            declared.append(children_finalizer(settings.name))
+            declared.append(children_finalizer(settings.name, declared))
         names = [finalizer.name for finalizer in declared]
         if runtime.kopf is not None:
             runtime.kopf.check_finalizers(resource, names)
@@ -346,6 +347,8 @@ class Wiring:
             stats=stats,
             clock=runtime.clock,
         )
+        builtin = next((finalizer for finalizer in finalizers.declared if finalizer.is_builtin), None)
+        children_cleanup = None if builtin is None else ChildrenCleanup(builtin, tools, scheduler, kind, now)
         finalizer_calls = FinalizerCalls(
             finalizers,
             resource=resource,
@@ -354,6 +357,7 @@ class Wiring:
             selector=selector,
             selection=selection,
             calls=calls,
+            children_cleanup=children_cleanup,
             results=results,
             unsent=kind.unsent,
             writer=runtime.writer,
@@ -398,6 +402,7 @@ class Wiring:
             current=current,
             results=results,
             follow_ups=secondaries.follow_ups,
+            children_cleanup=children_cleanup if plan.cross_namespace else None,
             pollers=served.pollers,
             reporter=reporter,
             leader_state=runtime.leader_state,
