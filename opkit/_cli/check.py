@@ -50,18 +50,19 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], crds: tuple[Path, ..
 
     Example: opkit check handlers.py
     """
+    notes: list[str] = []
     with report_errors(debug=debug):
         try:
             plan = checked_plan(load_offline(paths, modules))
+            source = BuildContext.of(paths or (() if modules else (str(default_handlers_file()),)), modules)
+            kinds = known_kinds(plan, source, crds, notes.append)
         except RegistrationError as error:
             return _print_problems([with_relative_paths(problem) for problem in error.problems], form)
         except LoadError as error:
             if form == "json" and not error.is_usage and not debug:
                 return _print_problems([error.problem], form)
             raise
-        source = BuildContext.of(paths or (() if modules else (str(default_handlers_file()),)), modules)
-        kinds = known_kinds(plan, source, crds)
-    notes = [*never_called.notes(plan, kinds), *_namespace_notes(plan), *_kopf_notes(plan)]
+    notes += [*never_called.notes(plan, kinds), *_namespace_notes(plan), *_kopf_notes(plan)]
     if form == "json":
         echo(json.dumps({"plan": plan.as_dict(), "problems": [], "notes": notes}, indent=2))
     else:

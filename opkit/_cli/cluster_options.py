@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import functools
+import logging
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -14,6 +15,9 @@ import click
 
 from opkit._cli.connection_options import embedded_environment
 from opkit._cli.failure import report_errors
+from opkit._cli.supplied_crds import check_supplied_crds
+from opkit._files.crd_files import crds_in
+from opkit._registry.plan.plan import Plan
 
 if TYPE_CHECKING:
     from opkit._cli.embedded_server import Embedded
@@ -46,6 +50,15 @@ class ClusterOptions:
         """Return the operator's kubeconfig. Call it after the embedded server is reserved."""
         # An explicit kubeconfig takes precedence over login handlers and a pod's service account.
         return os.environ["KUBECONFIG"] if self.embedded else self.kubeconfig
+
+    def check_applied_crds(self, plan: Plan) -> None:
+        """Compare the CRDs of --apply with the operator's classes. Raises `RegistrationError`."""
+        if self.apply and plan.classes:
+            from opkit._apiserver.http.manifests import files_in
+
+            files = (file for path in self.apply for file in files_in(Path(path)))
+            for warning in check_supplied_crds(plan, crds_in(files)):
+                logging.getLogger("opkit.operator").warning("%s.", warning)
 
     def reserve_embedded(
         self, namespaces: tuple[str, ...], loop_factory: Callable[[], asyncio.AbstractEventLoop] | None

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from opkit._core.api.body import clone
 from opkit._registry.declarations.declarations import SourceLocation
+from opkit._registry.plan.crd_ownership import rejection_hint
 from opkit._registry.plan.crds import declared_classes
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resources import named
@@ -37,5 +38,5 @@ def _problems(registry: Registry, plan: Plan) -> Iterator[Problem]:
         name = body["metadata"]["name"]
         crd.complete(body, None)
         for cause in crd.causes(body, None):
-            text = f"the API server would reject the CRD {name}: {cause.field}: {cause.message}"
+            text = f"the API server would reject the CRD {name}: {cause.field}: {cause.message}{rejection_hint(body)}"
             yield Problem(places[name].file, places[name].line, text)

@@ -125,6 +125,8 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
             # No CRDs are applied, because a half-written handler file must not change a real cluster.
             return asyncio.run(_run(Reloader(command, handler_paths, contents=None, log=_log), page))
         manifests = options["apply"] or [path for path in _MANIFESTS if Path(path).exists()]
+        if not options["apply"]:
+            command += [f"--apply={path}" for path in manifests]  # the operator compares their CRDs with its classes
         data, kubeconfig = options["data"], options["write_kubeconfig"]
         return asyncio.run(_run_embedded([*command, "--embedded"], handler_paths, manifests, data, kubeconfig, page))
 

@@ -92,6 +92,7 @@ class Embedded:
             objects=self.objects,
             data=self.data,
             definitions=plan.definitions,
+            placeholders=plan.placeholder_crds,
             reservation=self.reservation,
             defer_for=webhooks,
         )

@@ -10,7 +10,7 @@ import click
 
 from opkit._cli.failure import Failure
 from opkit._cli.generation import Generation, WriteOptions
-from opkit._cli.manifests import crd_sizes, folder, option_changes, replica_notes, webhook_changes, webhooks
+from opkit._cli.manifests import crd_sizes, folder, option_changes, replica_notes, retention, webhook_changes, webhooks
 from opkit._cli.manifests.helm.chart import CRDS, Chart, read_crd
 from opkit._cli.manifests.image import missing_extra_notes
 from opkit._cli.manifests.manifests import KUSTOMIZATION
@@ -49,6 +49,7 @@ def write_chart(generation: Generation, target: Path, options: WriteOptions) -> 
         )
     previous = chart.generated_crds()
     removed = [path for path in chart.stale_files() if path in previous]
+    write_lines(retention.handover_notes(generation.plan, [path.stem for path in removed]))
     for kind in manifests.undefined:
         # Without its class, a generated CRD is the only definition of a kind that the handlers still use.
         chart.release_crd(str(kind))

@@ -55,6 +55,7 @@ def write_manifests(generation: Generation, target: Path, options: WriteOptions,
         refuse_to_replace(folder.foreign_files(target, files))
     is_broken = False
     if part.includes(Part.CRD):
+        write_lines(retention.handover_notes(generation.plan, retention.dropped_crds(target)))
         # Without its class, a generated CRD is the only definition of a kind that the handlers still use.
         files |= folder.released_crds(target, undefined)
         is_broken = not options.allow_breaking and _report_breaking_changes(generation, manifests, target)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import textwrap
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
@@ -15,20 +16,22 @@ from typing import Any
 import click
 
 from opkit._cli.crd_validation import checked_plan
-from opkit._cli.failure import UsageFailure, report_errors
+from opkit._cli.failure import UsageFailure, report_errors, with_relative_paths
 from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.kinds import Kinds, kinds_in_files
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.namespaces import namespace_list
 from opkit._cli.project_options import is_from_project
+from opkit._cli.supplied_crds import check_supplied_crds
 from opkit._core.api import namespace_patterns
 from opkit._core.api.names import DNS_LABEL, bounded
 from opkit._core.config.operator_name import lease_name
 from opkit._core.config.settings import LeaderElectionMode, Settings
 from opkit._files import reader
-from opkit._files.crd_files import find_crds, named_crds
+from opkit._files.crd_files import distinct_crds, find_crds, read_named_crds
 from opkit._registry.loader.source_files import default_handlers_file
+from opkit._registry.plan.crd_ownership import unreconciled_crds
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import singular_of
 from opkit._registry.registry import Registry
@@ -204,17 +207,32 @@ def opkit_source_option(function: Callable[..., Any]) -> Callable[..., Any]:
     )(function)
 
 
-def known_kinds(plan: Plan, source: BuildContext, crds: Sequence[Path]) -> Kinds:
-    """Return a lookup of the resources that are built in, declared as classes, in `crds`, or beside the handlers."""
+def _print_warning(text: str) -> None:
+    # As a comment, because a script may mix this stream with the manifests.
+    click.echo(textwrap.indent(f"Warning: {text}", "# "), err=True)
+
+
+def known_kinds(
+    plan: Plan, source: BuildContext, crds: Sequence[Path], report: Callable[[str], None] = _print_warning
+) -> Kinds:
+    """
+    Return a lookup of the resources that are built in, declared as classes, in `crds`, or beside the handlers.
+
+    `report` gets the warnings about classes whose kinds may be another project's. Raises `RegistrationError`.
+    """
     files = [*(handler.file for handler in plan.handlers()), *(handler.file for handler in plan.kopf_handlers)]
     own = (Path(file).absolute().parent for file in files)
     folders = [*sorted({folder for folder in own if folder.is_relative_to(source.folder)}), source.folder]
     warn = functools.cache(functools.partial(click.echo, err=True))  # a named file may also be beside the handlers
     try:
-        named = list(named_crds(crds, warn))
+        named = read_named_crds(crds, warn)
     except reader.FileError as error:
         raise UsageFailure(f"--crds {error}") from error
-    return Kinds(plan.definitions, kinds_in_files([*named, *find_crds(folders, warn)], warn), plan.placeholder_crds)
+    chosen = list(distinct_crds(named, warn))
+    nearby = list(find_crds(folders, warn))
+    for warning in (*unreconciled_crds(plan), *check_supplied_crds(plan, [*named, *nearby])):
+        report(str(with_relative_paths(warning)))
+    return Kinds(plan.definitions, kinds_in_files([*chosen, *nearby], warn), plan.placeholder_crds)
 
 
 def _default_name(plan: Plan) -> str:

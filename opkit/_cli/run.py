@@ -187,6 +187,7 @@ def run(
         if own_server is None:
             return _run_processes(processes, endpoints, webhook, lambda stop: contextlib.nullcontext())
         plan = load(paths, module).compile()  # for its CRDs and webhooks: the handlers run in the child processes
+        cluster.check_applied_crds(plan)
         return _run_processes(processes, endpoints, webhook, functools.partial(own_server.for_processes, plan))
     link = worker.open_link() if worker is not None else None
     # Errors above are usage errors (exit status 2); errors below are in the user's files.
@@ -210,6 +211,8 @@ def run(
     _prepare_kopf(operator, is_standalone=cluster.embedded or election.mode == LeaderElectionMode.NONE.value)
     if cluster.embedded:
         _report_other_credentials(operator, kubeconfig)
+    if worker is None:
+        cluster.check_applied_crds(operator.plan)
     check_webhooks(operator.plan, webhook, is_embedded=cluster.embedded)
     listeners = endpoints.listeners(OperatorRoutes(operator))
     idle = _idle_watch(operator, summary, timeout)

@@ -30,22 +30,31 @@ def find_crds(folders: Iterable[Path], warn: Warn) -> Iterator[tuple[Path, dict[
             yield from ((file, crd) for crd in _crds(_documents(file, warn)))
 
 
-def named_crds(paths: Iterable[Path], warn: Warn) -> Iterator[tuple[Path, dict[str, Any]]]:
-    """
-    Yield the CRDs in these files and directory trees, each with its file.
+def crds_in(files: Iterable[Path]) -> Iterator[tuple[Path, dict[str, Any]]]:
+    """Yield the CRDs in manifest files whose errors the caller reports, each with its file. Pipes are skipped."""
+    for file in filter(Path.is_file, files):
+        yield from ((file, crd) for crd in _crds(_documents(file, lambda _: None)))
 
-    Of several with one name, the first that is not v1beta1 is used. Raises `FileError` for a path without a CRD, and
-    for a CRD that can't be read, such as a template that needs Helm.
+
+def read_named_crds(paths: Iterable[Path], warn: Warn) -> list[tuple[Path, dict[str, Any]]]:
     """
+    Return the CRDs in these files and directory trees, each with its file.
+
+    Raises `FileError` for a path without a CRD, and for a CRD that can't be read, such as a template that needs Helm.
+    """
+    return [found for path in paths for found in _in_path(path, warn)]
+
+
+def distinct_crds(found: Iterable[tuple[Path, dict[str, Any]]], warn: Warn) -> Iterator[tuple[Path, dict[str, Any]]]:
+    """Yield one complete CRD for each name: the first that is not v1beta1."""
     chosen: dict[str, tuple[Path, dict[str, Any]]] = {}
-    found = [one for path in paths for one in _in_path(path, warn)]
-    for file, crd in sorted(found, key=lambda one: (not _is_complete(one[1]), not is_v1(one[1]))):
+    for file, crd in sorted(found, key=lambda one: (not is_complete(one[1]), not is_v1(one[1]))):
         name = str(_field(crd, "metadata", "name"))
-        if name not in chosen and not _is_complete(crd):
+        if name not in chosen and not is_complete(crd):
             warn(f"Ignoring a CRD: {file}: {_INCOMPLETE}")
         elif name not in chosen:
             chosen[name] = file, crd
-        elif _is_complete(crd) and is_v1(crd) and crd["spec"] != chosen[name][1]["spec"]:
+        elif is_complete(crd) and is_v1(crd) and crd["spec"] != chosen[name][1]["spec"]:
             warn(f"Ignoring a CRD: {file}: it differs from the {name} in {chosen[name][0]}, which is used")
     yield from chosen.values()
 
@@ -70,7 +79,7 @@ def _in_path(path: Path, warn: Warn) -> list[tuple[Path, dict[str, Any]]]:
     found = [(file, crd) for file in files for crd in _crds(_documents(file, warn, is_named=True))]
     if not found:
         raise reader.FileError(f"{path}: no CRD was found; name a YAML or JSON file with one, or its directory")
-    if not any(_is_complete(crd) for _, crd in found):
+    if not any(is_complete(crd) for _, crd in found):
         raise reader.FileError(f"{found[0][0]}: no complete CRD was found; {_INCOMPLETE}")
     return found
 
@@ -92,7 +101,7 @@ def _files_below(folder: Path, seen: set[str], warn: Warn) -> Iterator[Path]:
             yield from _files_below(one, seen, warn)
 
 
-def _is_complete(crd: dict[str, Any]) -> bool:
+def is_complete(crd: dict[str, Any]) -> bool:
     """Return whether a document defines a resource, unlike a kustomize patch."""
     needed = [("metadata", "name"), ("spec", "group"), ("spec", "names")]
     if is_v1(crd):
@@ -137,7 +146,7 @@ def _documents(file: Path, warn: Warn, *, is_named: bool = False) -> Iterator[An
 
 def _parse_named(part: str, file: Path, line: int) -> list[Any]:
     documents = helm_templates.parse_documents(part, file, line)
-    if "{{" in part and not all(map(_is_complete, _crds(documents))) and "templates" in file.absolute().parts:
+    if "{{" in part and not all(map(is_complete, _crds(documents))) and "templates" in file.absolute().parts:
         raise reader.FileError(f"{file}:{line}: {_INCOMPLETE}")
     return documents
 

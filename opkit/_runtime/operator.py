@@ -30,6 +30,7 @@ from opkit._core.timing.clock import Clock, LoopClock, SuspendAwareClock, moment
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._leaderelection.leadership import Leadership
 from opkit._registry.declarations.binding import protect_bound
+from opkit._registry.plan.crd_ownership import unreconciled_crds
 from opkit._registry.plan.plan import Plan
 from opkit._registry.registry import Registry, default_registry
 from opkit._runtime.cache.reflector import WatchStatistics
@@ -303,6 +304,8 @@ class Operator:
         kopf_version.require_supported()
         self.settings = settings or Settings()
         self.plan: Plan = (registry or default_registry()).compile(self.settings)
+        for warning in unreconciled_crds(self.plan):
+            logging.getLogger("opkit.operator").warning("%s.", warning)
         patterns = namespace_patterns.split(namespaces)
         if problem := namespace_patterns.separate_exclusion(patterns):
             logging.getLogger("opkit.operator").warning("The namespace pattern %s.", problem)

@@ -9,11 +9,14 @@ from pathlib import Path
 from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
+from opkit._cli.supplied_crds import check_supplied_crds
 from opkit._core.api.body import Raw, clone
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._crd.placeholders import permissive_version
-from opkit._files.crd_files import find_crds, is_v1, named_crds
+from opkit._files.crd_files import distinct_crds, find_crds, is_v1, read_named_crds
+from opkit._files.generated_crds import is_generated
 from opkit._files.reader import FileError
+from opkit._registry.plan.crd_ownership import rejection_hint
 from opkit._registry.plan.plan import Plan
 from opkit.errors import ApiError
 
@@ -38,16 +41,24 @@ def define(
         one["metadata"]["name"]: (None, clone(one)) for one in plan.definitions
     }
     try:
-        named = list(named_crds(paths, logger.warning))
+        given = read_named_crds(paths, logger.warning)
     except FileError as error:
         raise ManifestError(str(error)) from None
-    for file, body in _usable([*named, *find_crds(folders, logger.warning)]):
+    named = list(distinct_crds(given, logger.warning))
+    nearby = list(_usable(find_crds(folders, logger.warning)))
+    for warning in check_supplied_crds(plan, [*given, *nearby]):
+        logger.warning("%s.", warning)
+    # A generated file may remain from before its class had crd=False.
+    foreign = [crd["metadata"]["name"] for crd in plan.placeholder_crds]
+    nearby.sort(key=lambda found: found[1]["metadata"]["name"] in foreign and is_generated(*found))
+    for file, body in (*_usable(named), *nearby):
         chosen.setdefault(str(body["metadata"]["name"]), (file, body))
     for name, (source, body) in chosen.items():
         try:
             store.create(crds_of(store), _without_version(body))
         except ApiError as error:
-            raise ManifestError(f"{f'{source}: ' if source else ''}the CRD {name} was rejected: {error}") from error
+            message = f"the CRD {name} was rejected: {error}"
+            raise ManifestError(f"{source}: {message}" if source else message + rejection_hint(body)) from error
     missing = [one for one in used if not one.select(store.resources())]
     for file, body in named:
         if not is_v1(body) and any(one.matches_kind(_resource_of(body)) for one in missing):

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
 from opkit._apiserver.faults import FaultPlan
-from opkit._apiserver.http.manifests import apply, load, needs_webhooks, with_generated_crds
+from opkit._apiserver.http.manifests import apply, load, needed_placeholders, needs_webhooks, with_generated_crds
 from opkit._apiserver.http.server import ApiServer, write_kubeconfig
 from opkit._apiserver.http.state import StateSaver, open_store
 from opkit._apiserver.http.state_lock import locked
@@ -56,6 +56,7 @@ async def embedded_server(
     *,
     objects: Sequence[Raw] = (),
     definitions: Sequence[Raw] = (),
+    placeholders: Sequence[Raw] = (),
     data: str | Path | None = None,
     port: int = 0,
     reservation: Reservation | None = None,
@@ -71,6 +72,7 @@ async def embedded_server(
     if a manifest can't be applied, `StateError` for the state file, and `OSError` if the port is in use.
 
     `defer_for` is a registration of webhooks. The manifests that need them are left for the caller to apply.
+    `placeholders` are CRDs that are applied only if there is no real one.
     """
     # Read the manifests first, so that an invalid file leaves nothing behind.
     bodies = [*load(manifests), *objects]
@@ -79,7 +81,7 @@ async def embedded_server(
         if file is not None:
             stack.enter_context(locked(file))
         store = open_store(file, lambda is_empty: _new_store(is_empty, collect_garbage))
-        await apply(store, definitions)
+        await apply(store, [*definitions, *needed_placeholders(store, placeholders, bodies)])
         deferred: list[Raw] = []
         for body in with_generated_crds(definitions, bodies)[len(definitions) :]:
             if needs_webhooks(store, body, defer_for, deferred):

@@ -16,6 +16,7 @@ from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.webhooks.matching import Webhook
 from opkit._core.api.body import Raw, reference
+from opkit._crd.placeholders import is_placeholder
 from opkit._files import limits, reader
 from opkit.errors import ApiError, NotFound, OpkitError
 
@@ -52,6 +53,19 @@ def with_generated_crds(definitions: Sequence[Raw], bodies: Sequence[Raw]) -> li
     names = {body["metadata"]["name"] for body in definitions}
     rest = [body for body in bodies if body["kind"] != _FIRST[0] or body["metadata"]["name"] not in names]
     return [*definitions, *rest]
+
+
+def needed_placeholders(store: ClusterStore, placeholders: Sequence[Raw], bodies: Sequence[Raw]) -> list[Raw]:
+    """Return the placeholder CRDs for which neither these manifests nor the store has a real one."""
+    crds = store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
+    given = {body["metadata"]["name"] for body in bodies if body["kind"] == _FIRST[0]}
+    needed = []
+    for crd in placeholders:
+        name = crd["metadata"]["name"]
+        stored = store.find(crds, name)
+        if name not in given and (stored is None or is_placeholder(stored.body())):
+            needed.append(crd)
+    return needed
 
 
 def files_in(path: Path) -> list[Path]:

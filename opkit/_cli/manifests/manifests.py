@@ -16,6 +16,7 @@ from opkit._cli.manifests.rules import RoleScope, Rule
 from opkit._cli.manifests.serialization import as_yaml
 from opkit._cli.manifests.workload import deployment, disruption_budget, lease, namespace
 from opkit._core.api.body import Raw
+from opkit._files.generated_crds import ARGO_OPTIONS, NOT_PRUNED
 from opkit._registry.plan.plan import Plan
 
 MARK = "# Made by opkit generate: change the handlers or its options, and run it again.\n"
@@ -24,14 +25,6 @@ MARK = "# Made by opkit generate: change the handlers or its options, and run it
 DEFINITIONS, RBAC, OPERATOR, MONITORING = "crds", "rbac.yaml", "operator.yaml", "monitoring.yaml"
 NAMESPACE, WEBHOOKS, KUSTOMIZATION = "namespace.yaml", "webhooks.yaml", "kustomization.yaml"
 DISRUPTION_BUDGET = "disruption-budget.yaml"
-
-_ARGO_OPTIONS = "argocd.argoproj.io/sync-options"
-
-# Flux and Argo CD delete no object with these annotations, even when its manifest or its application is removed.
-_NOT_PRUNED = {
-    _ARGO_OPTIONS: "Prune=false,Delete=false",
-    "kustomize.toolkit.fluxcd.io/prune": "disabled",
-}
 
 # Apply order: a Namespace precedes its contents, and a ServiceAccount precedes its pods.
 _ORDER = (
@@ -156,12 +149,12 @@ def _annotated(crd: Raw) -> Raw:
     """Return a CRD with the annotations for GitOps tools. Argo CD applies client-side unless it is told otherwise."""
     annotated = _not_pruned(crd)
     if crd_sizes.needs_server_side(annotated):
-        annotated["metadata"]["annotations"][_ARGO_OPTIONS] += ",ServerSideApply=true"
+        annotated["metadata"]["annotations"][ARGO_OPTIONS] += ",ServerSideApply=true"
     return annotated
 
 
 def _not_pruned(manifest: Raw) -> Raw:
-    annotations = {**_NOT_PRUNED, **manifest["metadata"].get("annotations", {})}
+    annotations = {**NOT_PRUNED, **manifest["metadata"].get("annotations", {})}
     return {**manifest, "metadata": {**manifest["metadata"], "annotations": annotations}}
 
 
@@ -182,4 +175,5 @@ def _resources_without_crd(plan: Plan, kinds: Kinds) -> list[RbacKind]:
     found += [kind for _, kind in watched_kinds(plan, kinds)]
     found += [kinds.find(one.resource) for one in plan.webhooks]
     found += [kinds.named(one.group, one.plural) for one in plan.conversions]
-    return sorted({kind for kind in found if kind.is_external}, key=str)
+    foreign = {crd["metadata"]["name"] for crd in plan.placeholder_crds}
+    return sorted({kind for kind in found if kind.is_external and str(kind) not in foreign}, key=str)

@@ -13,7 +13,10 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from opkit._cli.manifests import folder
+from opkit._cli.manifests.helm.connections import KEEP
 from opkit._cli.manifests.manifests import DEFINITIONS, KUSTOMIZATION, NAMESPACE, OPERATOR, Included
+from opkit._files.generated_crds import NOT_PRUNED
+from opkit._registry.plan.plan import Plan
 
 _CRD_ENTRY = re.compile(rf"""^\s*-\s+["']?(?:\./)?({DEFINITIONS}\b[\w./-]*)""", re.MULTILINE)
 _NAMESPACE_KIND = re.compile(r"""^kind:\s*["']?Namespace\b""", re.MULTILINE)
@@ -53,6 +56,24 @@ def notes(target: Path, included: Included, written: Collection[str], apply: str
             "prevent that, first deploy these files, whose annotations stop Flux and Argo CD from pruning them; then "
             f"remove {' and '.join(unsafe.values())}, and generate again"
         )
+
+
+def dropped_crds(target: Path) -> set[str]:
+    """Return the names of the CRDs that leave the manifests in `target`, unless they are generated again."""
+    listed = (target / name for name in _CRD_ENTRY.findall(_previous(target / KUSTOMIZATION)))
+    return {path.stem for path in (*folder.generated_crds(target), *(path for path in listed if not path.exists()))}
+
+
+def handover_notes(plan: Plan, previous: Collection[str]) -> Iterator[str]:
+    """Yield a line for each of the `previous` generated CRDs whose class now has `crd=False`."""
+    annotations = " ".join(f"{key}={value}" for key, value in {**KEEP, **NOT_PRUNED}.items())
+    for crd in plan.placeholder_crds:
+        if (name := crd["metadata"]["name"]) in previous:
+            yield (
+                f"{name} has crd=False, so its CRD leaves these manifests, and Helm, Flux or Argo CD may delete it "
+                "with all its objects; if you have deployed the generated CRD, reinstall the real one, and before "
+                f"your next deployment, run: kubectl annotate --overwrite crd {name} {annotations}"
+            )
 
 
 def _previous(path: Path) -> str:

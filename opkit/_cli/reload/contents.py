@@ -17,6 +17,7 @@ from opkit._apiserver.http.manifests import (
     apply_deferred,
     files_in,
     load,
+    needed_placeholders,
     needs_webhooks,
     with_generated_crds,
 )
@@ -37,6 +38,7 @@ class ManifestApplier:
         self._log = log
         self._applied: dict[tuple[str, str], Raw] = {}
         """The last applied manifest of each object, by kind and name."""
+        self._generated: set[tuple[str, str]] = set()
         self._webhooks: Raw | None = None
         self._deferred: list[Raw] = []
         self._applying: asyncio.Task[None] | None = None
@@ -46,10 +48,19 @@ class ManifestApplier:
         for path in self._manifests:
             yield from files_in(Path(path))
 
-    async def apply_changes(self, definitions: Sequence[Raw], webhooks: Raw | None = None) -> None:
+    async def apply_changes(
+        self, definitions: Sequence[Raw], webhooks: Raw | None = None, placeholders: Sequence[Raw] = ()
+    ) -> None:
         """Apply the new or changed manifests and CRDs that need no webhooks. Raises `ManifestError` and `ApiError`."""
         self._deferred = []
-        for body in with_generated_crds(definitions, load(self._manifests)):
+        bodies = load(self._manifests)
+        # A CRD from a class that has since got crd=False is not the real one.
+        outdated = self._generated - {_key(body) for body in bodies}
+        needed = needed_placeholders(self._store, placeholders, bodies)
+        needed += [crd for crd in placeholders if _key(crd) in outdated]
+        self._generated = {_key(crd) for crd in definitions}
+        definitions = [*definitions, *needed]
+        for body in with_generated_crds(definitions, bodies):
             if self._applied.get(_key(body)) == body:
                 continue
             # The registered webhooks count too: the new code may remove one that rejects the manifest.

@@ -39,7 +39,9 @@ class Contents(Protocol):
     def files(self) -> Iterable[Path]:
         """Return the manifest files to watch."""
 
-    async def apply_changes(self, definitions: Sequence[Raw], webhooks: Raw | None) -> None:
+    async def apply_changes(
+        self, definitions: Sequence[Raw], webhooks: Raw | None, placeholders: Sequence[Raw]
+    ) -> None:
         """Apply the generated CRDs and the manifests that need no webhooks. Raises `OpkitError`."""
 
     async def activate(self, webhooks: Raw | None) -> None:
@@ -162,7 +164,7 @@ class Reloader:
     async def _can_install(self, report: dict[str, Any]) -> bool:
         try:
             if self._contents is not None:
-                await self._contents.apply_changes(report["definitions"], report["webhooks"])
+                await self._contents.apply_changes(report["definitions"], report["webhooks"], report["placeholders"])
         except OpkitError as error:
             self._log(f"Error: {error}")
             return False

@@ -41,7 +41,12 @@ class DevChild:
         from opkit._registry.plan.simulated_webhooks import registration
 
         webhooks = registration(operator.plan, namespaces) if operator.plan.has_webhooks else None
-        message = {"files": loaded_files(), "definitions": operator.plan.definitions, "webhooks": webhooks}
+        message = {
+            "files": loaded_files(),
+            "definitions": operator.plan.definitions,
+            "placeholders": operator.plan.placeholder_crds,
+            "webhooks": webhooks,
+        }
         wait_for_start_message(self._link, json.dumps(message).encode() + b"\n")
         # Use a thread, because the event loop may be blocked when the parent exits.
         threading.Thread(target=self._stop_with_parent, args=(operator,), name="opkit-link", daemon=True).start()

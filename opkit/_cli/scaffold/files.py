@@ -51,6 +51,8 @@ def _words(names: ResourceNames) -> dict[str, str]:
         "patch shops": f"patch {names.for_kubectl}",
         '"shops"': f'"{names.for_kubectl}"',
         "example.com": names.group,
+        # The user's kind may be Deployment too.
+        **({'"deployments"': '"deployments.apps"'} if names.plural == "deployments" else {}),
         "shops": names.plural,
         "shop": names.singular,
         "Shop": names.kind,

@@ -12,7 +12,7 @@ from opkit._cli.manifests import builtin_api
 from opkit._core.api.names import DNS_LABEL, DOMAIN, bounded
 from opkit._core.config.operator_name import dns_label
 from opkit._registry.declarations import arguments
-from opkit._registry.plan.resource_names import group_of, plural_of
+from opkit._registry.plan.resource_names import plural_of
 
 _KIND = re.compile(r"[A-Z][A-Za-z0-9]*")
 _GROUP = bounded(rf"{DNS_LABEL}\.{DOMAIN}", 253)
@@ -67,8 +67,6 @@ class ResourceNames:
             raise ValueError(
                 f"the CRD's name {names.plural}.{group} has over {_MAX_CRD_NAME} characters: pass a shorter --group"
             )
-        if group_of(names.plural) is not None:
-            raise ValueError(f"{names.plural} is a built-in resource: choose another kind with --kind")
         return names
 
     @property

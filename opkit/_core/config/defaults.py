@@ -30,6 +30,8 @@ class Defaults:
     """Whether an ID that opkit has not recorded gives an object the right to delete its external resource."""
     limits_collector_wait: bool
     """Whether a finalizer that has long waited for the garbage collector creates its dependent anyway."""
+    generates_doubtful_crds: bool
+    """Whether a class without `crd=` gets only a warning if its kind may be another project's."""
 
 
 UNDECLARED = Defaults(
@@ -42,6 +44,7 @@ UNDECLARED = Defaults(
     lists_all_namespaces=True,
     imports_without_mark=True,
     limits_collector_wait=True,
+    generates_doubtful_crds=True,
 )
 NEWEST = Defaults(
     version="0.4",
@@ -53,6 +56,7 @@ NEWEST = Defaults(
     lists_all_namespaces=False,
     imports_without_mark=False,
     limits_collector_wait=False,
+    generates_doubtful_crds=False,
 )
 DECLARABLE = (NEWEST,)
 

@@ -40,6 +40,7 @@ from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options, resources
 from opkit._registry.plan.chains import with_chains
 from opkit._registry.plan.conversions import compile_conversions, missing_conversions
+from opkit._registry.plan.crd_ownership import unreconciled_crds
 from opkit._registry.plan.crds import check_health_kind, compile_definitions, declared_classes, named_classes
 from opkit._registry.plan.defaults import compile_defaults
 from opkit._registry.plan.functions import compile_handler
@@ -225,6 +226,8 @@ def compile_plan(
     # An operator without handlers would start, do nothing, and look healthy.
     if not (plan.resources or plan.kopf_handlers or plan.has_webhooks):
         raise RegistrationError([_nothing_to_reconcile(declarations)])
+    if not plan.defaults.generates_doubtful_crds and (found := list(unreconciled_crds(plan))):
+        raise RegistrationError(found)
     return plan
 
 

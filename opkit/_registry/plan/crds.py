@@ -188,18 +188,18 @@ def check_health_kind(resource: ResourceSelector, definitions: Sequence[dict[str
     """Raise `TypeError` if the resource of a controller with `health=True` is built into Kubernetes."""
     for spec in (body["spec"] for body in definitions):
         names = spec["names"]
-        if _selects(resource, spec["group"], names["plural"], names["kind"], *names.get("shortNames", ())):
+        if selects(resource, spec["group"], names["plural"], names["kind"], *names.get("shortNames", ())):
             return
     for builtin in BUILTIN_RESOURCES:
         is_certain = builtin.is_well_known or resource.group is not None
-        if is_certain and _selects(resource, builtin.group, builtin.plural, builtin.kind, *builtin.short_names):
+        if is_certain and selects(resource, builtin.group, builtin.plural, builtin.kind, *builtin.short_names):
             raise TypeError(
                 f"health=True needs a custom resource, but Kubernetes defines the status of {builtin.plural}; "
                 "remove health=True, or name the API group of your own kind"
             )
 
 
-def _selects(resource: ResourceSelector, group: str, *names: str) -> bool:
+def selects(resource: ResourceSelector, group: str, *names: str) -> bool:
     """Return whether a selector names any version of the kind with this group and these names."""
     return resource.group in (None, group) and resource.name.lower() in map(str.lower, names)
 
@@ -239,7 +239,7 @@ def _compile_crd(
     _check_versions(plural, classes, problems)
     names = _names(group, plural, classes[0], problems)
     spellings = (plural, names.kind, names.singular, *names.short_names)
-    has_health = any(_selects(resource, group, *spellings) for resource in with_health)
+    has_health = any(selects(resource, group, *spellings) for resource in with_health)
     versions = []
     notes = []
     library_descriptions: set[str] = set()
