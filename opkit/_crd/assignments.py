@@ -33,20 +33,22 @@ def track(model: Any) -> Any:
     return model
 
 
-def changes_after_writes(received: Any, written: Any, model: Any, readings: Sequence[Reading]) -> dict[str, Any]:
+def changes_after_writes(
+    received: Any, written: Any, model: Any, readings: Sequence[Reading], *, is_foreign: bool = False
+) -> dict[str, Any]:
     """
     Return the merge patch for a status model, after the run has changed the `received` status to the `written` one.
 
     Only a field that the handler has set may undo such a change, because the rest of the model knows nothing of it.
     """
     if not isinstance(model, pydantic.BaseModel):  # other models don't record which fields were set
-        return changes(received, model, readings=readings)
+        return changes(received, model, readings=readings, is_foreign=is_foreign)
     given = assigned = models.given(type(model), model)
     if isinstance(fields := model.model_fields_set, _ReadFields):
         # Nested models are not tracked, but a null was assigned rather than read, because the server drops nulls.
         assigned = _nulls(given) | models.given(type(model), model, only=set(fields.assigned))
     stored = with_written_fields(received, assigned, written) if assigned else received
-    return _without_defaults(changes(stored, model, readings=readings), given, received, written)
+    return _without_defaults(changes(stored, model, readings=readings, is_foreign=is_foreign), given, received, written)
 
 
 def _without_defaults(patch: dict[str, Any], given: Any, received: Any, written: Any) -> dict[str, Any]:

@@ -17,6 +17,7 @@ from opkit._crd.markers import CONDITIONS
 from opkit._crd.salvage import salvage
 from opkit._crd.structural import field_schema, schema_of
 from opkit._crd.type_caches import cached_by_type
+from opkit._crd.write_back.foreign import without_defaults
 from opkit._crd.write_back.merge import Merge
 from opkit._crd.write_back.origins import read_origin
 from opkit._crd.write_back.readings import Reading
@@ -26,7 +27,13 @@ Schema = dict[str, Any]
 
 
 def changes(
-    stored: Any, wanted: Any, *, defaults: bool = True, readings: Sequence[Reading] = (), is_admission: bool = False
+    stored: Any,
+    wanted: Any,
+    *,
+    defaults: bool = True,
+    readings: Sequence[Reading] = (),
+    is_admission: bool = False,
+    is_foreign: bool = False,
 ) -> dict[str, Any]:
     """
     Return the merge patch that turns a stored spec or status into the model `wanted`; empty if nothing differs.
@@ -36,7 +43,8 @@ def changes(
     handler's `conditions` argument changes those. Invalid values that were left out when a status was read are replaced
     or removed. Raises `ValueError` for a value that no API server would accept.
 
-    `readings` are the models that the handler has received of this spec or status.
+    `readings` are the models that the handler has received of this spec or status. With `is_foreign`, for a kind with
+    `crd=False`, no defaults are written, and invalid values stay.
     """
     type_: Any = type(wanted)
     after = models.written(type_, wanted)
@@ -63,7 +71,7 @@ def changes(
                 }
                 stored = found.cleaned
     before = {key: value for key, value in before.items() if key in after or key not in left_alone}
-    given = after if defaults else models.given(type_, wanted)
+    given = after if defaults and not is_foreign else models.given(type_, wanted)
     # Conditions may belong to other controllers, so their optional fields are not filled in.
     given = {key: value for key, value in given.items() if key not in _conditions(type_) or key not in stored}
     patch = _object_patch(before, after, stored, given, schema_of(type_))
@@ -71,12 +79,14 @@ def changes(
         own = (reading for reading in readings if type(reading.snapshot.value) is type_ and reading.stored == received)
         reading = next(own, None)
         origin = (
-            reading.origin if reading else read_origin("status" if defaults else "spec", type_, received, Snapshot())
+            reading.origin
+            if reading
+            else read_origin("status" if defaults else "spec", type_, received, Snapshot(), is_foreign=is_foreign)
         )
         merge = Merge(readings, is_admission=is_admission)
         restored = merge.whole(take_snapshot(wanted), replacement_value(after, schema_of(type_)), origin)
-        patch = _without_stored_lists(with_containers(patch, restored, stored), stored)
-    return dict(combined(cleanup, patch))
+        patch = _without_stored_lists(with_containers(patch, restored, stored), received if is_foreign else stored)
+    return dict(without_defaults(wanted, patch) if is_foreign else combined(cleanup, patch))
 
 
 def filled_defaults(stored: Any, wanted: Any) -> dict[str, Any]:

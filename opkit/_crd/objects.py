@@ -31,7 +31,11 @@ from opkit._crd.library_objects import (
 )
 from opkit._crd.model_types import is_model as is_model
 from opkit._crd.status import DEFAULT_STATUS, read_proposed_status, read_status
+from opkit._crd.write_back.foreign import as_stored, link_models
+from opkit._crd.write_back.payloads import restored_body
 from opkit._crd.write_back.readings import Reading, Readings
+from opkit._crd.write_back.snapshots import take_snapshot
+from opkit._kubemodel.builtin_resources import BUILTIN_RESOURCES
 from opkit.errors import InvalidObject
 
 T = TypeVar("T", bound="Object")
@@ -64,6 +68,8 @@ class Object:
     Subclass it and apply `@opkit.resource(...)`. A handler parameter annotated with the subclass receives an instance.
     If the stored status fails validation, `status` keeps its valid fields, and a warning is logged.
 
+    To build a new object for `cluster.sync`, `create` or `apply`, call the subclass with `metadata` and its fields.
+
     ```python
     import pydantic
 
@@ -80,6 +86,9 @@ class Object:
     @opkit.reconcile(WebApp)
     def reconcile(webapp: WebApp, logger):
         logger.info("%s runs %s", webapp.name, webapp.spec.image)
+
+
+    canary = WebApp(metadata={"name": "canary"}, spec=WebAppSpec(image="nginx"))
     ```
     """
 
@@ -90,14 +99,31 @@ class Object:
     __opkit_declaration__: ClassVar[Any] = None
     """The options and source location of the class's `@opkit.resource` decorator, from which its CRD is generated."""
 
-    def __init__(self, source: BodySource) -> None:
-        """Wrap an object. Only opkit calls this; to write an object, use `cluster.apply({...})` or `patch`."""
-        self._source = source
+    def __init__(
+        self, source: Any = None, *, metadata: Mapping[str, Any] | KubernetesModel | None = None, **fields: Any
+    ) -> None:
+        """
+        Build a new object from its metadata and its top-level fields, each a model or its JSON.
+
+        Raises `TypeError` for an undeclared field, and `ValueError` for an invalid one. Only opkit passes `source`,
+        unless the class has a field with that name.
+        """
+        self._source: BodySource = source
+        if metadata is None and not fields and hasattr(source, "raw"):
+            return
+        self._source = _BuiltSource(_new_body(type(self), metadata), Readings())
+        if source is not None:
+            fields["source"] = source
+        for name, value in fields.items():
+            if name not in self.__opkit_parts__:
+                known = ", ".join(["metadata", *self.__opkit_parts__])
+                raise TypeError(f"{type(self).__name__}() has no field {name!r}; declare it, or pass only {known}")
+            setattr(self, name, value)
 
     @property
     def body(self) -> Body:
         """Return the whole object as a dict, as untyped handlers receive it."""
-        return self._source.body
+        return Body.of(_built_body(self)) if is_built(self) else self._source.body
 
     @property
     def metadata(self) -> Meta:
@@ -150,6 +176,53 @@ class ResponseSource:
         self.meta = self.body.meta
 
 
+class _BuiltSource(ResponseSource):
+    """Hold the body of an object that a handler or a test has built."""
+
+    readings: Readings
+
+
+def is_built(value: object) -> bool:
+    """Return whether a value is an `opkit.Object` that was built, rather than read."""
+    return isinstance(value, Object) and isinstance(value._source, _BuiltSource)
+
+
+def is_foreign(cls: object) -> bool:
+    """Return whether a value is a resource class with `crd=False`."""
+    declaration = getattr(cls, "__opkit_declaration__", None)
+    return declaration is not None and declaration.crd is False
+
+
+def _new_body(cls: type[Object], metadata: object) -> Raw:
+    """Return the API version, kind and metadata of a new object. Raises `TypeError`."""
+    resource = selector_of((cls,))
+    meta = as_json(metadata)
+    if not isinstance(meta, dict):
+        raise TypeError(f'{cls.__name__}() needs metadata, as in {cls.__name__}(metadata={{"name": "web"}}, spec=...)')
+    key = (resource.group or "", resource.name)
+    builtin = next((builtin.kind for builtin in BUILTIN_RESOURCES if (builtin.group, builtin.plural) == key), None)
+    return {
+        "apiVersion": f"{resource.group}/{resource.version}" if resource.group else resource.version,
+        "kind": builtin or cls.__opkit_declaration__.kind or cls.__name__,
+        "metadata": meta,
+    }
+
+
+def _built_body(instance: Object) -> Raw:
+    """Return a built object as JSON, with the edits to its metadata and models."""
+    source = typing.cast(_BuiltSource, instance._source)
+    values = {name: vars(instance)[name] for name in instance.__opkit_parts__ if name in vars(instance)}
+    fields = restored_body(take_snapshot(values), as_json(values), source.readings.of(source.raw))
+    # Merely reading a field that was not given does not add it.
+    fields = {
+        name: value
+        for name, value in fields.items()
+        if name in source.raw or (value != {} and values[name] != instance.__opkit_parts__[name].default)
+    }
+    body = {**source.raw, "metadata": as_json(source.meta), **fields}
+    return {name: value for name, value in body.items() if value is not None}
+
+
 ResourceClass = type[Object] | type[KubernetesModel]
 """A class that names a resource: a subclass of `opkit.Object`, or a model of the `kubernetes` client."""
 
@@ -162,6 +235,8 @@ def is_resource_class(value: object) -> bool:
 def read_object(cls: type, raw: Raw, readings: Readings | None = None) -> Any:
     """Return a copy of a stored object as an instance of the class that names its resource. Raises `InvalidObject`."""
     if issubclass(cls, Object):
+        if is_foreign(cls) and (readings is None or readings.is_closed):
+            readings = Readings()  # its models must know what is stored, also outside a run
         return cls(ResponseSource(raw, readings))
     from opkit._crd import models
 
@@ -213,6 +288,8 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
         return _plain(value)
     if isinstance(value, enum.Enum):
         return as_json(value.value, nulls=nulls)
+    if is_built(value):
+        return _built_body(value)
     if is_library_object(value):  # first, because newer `kubernetes` models are pydantic models too
         return as_json(_library_json(value), nulls=nulls)
     is_secret = "pydantic" in sys.modules and hasattr(type(value), "get_secret_value")
@@ -224,7 +301,7 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
     if is_secret:
         return models.reveal_secret(value)
     found = models.written(type(value), value)
-    return found if nulls else without_nulls(found)
+    return found if nulls else as_stored(value, without_nulls(found))
 
 
 def _library_json(value: Any) -> Any:
@@ -286,14 +363,41 @@ class ObjectField:
             return self
         values = instance.__dict__
         if self.name not in values:
-            values[self.name] = self.read(instance._source)
+            source = instance._source
+            if is_foreign(owner) and source.readings is not None:
+                source.readings.of(source.raw).is_foreign = True
+            values[self.name] = self.read(source)
         return values[self.name]
 
     def __set__(self, instance: Object, value: Any) -> None:
+        if isinstance(instance._source, _BuiltSource):
+            self._assign(instance, instance._source, value)
+            return
         edit = "edit the model from patch.edit_status(...), or " if self.name == "status" else ""
         raise AttributeError(
             f"assigning to {self.name} does not update the object: {edit}assign to the handler's patch.{self.name}"
         )
+
+    def _assign(self, instance: Object, source: _BuiltSource, value: Any) -> None:
+        """Set this field of a built object. Raises `ValueError` for an invalid value."""
+        from opkit._crd import models
+
+        given = as_json(value)
+        readings = source.readings.of(source.raw)
+        kept = [reading for reading in readings if reading.part != self.name]
+        if value is not None and not (
+            is_model(type(value)) and type(value) in (self.form, *typing.get_args(self.form))
+        ):
+            try:
+                value = models.read(self.form, given, self.name)
+            except models.ModelValidationError as error:
+                # Not `InvalidObject`, which would blame a stored object.
+                problems = "; ".join(f"{path}: {message}" for path, message in error.errors)
+                raise ValueError(f"can't build a {type(instance).__name__}: {problems}") from None
+            kept.append(Reading(self.name, self.form, given, value))
+        readings[:] = kept
+        source.raw[self.name] = given
+        vars(instance)[self.name] = value
 
     def read(self, source: BodySource) -> Any:
         """Validate and return this field of a body. Raises `InvalidObject`."""
@@ -319,7 +423,11 @@ def read_part(type_: Any, source: BodySource, name: str, *, has_health: bool = F
     """
     model = _validated_part(type_, source, name, has_health=has_health)
     if source.readings is not None and model is not None:
-        source.readings.of(source.raw).append(Reading(name, type_, source.raw.get(name) or {}, model))
+        readings = source.readings.of(source.raw)
+        reading = Reading(name, type_, source.raw.get(name) or {}, model, is_foreign=readings.is_foreign)
+        readings.append(reading)
+        if reading.is_foreign:
+            link_models(reading.snapshot, reading)
     return model
 
 

@@ -38,6 +38,8 @@ class Salvaged:
     """The stored status without the invalid values that a write may remove. Unknown and required fields stay."""
     is_unwritten: bool
     """Whether the model can't be validated only because none of its fields, except for opkit's, is stored yet."""
+    omitted: Collection[Path]
+    """The paths of the stored values that the model lacks, because they are invalid."""
 
 
 def salvage(type_: Any, stored: Any, opkit_fields: Collection[str] = ("conditions",)) -> Salvaged:
@@ -58,7 +60,9 @@ def _salvage(type_: Any, stored: dict[str, Any], opkit_fields: Collection[str]) 
         kept = _without(stored, omitted)
         errors: list[ErrorDetails] = []
         try:
-            return Salvaged(models.validate(type_, kept), _without(stored, removable), is_unwritten=False)
+            return Salvaged(
+                models.validate(type_, kept), _without(stored, removable), is_unwritten=False, omitted=omitted
+            )
         except pydantic.ValidationError as error:
             errors = error.errors(include_url=False, include_context=False)
         except Exception:  # a user's validator may raise anything, and then names no field
@@ -77,7 +81,7 @@ def _salvage(type_: Any, stored: dict[str, Any], opkit_fields: Collection[str]) 
     is_unwritten = others.isdisjoint(schema.get("properties", others)) and (
         model == partial_model(type_, {key: one for key, one in kept.items() if key not in others})
     )
-    return Salvaged(model, _without(stored, removable), is_unwritten)
+    return Salvaged(model, _without(stored, removable), is_unwritten, omitted)
 
 
 def _may_omit(path: Path, kind: str, stored: Any, schema: Schema) -> bool:

@@ -35,7 +35,7 @@ class StatusEdit:
         self.is_unedited: dict[Path, bool] = {}
         """Whether each field of the changes is there only because the map or model around it was assigned."""
         self._stored: Raw = raw.get("status") or {}
-        self._reading = Reading("status", type_, self._stored, self.model)
+        self._reading = Reading("status", type_, self._stored, self.model, is_foreign=readings.is_foreign)
         self._readings = readings
         readings.append(self._reading)
         self._errors: dict[str, ValueError] = {}
@@ -62,6 +62,8 @@ class StatusEdit:
 
     def missing_defaults(self, *statuses: Any) -> Raw:
         """Return the model's values for the fields that neither the stored status nor any of these has."""
+        if self._readings.is_foreign:
+            return {}
         # Conditions are shared with the `conditions` argument, and with other controllers.
         fields = {key: value for key, value in self._fields.items() if key != "conditions"}
         return _missing(fields, [self._stored, *(status or {} for status in statuses)], schema_of(self.type))

@@ -107,7 +107,7 @@ class ClusterEdits:
     @recorded
     def add(
         self,
-        resource: ResourceName | Mapping[str, Any] | LibraryObject,
+        resource: ResourceName | Mapping[str, Any] | LibraryObject | Object,
         name: str | None = None,
         namespace: str = "default",
         *,
@@ -120,9 +120,9 @@ class ClusterEdits:
         Create an object and return a handle to it. A missing namespace is created too.
 
         `body` holds the top-level fields, such as `spec`, `data` and `status`. In place of a resource and a name,
-        a whole manifest can be passed, as a dict or as a model of the `kubernetes` client.
+        a whole manifest can be passed, as a dict, an `opkit.Object` or a model of the `kubernetes` client.
         """
-        if isinstance(resource, Mapping) or is_library_object(resource):
+        if isinstance(resource, Mapping | Object) or is_library_object(resource):
             (manifest,) = read_manifests([cast(Manifests, resource)])
             resource = self._names.endpoint_for(manifest).resource()
             name = name or manifest["metadata"]["name"]

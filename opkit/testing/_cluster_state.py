@@ -13,6 +13,7 @@ from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import Raw
 from opkit._core.api.children import is_anchor
 from opkit._core.api.marks import find_mark
+from opkit._core.api.resource import CRDS
 
 Path = tuple[str, ...]
 
@@ -28,6 +29,9 @@ _BOOKKEEPING = re.compile(
     r"metadata\.(name|namespace|uid|resourceVersion|creationTimestamp)$|status\.kopf\."
     r"|metadata\.annotations\.(kopf\.|deprecated\.daemonset\.|.*/(last-handled-configuration|touch-dummy|kopf-managed)$)"
 )
+EVENT_KINDS = frozenset({("", "events"), ("events.k8s.io", "events")})
+ACTIVITY_KINDS = EVENT_KINDS | {("coordination.k8s.io", "leases")}
+"""The kinds that record an operator's activity, and are no results of it."""
 GENERATION = ("metadata", "generation")
 _GENERATE_NAME = ("metadata", "generateName")
 
@@ -79,12 +83,12 @@ def snapshot(store: ClusterStore, ignore: Collection[str], *, is_strict: bool = 
     bodies: dict[Key, Raw] = {}
     aliases: dict[str, str] = {}
     for kind, record in store.all_records():
-        if kind.plural in ("events", "leases"):
+        if kind.key in ACTIVITY_KINDS:
             continue
         key = Key(kind.kind, record.namespace, record.name, kind.group)
         aliases[record.uid] = f"<UID of {key}>" if is_strict else f"<UID of a {kind.kind}>"
         read = kind.preferred.decode if is_strict and kind.served_versions else Record.body
-        bodies[key] = {} if kind.plural == "customresourcedefinitions" else read(record)
+        bodies[key] = {} if kind.key == CRDS.kind_key else read(record)
         bodies[key].get("metadata", {}).pop("managedFields", None)
         if is_strict and kind.key == ("", "services"):
             aliases |= dict.fromkeys(bodies[key]["spec"].get("clusterIPs", ()), f"<IP of {key}>")

@@ -19,7 +19,7 @@ from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import ClusterStore
 from opkit._core.api.body import metadata
 from opkit._crd.library_objects import is_library_object
-from opkit._crd.objects import body_of
+from opkit._crd.objects import Object, body_of
 from opkit.errors import NotFound
 from opkit.testing._cluster_state import UID, RandomValues, State, differences, snapshot
 from opkit.testing._references import Handle, Reference, Target, endpoint_of
@@ -158,7 +158,7 @@ def _owners(store: ClusterStore, uids: Collection[str]) -> dict[str, Handle]:
 
 def _copied(value: Any, uids: Mapping[str, str]) -> Any:
     """Deep-copy an argument, because the test may modify it later, and replace these UIDs in it."""
-    if is_library_object(value):
+    if isinstance(value, Object) or is_library_object(value):
         value = body_of(value)
     if isinstance(value, dict):
         return {key: _copied(item, uids) for key, item in value.items()}

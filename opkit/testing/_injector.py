@@ -18,6 +18,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.triggers import Trigger
 from opkit.testing._cluster_edits import as_received, describe
+from opkit.testing._cluster_state import EVENT_KINDS
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._convergence import check, play, recorded, state, vary_random_values
 from opkit.testing._failures import REQUEUE_HINT, NotSettled
@@ -502,4 +503,4 @@ def _versions(store: ClusterStore) -> dict[str, int]:
     """
     Return each object's resource version by UID. Events get 0, so that updates of their counts are not seen as changes.
     """
-    return {record.uid: 0 if kind.plural == "events" else record.version for kind, record in store.all_records()}
+    return {record.uid: 0 if kind.key in EVENT_KINDS else record.version for kind, record in store.all_records()}

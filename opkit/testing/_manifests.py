@@ -11,11 +11,11 @@ from typing import Any, TypeAlias, cast
 from opkit._apiserver.writes import payloads
 from opkit._core.api.body import Raw, serialize
 from opkit._crd.library_objects import LibraryObject, is_library_object
-from opkit._crd.objects import as_json, body_of
+from opkit._crd.objects import Object, as_json, body_of
 from opkit._files.crd_files import only_crds
 from opkit._files.reader import FileError
 
-Manifests: TypeAlias = "str | os.PathLike[str] | Mapping[str, Any] | LibraryObject | Sequence[Manifests]"
+Manifests: TypeAlias = "str | os.PathLike[str] | Mapping[str, Any] | LibraryObject | Object | Sequence[Manifests]"
 
 
 def read_manifests(sources: Iterable[Manifests]) -> list[Raw]:
@@ -31,7 +31,7 @@ def _flattened(sources: Iterable[Manifests]) -> Iterator[Path | Raw]:
             yield from _from_path(Path(source))
         elif isinstance(source, list | tuple):
             yield from _flattened(source)
-        elif isinstance(source, Mapping) or is_library_object(source):
+        elif isinstance(source, Mapping | Object) or is_library_object(source):
             yield payloads.decode(serialize(as_json(body_of(cast(Any, source)))))
         else:
             raise TypeError(f"apply() takes paths, manifests as dicts, and lists of them, not {type(source).__name__}")

@@ -44,6 +44,7 @@ def project_files(names: ResourceNames, *, typed: bool, opkit: OpkitSource | Non
 
 def _words(names: ResourceNames) -> dict[str, str]:
     """Return what replaces each `Shop` name. Of two that start alike, the longer one comes first."""
+    deployments = "deployments.apps" if names.plural == "deployments" else "deployments"
     return {
         "shop-operator": names.installation,
         "<operator name>": names.operator,
@@ -51,8 +52,8 @@ def _words(names: ResourceNames) -> dict[str, str]:
         "patch shops": f"patch {names.for_kubectl}",
         '"shops"': f'"{names.for_kubectl}"',
         "example.com": names.group,
-        # The user's kind may be Deployment too.
-        **({'"deployments"': '"deployments.apps"'} if names.plural == "deployments" else {}),
+        '"deployments"': f'"{deployments}"',
+        "get deployments": f"get {deployments}",
         "shops": names.plural,
         "shop": names.singular,
         "Shop": names.kind,

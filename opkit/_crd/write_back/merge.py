@@ -33,9 +33,10 @@ class Merge:
         Create the merge. With `is_admission`, any list item may replace a stored one, and an ambiguous one is an error.
 
         With `is_explicit`, the handler has set the values as they are, including defaults and validators' results. Only
-        undeclared fields and the notation of numbers and times are then restored.
+        undeclared fields and the notation of numbers and times are then restored. It does not apply to a kind
+        with `crd=False`.
         """
-        self._is_explicit = is_explicit
+        self._is_explicit = is_explicit and not any(reading.is_foreign for reading in readings)
         self._has_readings = bool(readings)
         self._by_id = collections.ChainMap(*(reading.origins_by_id for reading in readings))
         self._is_admission = is_admission and self._has_readings
@@ -99,7 +100,10 @@ class Merge:
                 origins |= self._match(items, now, origins, origin)
                 if self._is_admission:
                     _check_unmatched(now, origins, origin)
-        return [self.whole(item, now[index], origins.get(index)) for index, item in enumerate(items)]
+        merged = [self.whole(item, now[index], origins.get(index)) for index, item in enumerate(items)]
+        if origin is not None and origin.holds(list):
+            merged += [clone(item) for item in origin.unread_items() if item not in merged]
+        return merged
 
     def _match(
         self, items: list[Snapshot], now: list[Any], known: dict[int, Origin], origin: Origin

@@ -7,7 +7,7 @@ import contextlib
 import dataclasses
 import datetime
 import functools
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from opkit._crd import models
@@ -27,6 +27,8 @@ class Origin:
     schema: Schema
     path: Path
     snapshot: Snapshot = dataclasses.field(default_factory=Snapshot)
+    unread: Collection[Path] = ()
+    """The paths below the spec or status of the invalid values that a write must keep."""
 
     @property
     def value(self) -> Any:
@@ -42,7 +44,14 @@ class Origin:
         """Return the origins of the fields that are both stored and declared."""
         snapshots = self.snapshot.fields(self.read) if self.holds(dict) else {}
         return {
-            key: Origin(self.stored[key], self.read[key], field_schema(self.schema, key), (*self.path, key), snapshot)
+            key: Origin(
+                self.stored[key],
+                self.read[key],
+                field_schema(self.schema, key),
+                (*self.path, key),
+                snapshot,
+                self.unread,
+            )
             for key, snapshot in snapshots.items()
             if key in self.stored
         }
@@ -54,10 +63,22 @@ class Origin:
             return []
         snapshots = self.snapshot.items(self.read)
         schema = self.schema.get("items", {})
+        readable = [position for position in range(len(self.stored)) if not self._is_unread(position)]
+        ranks = _stored_positions([self.stored[position] for position in readable], self.read)
+        positions = {index: readable[rank] for index, rank in ranks.items()}
         return [
-            Origin(self.stored[position], self.read[index], schema, (*self.path, position), snapshots[index])
-            for index, position in _stored_positions(self.stored, self.read).items()
+            Origin(
+                self.stored[position], self.read[index], schema, (*self.path, position), snapshots[index], self.unread
+            )
+            for index, position in positions.items()
         ]
+
+    def unread_items(self) -> list[Any]:
+        """Return the stored list items that the model has rejected, and that a write must keep."""
+        return [item for position, item in enumerate(self.stored) if self._is_unread(position)]
+
+    def _is_unread(self, position: int) -> bool:
+        return (*self.path[1:], position) in self.unread
 
     def walk(self) -> Iterator[Origin]:
         """Yield the origins of the models, maps and lists that the handler has received, at any depth."""
@@ -67,7 +88,7 @@ class Origin:
                 yield from child.walk()
 
 
-def read_origin(part: str, type_: Any, stored: Any, snapshot: Snapshot) -> Origin:
+def read_origin(part: str, type_: Any, stored: Any, snapshot: Snapshot, *, is_foreign: bool = False) -> Origin:
     """Return the origin of a whole spec or status. It is read again, because the handler may have edited its model."""
     schema: Schema = {}
     # Each step runs the user's code, which may raise anything.
@@ -78,7 +99,10 @@ def read_origin(part: str, type_: Any, stored: Any, snapshot: Snapshot) -> Origi
     if part == "status":
         with contextlib.suppress(Exception):
             found = salvage(type_, stored)
-            return Origin(found.cleaned, _dumped(type_, found.model), schema, (part,), snapshot)
+            # What a partial class rejects may be valid for the real CRD.
+            return Origin(
+                stored if is_foreign else found.cleaned, _dumped(type_, found.model), schema, (part,), snapshot
+            )
     return Origin(stored, _declared(stored, schema), schema, (part,))
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from opkit._core.api.body import LEAVES, Raw
 from opkit._core.api.patch_fields import Path, fields_of, value_at
 from opkit._core.api.patches import same
+from opkit._crd.write_back.foreign import without_defaults
 from opkit._crd.write_back.leaves import leaves
 from opkit._crd.write_back.readings import ObjectReadings, Reading
 from opkit._crd.write_back.snapshots import Snapshot, serial_of
@@ -31,8 +32,12 @@ def restored_patch(
         restored = (done or {}).get(part)
         if (found := readings.of_part(part)) and not same(now[part], restored) and _may_hold_model(field, found):
             merge = _merge_of(found, is_admission=is_admission, is_explicit=True)
-            walk = _PatchWalk(merge, omits_defaults=part != "status" and not readings.is_patched)
+            walk = _PatchWalk(
+                merge, omits_defaults=readings.is_foreign or (part != "status" and not readings.is_patched)
+            )
             patch[part] = walk.restored(field, now[part], found[-1].origin, restored)
+        if readings.is_foreign:
+            patch[part] = without_defaults(field.value, patch[part])
     return patch
 
 

@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 class Reading:
     """Hold a model as it was read from one top-level field of an object, such as `spec`."""
 
-    def __init__(self, part: str, type_: Any, stored: Any, model: Any) -> None:
+    def __init__(self, part: str, type_: Any, stored: Any, model: Any, *, is_foreign: bool = False) -> None:
+        self.is_foreign = is_foreign
         self.part = part
         self.type = type_
         self.stored = stored
@@ -26,7 +27,7 @@ class Reading:
         """Return the origin of the whole model."""
         from opkit._crd.write_back.origins import read_origin  # loads pydantic
 
-        return read_origin(self.part, self.type, self.stored, self.snapshot)
+        return read_origin(self.part, self.type, self.stored, self.snapshot, is_foreign=self.is_foreign)
 
     @functools.cached_property
     def origins_by_id(self) -> dict[int, Origin | None]:
@@ -40,6 +41,8 @@ class Reading:
 class ObjectReadings(list[Reading]):
     """List the readings of one object, oldest first."""
 
+    is_foreign = False
+    """Whether the handler has named the object's kind with a class that has `crd=False`."""
     is_patched = False
     """Whether the handler has patched the object through `cluster`, so that an absent field may exist by now."""
 

@@ -18,7 +18,7 @@ from opkit._core.api.owner_references import already_owned, controller_of, has_s
 from opkit._core.api.resource import path_segment
 from opkit._core.api.watch import MetadataBody
 from opkit._crd.library_objects import is_library_object
-from opkit._crd.objects import Object, as_json, body_of
+from opkit._crd.objects import Object, as_json, body_of, is_built, is_foreign
 from opkit._runtime.children.marks import RELEASED, RETAINED, is_cross_namespace
 from opkit._runtime.writer.unset_fields import omit_all
 
@@ -53,7 +53,17 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
 def _check_type(body: Any, verb: str) -> None:
     """Raise `TypeError` for the values that are often mistaken for a manifest."""
     if isinstance(body, Object):
-        raise TypeError(f"a {type(body).__name__} can't be sent as a whole: use the handler's patch, or send a dict")
+        name = type(body).__name__
+        if not is_built(body):
+            raise TypeError(
+                f"a {name} can't be sent as a whole if it was read: use a patch, send its .body, or build a new one "
+                f"with {name}(metadata=..., spec=...)"
+            )
+        if verb == "replace" and is_foreign(type(body)):
+            raise TypeError(
+                f"cluster.replace() would erase the fields that {name} doesn't declare, because it has crd=False; use "
+                "cluster.patch() or cluster.apply()"
+            )
     if isinstance(body, type):
         raise TypeError(f"cluster.{verb}() takes an object, not the class {body.__name__}")
     if isinstance(body, (CreateOnly, Retained)):

@@ -166,8 +166,8 @@ class Patch(dict[str, Any]):
         Return the stored status as an instance of `model`, or one with defaults if there is none.
 
         What you change in it is written, also after an early return or an exception. Other fields keep their stored
-        values, and absent ones get their defaults. A second call returns the same instance. Raises `TypeError` if a
-        required field has no value, so give each field a default.
+        values, and absent ones get their defaults, unless the kind has `crd=False`. A second call returns the same
+        instance. Raises `TypeError` if a required field has no value, so give each field a default.
 
         ```python
         import pydantic
@@ -318,16 +318,24 @@ class Patch(dict[str, Any]):
         from opkit._crd.changes import changes
 
         readings = self._readings.of_part(part)
+        is_foreign = self._readings.is_foreign
         if part != "status":
             # The server fills in the defaults of a spec, except those that are meant to stay absent.
             return changes(
-                self._stored.get(part), model, defaults=False, readings=readings, is_admission=self._is_admission
+                self._stored.get(part),
+                model,
+                defaults=False,
+                readings=readings,
+                is_admission=self._is_admission,
+                is_foreign=is_foreign,
             )
         if self._own_writes:
             written = as_known(dict(self._stored), self._own_writes).get(part)
-            found = changes_after_writes(self._stored.get(part), written, model, readings)
+            found = changes_after_writes(self._stored.get(part), written, model, readings, is_foreign=is_foreign)
         else:
-            found = changes(self._stored.get(part), model, readings=readings, is_admission=self._is_admission)
+            found = changes(
+                self._stored.get(part), model, readings=readings, is_admission=self._is_admission, is_foreign=is_foreign
+            )
         if self._external_fields.is_incomplete:
             self._external_fields.written.update(key for key, value in found.items() if value)
         return {key: value for key, value in found.items() if self._may_change(key, value, model)}
@@ -372,7 +380,10 @@ class Patch(dict[str, Any]):
                 _merge_edits(branch, before, after)
                 if branch:
                     self[part] = branch
-        for part in {reading.part for reading in self._readings} & self.keys():
+        parts = {reading.part for reading in self._readings}
+        if self._readings.is_foreign:
+            parts |= {part for part, value in self.items() if is_model(type(value))}
+        for part in parts & self.keys():
             now = as_json(self[part], nulls=True)
             self._unedited |= unedited_in_part(part, take_snapshot(self[part]), now, self._readings.of_part(part))
             restored = self._restored_part(part)

@@ -25,7 +25,7 @@ from opkit._core.config.settings import Settings
 from opkit._core.reconcile.external_fields import ExternalFields
 from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
-from opkit._crd.objects import Object, read_object, read_part
+from opkit._crd.objects import Object, is_foreign, read_object, read_part
 from opkit._crd.write_back.readings import Readings
 from opkit._registry.declarations.arguments import NEED_CONTENT, ArgumentGroup, names
 from opkit._registry.declarations.signature import TypedArgument
@@ -154,6 +154,11 @@ class ObjectSource(Source):
         readings: Readings = self.__dict__.setdefault("_readings", Readings())
         return readings
 
+    def note_foreign_kind(self, handler: Handler) -> None:
+        """Record that the object's kind is another project's, if the handler's resource class says so."""
+        if is_foreign(handler.resource_class):
+            self.readings.of(self.raw).is_foreign = True
+
 
 def _body(source: ObjectSource) -> Body:
     """
@@ -194,6 +199,7 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
     errors: dict[tuple[str, str], None] = {}
     cause: BaseException | None = None
     made: dict[type[Object], Object] = {}
+    source.note_foreign_kind(handler)
     for one in handler.typed:
         if one.cls is not None and one.cls not in made:
             made[one.cls] = one.cls(source)
@@ -382,6 +388,7 @@ class RunLogger(logging.LoggerAdapter[logging.Logger]):
 
 def _patch(run: Run) -> Patch:
     patch = Patch(stored=run.raw)
+    run.note_foreign_kind(run.handler)
     patch._readings = run.readings.of(run.raw)
     patch._own_writes = run.own_writes
     patch._external_fields = run.tools.external_fields

@@ -55,6 +55,7 @@ class WebhookSource(ObjectSource):
     def __init__(self, handler: Handler, raw: Raw, resource: Resource, settings: Settings) -> None:
         super().__init__(raw, resource, f"the webhook {handler.name}", settings=settings)
         self.handler = handler
+        self.note_foreign_kind(handler)
 
     def names(self) -> frozenset[str]:
         return self.role.known

@@ -6,7 +6,7 @@ from typing import Any
 
 from opkit.testing._cluster_edits import ClusterEdits
 
-_LEASES = "leases"
+_LEASES = "leases.coordination.k8s.io"
 
 
 class Lease:

@@ -135,7 +135,7 @@ class _RandomFaults:
             self.rng.choice(leases).delete()
 
     def _leases(self) -> list[Lease]:
-        found = [one.metadata for one in self._replica_group.list("leases")]
+        found = [one.metadata for one in self._replica_group.list("leases.coordination.k8s.io")]
         return [self._replica_group.lease(meta["name"], meta["namespace"]) for meta in found]
 
     def end(self) -> None:

@@ -11,7 +11,7 @@ from opkit._core.api import conditions
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import merged
 from opkit.errors import ApiError
-from opkit.testing._cluster_state import Key, snapshot
+from opkit.testing._cluster_state import ACTIVITY_KINDS, Key, snapshot
 from opkit.testing._harness import Harness
 from opkit.testing._references import Handle
 from opkit.testing._schema_check.results import Result, judge
@@ -115,7 +115,7 @@ class Trial:
         """Copy a namespace with the objects that the test has put there, as far as the server allows."""
         for kind, record in list(self._op.store.all_records()):
             is_source = kind.key == ("", "namespaces") and record.name == source
-            if (is_source or record.namespace == source) and kind.plural not in ("events", "leases"):
+            if (is_source or record.namespace == source) and kind.key not in ACTIVITY_KINDS:
                 body = self._op.get(kind.preferred.resource(), record.name, source)
                 meta = {key: body.metadata.get(key) for key in ("labels", "annotations")}
                 if not body.metadata.get("ownerReferences"):

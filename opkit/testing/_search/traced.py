@@ -20,7 +20,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._crd.library_objects import is_library_object
 from opkit._registry.plan.parts import Handler, KopfHandler
 from opkit.testing._callers import caller
-from opkit.testing._cluster_state import Key, State, snapshot
+from opkit.testing._cluster_state import ACTIVITY_KINDS, EVENT_KINDS, Key, State, snapshot
 from opkit.testing._connection import ProcessConnection
 from opkit.testing._injector import FakeEventInjector
 from opkit.testing._process import RESYNCS
@@ -170,7 +170,7 @@ class TracedInjector(FakeEventInjector):
         if self.store.webhooks.dispatcher.in_flight:
             return None
         where, plural = caller(self._handler_files), request.resource.plural
-        if not where and plural in ("events", "leases"):
+        if not where and request.resource.kind_key in ACTIVITY_KINDS:
             return None
         name = f"{request.verb}:{plural}{f'.{request.subresource}' if request.subresource else ''}"
         return self._intercept(request, f"{name}:{self._count(name)}", where)
@@ -196,7 +196,7 @@ class TracedInjector(FakeEventInjector):
 
     def _list(self, resource: Resource, namespace: str | None) -> Sequence[Body]:
         bodies = super()._list(resource, namespace)
-        if resource.plural == "events":
+        if resource.kind_key in EVENT_KINDS:
             return self._observe("events", bodies)
         return [self._observe_body(body) for body in bodies]
 

@@ -8,11 +8,10 @@ import pytest
 import yaml
 
 from opkit._registry.declarations.arguments import ARGUMENTS
-from opkit._registry.plan.resource_names import group_of
 
 TEMPLATES = pytest.mark.parametrize("options", [(), ("--plain",)], ids=["typed", "plain"])
 
-HANDLER_ARGUMENTS = [name.title() for name in ARGUMENTS if name.isalpha() and group_of(f"{name}s") is None]
+HANDLER_ARGUMENTS = [name.title() for name in ARGUMENTS if name.isalpha()]
 MEANINGFUL = [
     *HANDLER_ARGUMENTS,
     *("New", "Diff", "Type", "Self"),  # other parameters that opkit rejects
@@ -20,9 +19,17 @@ MEANINGFUL = [
     *("Any", "Annotated", "BaseModel", "Field", "Op", "Opkit", "Reconcile", "Containers"),  # the templates
     *("On", "Null", "Y"),  # YAML
     *("Lease", "Binding", "List", "Workshop"),
+    *("Pod", "Event", "Secret", "Service", "Node", "Job", "Endpoints", "CustomResourceDefinition"),  # built-in
     "L" + "o" * 57 + "g",
 ]
-KINDS = ["Cluster", "None", "Role", *(pytest.param(kind, marks=pytest.mark.full) for kind in MEANINGFUL)]
+KINDS = [
+    "Cluster",
+    "None",
+    "Role",
+    "CronJob",
+    "Deployment",
+    *(pytest.param(kind, marks=pytest.mark.full) for kind in MEANINGFUL),
+]
 
 
 @pytest.fixture
@@ -50,7 +57,7 @@ def test_project_reconciles_its_sample(create, opkit_command, event_injector, ki
     op = event_injector(Path("handlers.py").absolute())
     op.add(sample)
     op.drain()
-    assert op.get("deployments", "first").spec["replicas"] == 2
+    assert op.get("deployments.apps", "first").spec["replicas"] == 2
     resource = re.search(r"kubectl patch (\S+)", Path("README.md").read_text())[1]
     assert op.get(resource, "first").status["replicas"] == 0
 

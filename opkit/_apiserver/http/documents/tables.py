@@ -60,7 +60,8 @@ _BUILTIN: dict[str, tuple[PrinterColumn, ...]] = {
 
 def table(endpoint: Endpoint, bodies: list[Raw], list_meta: Raw, now: datetime.datetime, include: str) -> Raw:
     """Return a Table of these objects. `include` selects each row's object: `Metadata`, `Object` or `None`."""
-    columns = endpoint.version.columns or _BUILTIN.get(endpoint.kind.plural) or (_AGE,)
+    builtin = _BUILTIN.get(endpoint.kind.plural) if endpoint.kind.is_builtin else None
+    columns = endpoint.version.columns or builtin or (_AGE,)
     # kube-apiserver stops at the first column whose path it can't parse.
     columns = tuple(itertools.takewhile(lambda one: one.path == _INVOLVED or jsonpath.is_valid(one.path), columns))
     return {

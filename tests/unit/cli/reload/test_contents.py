@@ -2,6 +2,7 @@
 
 import asyncio
 import datetime
+import json
 import random
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from opkit._apiserver.store import ClusterStore
 from opkit._cli.embedded_webhooks import WebhookClient
 from opkit._cli.reload.contents import ManifestApplier
+from opkit._crd.placeholders import as_placeholder, is_placeholder
 from opkit.testing._crds import permissive_crd
 
 
@@ -38,6 +40,23 @@ def test_manifest_is_applied_again_only_when_its_file_changes(store, tmp_path):
         store.patch(store.endpoint("", "v1", "configmaps"), "one", "default", {"data": {"key": "mine"}})
     assert seen == ["a", "mine", "b", "a"]
     assert list(contents.files()) == [file]
+
+
+def test_placeholder_replaces_a_generated_crd_but_no_real_one(store, tmp_path):
+    crd = permissive_crd("cakes", "Cake", "example.com")
+    crds = store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
+    contents = applier(store, tmp_path)
+
+    def has_placeholder_after_reload():
+        asyncio.run(contents.apply_changes([], None, [as_placeholder(crd)]))
+        return is_placeholder(store.find(crds, "cakes.example.com").body())
+
+    asyncio.run(contents.apply_changes([crd]))
+    assert has_placeholder_after_reload()
+    (tmp_path / "real.json").write_text(json.dumps(crd))
+    assert not has_placeholder_after_reload()
+    (tmp_path / "real.json").unlink()
+    assert not has_placeholder_after_reload()
 
 
 def test_crd_of_a_class_overrides_the_crd_file(store, tmp_path):

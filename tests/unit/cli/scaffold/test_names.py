@@ -32,7 +32,6 @@ def test_group_that_only_resembles_k8s_io_is_accepted():
         ("shop", "example.com", "web-shop", "'web-shop' is not a valid kind"),
         ("shop", "example", None, "'example' is not a valid API group"),
         ("shop", "shops.k8s.io", None, "'shops.k8s.io' is not a valid API group: use a domain that you own"),
-        ("event", "example.com", None, "events is a built-in resource: choose another kind with --kind"),
         ("shop", "example.com", "cluster", "pass --kind with a capital letter"),
         ("shop", "example.com", "A" * 60, "pass --kind with up to 59 characters"),
         ("shop", ".".join(["a" * 61] * 4), "Website", "pass a shorter --group"),
