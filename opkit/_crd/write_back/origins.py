@@ -99,10 +99,9 @@ def read_origin(part: str, type_: Any, stored: Any, snapshot: Snapshot, *, is_fo
     if part == "status":
         with contextlib.suppress(Exception):
             found = salvage(type_, stored)
-            # What a partial class rejects may be valid for the real CRD.
-            return Origin(
-                stored if is_foreign else found.cleaned, _dumped(type_, found.model), schema, (part,), snapshot
-            )
+            if is_foreign:  # what a partial class rejects may be valid for the real CRD
+                return Origin(stored, _dumped(type_, found.model), schema, (part,), snapshot, found.omitted)
+            return Origin(found.cleaned, _dumped(type_, found.model), schema, (part,), snapshot)
     return Origin(stored, _declared(stored, schema), schema, (part,))
 
 

@@ -154,11 +154,6 @@ class ObjectSource(Source):
         readings: Readings = self.__dict__.setdefault("_readings", Readings())
         return readings
 
-    def note_foreign_kind(self, handler: Handler) -> None:
-        """Record that the object's kind is another project's, if the handler's resource class says so."""
-        if is_foreign(handler.resource_class):
-            self.readings.of(self.raw).is_foreign = True
-
 
 def _body(source: ObjectSource) -> Body:
     """
@@ -189,6 +184,12 @@ OBJECT_MAKERS: Makers = {
 ObjectSource.makers = OBJECT_MAKERS
 
 
+def note_foreign_kind(handler: Handler, source: ObjectSource) -> None:
+    """Record that an object's kind is another project's, if the handler's resource class says so."""
+    if is_foreign(handler.resource_class):
+        source.readings.of(source.raw).is_foreign = True
+
+
 def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
     """
     Parse an object into the models that a handler's parameters are annotated with, and return them by parameter name.
@@ -199,7 +200,7 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
     errors: dict[tuple[str, str], None] = {}
     cause: BaseException | None = None
     made: dict[type[Object], Object] = {}
-    source.note_foreign_kind(handler)
+    note_foreign_kind(handler, source)
     for one in handler.typed:
         if one.cls is not None and one.cls not in made:
             made[one.cls] = one.cls(source)
@@ -388,7 +389,7 @@ class RunLogger(logging.LoggerAdapter[logging.Logger]):
 
 def _patch(run: Run) -> Patch:
     patch = Patch(stored=run.raw)
-    run.note_foreign_kind(run.handler)
+    note_foreign_kind(run.handler, run)
     patch._readings = run.readings.of(run.raw)
     patch._own_writes = run.own_writes
     patch._external_fields = run.tools.external_fields

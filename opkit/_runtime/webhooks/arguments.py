@@ -19,7 +19,7 @@ from opkit._registry.plan.parts import AdmissionWebhook, Handler
 from opkit._runtime.handlers.blocking_cluster import BlockingCluster
 from opkit._runtime.handlers.cluster import Cluster
 from opkit._runtime.handlers.patch import Patch
-from opkit._runtime.handlers.run import OBJECT_MAKERS, Calls, ObjectSource
+from opkit._runtime.handlers.run import OBJECT_MAKERS, Calls, ObjectSource, note_foreign_kind
 from opkit._runtime.handlers.values import UserInfo
 from opkit._runtime.writer.writer import Writer
 
@@ -55,7 +55,7 @@ class WebhookSource(ObjectSource):
     def __init__(self, handler: Handler, raw: Raw, resource: Resource, settings: Settings) -> None:
         super().__init__(raw, resource, f"the webhook {handler.name}", settings=settings)
         self.handler = handler
-        self.note_foreign_kind(handler)
+        note_foreign_kind(handler, self)
 
     def names(self) -> frozenset[str]:
         return self.role.known

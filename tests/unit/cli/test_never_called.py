@@ -9,7 +9,7 @@ pytestmark = pytest.mark.rule("23.21")
 HANDLERS = """
 import opkit
 
-@opkit.resource("example.com", "v1", "policies")
+@opkit.resource("example.com", "v1", "policies", crd=True)
 class Policy(opkit.Object): ...
 
 @opkit.reconcile("v1", "secrets")
