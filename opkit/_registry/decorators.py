@@ -13,7 +13,6 @@ import inspect
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
-from opkit._core.api.body import Body
 from opkit._core.api.selector import AnyLabelSelector
 from opkit._core.api.watch import Watch
 from opkit._core.config.defaults import starting_with
@@ -63,9 +62,10 @@ A group, version or resource name passed to a decorator. An `opkit.Object` subcl
 ResourceName = ResourceNamePart | tuple[str, ...]
 """A resource in a decorator option: a name such as `"deployments.apps"`, a tuple of its parts, or a class."""
 
-BodyFilter = Filter | Callable[[Body], object]
-UpdateFilter = Filter | Callable[[Body, Body], object]
-DeleteFilter = Filter | Callable[[Body], object] | Callable[[Body, bool], object]
+# A function may annotate its bodies with `opkit.Body` or with any models.
+BodyFilter = Filter | Callable[[Any], object]
+UpdateFilter = Filter | Callable[[Any, Any], object]
+DeleteFilter = Filter | Callable[[Any], object] | Callable[[Any, bool], object]
 
 
 # Options of kopf's decorators, with their opkit equivalents.
@@ -148,7 +148,7 @@ def reconcile(
     on_invalid: Callable[..., Any] | None = None,
     health: bool = False,
     error_condition: str | None = None,
-    throttle_key: Callable[[Body], Hashable] | None = None,
+    throttle_key: Callable[[Any], Hashable] | None = None,
     external_fields: str | Sequence[str] | None = None,
     registry: Registry | None = None,
 ) -> Callable[[F], F]:

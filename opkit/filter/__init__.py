@@ -5,6 +5,8 @@ Filters are synchronous, take positional arguments, and return true to accept an
 
     add(body)   update(new, old)   delete(body) or delete(body, final_state_unknown)   generic(body)
 
+A body is an `opkit.Body`, unless its parameter is annotated with the resource's class.
+
 Without arguments, each decorator turns a function into a `Filter`. Combine filters with `&`, `|` and `~`, and pass them
 to a controller:
 
@@ -41,7 +43,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar, overload
 
-from opkit._core.api.body import Body
 from opkit._core.api.watch import Watch
 from opkit._crd.objects import is_resource_class
 from opkit._registry.decorators import ResourceNamePart, event_filter
@@ -58,7 +59,7 @@ def add(  # type: ignore[overload-overlap]
     *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]: ...
 @overload
-def add(function: Callable[[Body], object], /) -> Filter: ...
+def add(function: Callable[[Any], object], /) -> Filter: ...
 def add(*args: Any, **options: Any) -> Any:
     """
     Filter additions, including the objects of the initial list: `(body) -> bool`.
@@ -77,7 +78,7 @@ def update(  # type: ignore[overload-overlap]
     *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]: ...
 @overload
-def update(function: Callable[[Body, Body], object], /) -> Filter: ...
+def update(function: Callable[[Any, Any], object], /) -> Filter: ...
 def update(*args: Any, **options: Any) -> Any:
     """
     Filter the updates that passed the default filters: `(new, old) -> bool`.
@@ -100,7 +101,7 @@ def delete(  # type: ignore[overload-overlap]
     *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]: ...
 @overload
-def delete(function: Callable[[Body], object] | Callable[[Body, bool], object], /) -> Filter: ...
+def delete(function: Callable[[Any], object] | Callable[[Any, bool], object], /) -> Filter: ...
 def delete(*args: Any, **options: Any) -> Any:
     """
     Filter deletions: `(body) -> bool` or `(body, final_state_unknown) -> bool`.
@@ -121,7 +122,7 @@ def generic(  # type: ignore[overload-overlap]
     *resource: ResourceNamePart | Watch, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]: ...
 @overload
-def generic(function: Callable[[Body], object], /) -> Filter: ...
+def generic(function: Callable[[Any], object], /) -> Filter: ...
 def generic(*args: Any, **options: Any) -> Any:
     """
     Filter events of any kind: `(body) -> bool`, with the new body for updates.

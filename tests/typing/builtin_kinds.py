@@ -96,3 +96,21 @@ def injector(op: FakeEventInjector) -> None:
     op.modify((V1Pod, "first"), {"spec": {}})
     op.fail("apply", V1Service).once(status=500)
     op.delete((V1Pod, "first"))
+
+
+def is_named(body: V1Pod | V1Service) -> bool:
+    return body.metadata is not None
+
+
+@opkit.filter.update
+def spec_changed(new: V1Pod, old: V1Pod) -> bool:
+    return new.spec != old.spec
+
+
+assert_type(spec_changed & ~opkit.filter.generic(is_named), opkit.filter.Filter)
+NAMED_PODS = opkit.watch(V1Pod, generic=is_named)
+
+
+@opkit.finalizer(NAMED_PODS, name="example.com/drain", when=is_named)
+@opkit.reconcile(NAMED_PODS, when=is_named, on_delete=is_named, throttle_key=is_named, terminating=True)
+def drain(pod: V1Pod) -> None: ...

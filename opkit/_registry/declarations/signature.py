@@ -15,13 +15,14 @@ import logging
 import re
 import types
 import typing
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from opkit._crd.library_objects import is_typed_model, model_name, model_resource, version_problem
 from opkit._crd.objects import Object, is_model
 from opkit._registry.declarations.arguments import ARGUMENTS, ArgumentGroup, names
 from opkit._registry.declarations.binding import bound_names, keeps_default, parameters_of
+from opkit._registry.declarations.dual_dicts import DualParameter
 from opkit._registry.declarations.external_calls import external_calls
 from opkit._registry.predicates.expressions import FilterKind, FunctionFilter, function_name
 
@@ -75,6 +76,24 @@ def evaluated(annotation: Any, function: Any, local: Mapping[str, Any]) -> Any:
     except Exception:
         # Annotations need not be valid at runtime, for example with imports under TYPE_CHECKING. Fall back to the name.
         return text
+
+
+def alternatives(annotation: Any, function: Any, local: Mapping[str, Any], depth: int = 0) -> list[Any]:
+    """Return the types that an annotation of a function allows, looking through strings, aliases and unions."""
+    origin = typing.get_origin(annotation)
+    if isinstance(annotation, str | typing.ForwardRef):
+        inner = [evaluated(annotation, [*_layers(function)][-1] if function is not None else None, local)]
+    elif origin in (typing.Union, types.UnionType):
+        inner = list(typing.get_args(annotation))
+    elif origin is typing.Annotated:
+        inner = [typing.get_args(annotation)[0]]
+    elif type(annotation).__name__ == "TypeAliasType":
+        inner = [evaluated("alias.__value__", None, {"alias": annotation})]  # it may use an undefined name
+    else:
+        return [annotation]
+    if inner == [annotation] or depth == _MAX_NESTING:
+        return [annotation]
+    return [found for member in inner for found in alternatives(member, function, local, depth + 1)]
 
 
 def _union_members(annotation: Any) -> list[Any]:
@@ -329,6 +348,18 @@ _ALIKE = 0.7
 # Guards against cycles of `__wrapped__`.
 _MAX_LAYERS = 100
 
+# Guards against recursive type aliases.
+_MAX_NESTING = 8
+
+
+class Chooser(typing.Protocol):
+    """Choose the member of a union that describes a handler's resource. `ModelChooser` implements this."""
+
+    @property
+    def keeps_dicts(self) -> bool: ...
+
+    def choose(self, function: str, parameter: str, members: Sequence[Any], part: str = "") -> Any: ...
+
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ObjectNames:
@@ -417,6 +448,7 @@ class Signature:
     object_argument: str | None = None
     clients: tuple[tuple[str, str], ...] = ()
     typed: tuple[TypedArgument, ...] = ()
+    dual: tuple[DualParameter, ...] = ()
     takes_all: bool = False
     problems: tuple[str, ...] = ()
 
@@ -426,6 +458,7 @@ def read_signature(
     role: HandlerRole,
     words: ObjectNames | None = None,
     local: Mapping[str, Any] = types.MappingProxyType({}),
+    chooser: Chooser | None = None,
 ) -> Signature:
     """
     Inspect a handler's signature and collect its problems.
@@ -450,7 +483,7 @@ def read_signature(
                 f"the parameters of {name}() can't be inspected; wrap it in a function that has explicit parameters",
             )
         )
-    reading = _SignatureReader(function, role, words, local)
+    reading = _SignatureReader(function, role, words, local, chooser)
     for parameter in parameters:
         reading.take(parameter)
     problems += reading.finish()
@@ -461,13 +494,14 @@ def read_signature(
         object_argument=receivers[0] if receivers and role.has_object else None,
         clients=tuple(reading.clients),
         typed=link_to_object_class(reading.typed),
+        dual=tuple(reading.dual),
         takes_all=reading.takes_all,
         problems=tuple(problems),
     )
 
 
 def filter_problems(part: FunctionFilter) -> list[str]:
-    """Return the problems with a filter function's signature, and log a warning for an annotation without effect."""
+    """Return the problems with a filter function's signature."""
     function, name = part.function, part.name
     call = {FilterKind.UPDATE: "(new, old)", FilterKind.DELETE: "(body) or (body, final_state_unknown)"}.get(
         part.kind, "(body)"
@@ -479,15 +513,6 @@ def filter_problems(part: FunctionFilter) -> list[str]:
         signature = inspect.signature(function)
     except (TypeError, ValueError):
         return []  # a builtin without a signature; errors appear when it is called
-    for parameter in signature.parameters.values():
-        wanted, _ = _without_none(evaluated(parameter.annotation, [*_layers(function)][-1], {}))
-        if isinstance(wanted, type) and (issubclass(wanted, Object) or is_typed_model(wanted)):
-            logger.warning(
-                "The filter %s has the parameter %r annotated with %s, but filters receive a dict; use opkit.Body",
-                name,
-                parameter.name,
-                wanted.__name__,
-            )
     counts = {FilterKind.UPDATE: (2,), FilterKind.DELETE: (1, 2)}.get(part.kind, (1,))
     if any(_binds(signature, count) for count in counts):
         return []
@@ -548,7 +573,15 @@ def _unsupported_kind(function: Any) -> str | None:
 class _SignatureReader:
     """Inspect a handler's parameters one at a time, collecting the requested arguments and any problems."""
 
-    def __init__(self, function: Any, role: HandlerRole, words: ObjectNames | None, local: Mapping[str, Any]) -> None:
+    def __init__(
+        self,
+        function: Any,
+        role: HandlerRole,
+        words: ObjectNames | None,
+        local: Mapping[str, Any],
+        chooser: Chooser | None,
+    ) -> None:
+        self.chooser = chooser
         self.function = function
         self.words = words
         self.local = local
@@ -558,6 +591,7 @@ class _SignatureReader:
         self.arguments: list[str] = []
         self.clients: list[tuple[str, str]] = []
         self.typed: list[TypedArgument] = []
+        self.dual: list[DualParameter] = []
         self.others: list[str] = []
         self.takes_all = False
         self.may_be_object = False
@@ -581,7 +615,28 @@ class _SignatureReader:
         if parameter.annotation is parameter.empty:
             return False
         annotation = evaluated(parameter.annotation, [*_layers(self.function)][-1], self.local)
-        return self._take_client(parameter, annotation) or self._take_typed(parameter, annotation)
+        return (
+            self._take_client(parameter, annotation)
+            or self._take_typed(parameter, annotation)
+            or self._take_union(parameter, annotation)
+        )
+
+    def _take_union(self, parameter: inspect.Parameter, annotation: Any) -> bool:
+        """Record the resource's model among those of a parameter, and return whether that replaces the dict."""
+        name = parameter.name
+        part = _part(name, self.words.cls if self.words is not None else None) or ""
+        is_known = name in self.role.known
+        takes_object = name in ("body", "old", *_PARTS) if is_known else parameter.default is parameter.empty
+        if self.chooser is None or not self.role.has_object or not takes_object:
+            return False
+        members = alternatives(annotation, self.function, self.local)
+        if (model := self.chooser.choose(self.name, name, members, part)) is None:
+            return False
+        if not self.chooser.keeps_dicts:
+            return self._take_typed(parameter, model | None if types.NoneType in members else model)
+        if part in ("", *_PARTS):  # under any other name, the parameter gets the whole body
+            self.dual.append(DualParameter(self.name, name, model, part))
+        return False
 
     def _take_typed(self, parameter: inspect.Parameter, annotation: Any) -> bool:
         if not self.role.has_object:

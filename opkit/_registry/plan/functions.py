@@ -17,7 +17,6 @@ from opkit._registry.declarations.declarations import (
     PollDeclaration,
     ReferenceDeclaration,
     ResourceDeclaration,
-    SourceLocation,
 )
 from opkit._registry.declarations.signature import (
     HandlerRole,
@@ -29,9 +28,11 @@ from opkit._registry.declarations.signature import (
 )
 from opkit._registry.plan import options, resources
 from opkit._registry.plan.crds import MODELS_MISSING, has_models
+from opkit._registry.plan.model_choice import ModelChooser, is_class_of
 from opkit._registry.plan.parts import Filters, Handler, globals_of
 from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.resource_names import object_parameter_name, parameter_names
+from opkit._registry.plan.typed_filters import typed_filter
 from opkit._registry.predicates.expressions import Filter, FilterKind, function_name
 
 # The decorator option for each kind of filter.
@@ -47,7 +48,11 @@ def compile_handler(declaration: Declaration, role: HandlerRole, problems: Probl
     """Build the `Handler` for a decorated function. If its signature has problems, the result is only a placeholder."""
     function, place = declaration.function, declaration.place
     # The resource's names distinguish a misspelled argument from a parameter that is meant for the object.
-    signature = read_signature(function, role, _object_names(declaration), declaration.local)
+    read = functools.partial(read_signature, function, role, _object_names(declaration), declaration.local)
+    chooser = chooser_for(declaration, problems, _named_by(declaration))
+    signature = read(chooser)
+    if signature.dual and not signature.typed and role is HandlerRole.RECONCILE and declaration.on_invalid:
+        signature = read(dataclasses.replace(chooser, keeps_dicts=False))  # on_invalid= always required a model
     for problem in (*signature.problems, *_typed_problems(signature, declaration)):
         problems.add(place, problem)
     file, line = source_of(function) or (place.file, place.line)
@@ -61,9 +66,23 @@ def compile_handler(declaration: Declaration, role: HandlerRole, problems: Probl
         object_argument=signature.object_argument,
         clients=signature.clients,
         typed=signature.typed,
+        dual=signature.dual,
         takes_all=signature.takes_all,
         is_global=_is_global(function),
         resource_class=_named_class(declaration),
+    )
+
+
+def chooser_for(declaration: Declaration, problems: Problems, resource: Any) -> ModelChooser:
+    """Return what chooses the models for a decorator's functions that are called for objects of `resource`."""
+    subresource = declaration.options.get("subresource")
+    return ModelChooser(
+        resource,
+        declaration.place,
+        declaration.local,
+        problems,
+        keeps_dicts=problems.defaults.annotated_bodies_are_dicts,
+        subresource=None if subresource == "status" else subresource,
     )
 
 
@@ -123,7 +142,7 @@ def _typed_problems(signature: Signature, declaration: Declaration) -> Iterator[
                 yield f"{name}() is annotated with {_shown(one.type)}: {error}"
             if _is_other_model(one.type, _named_class(declaration), one.part):
                 yield f"{name}() is annotated with {_shown(one.type)}, which is not the {one.part} of this resource"
-        elif (own := _own_resource(declaration)) is not None and not _is_class_of(one.type, own):
+        elif (own := _own_resource(declaration)) is not None and not is_class_of(one.type, own):
             yield f"{name}() is annotated with {one.type.__name__}, which is the class of another resource"
 
 
@@ -134,61 +153,64 @@ def _is_other_model(annotation: Any, cls: Any, part: str) -> bool:
     return cls.openapi_types.get(part) not in [base.__name__ for base in annotation.__mro__]
 
 
-def _is_class_of(cls: type, resource: ResourceSelector) -> bool:
-    """Return whether a class may describe a resource, which may be named by its singular, kind or short name."""
-    described = resources.named(cls)
-    if resource.name.lower() in parameter_names(described):
-        resource = dataclasses.replace(resource, name=described.name)
-    return described.may_equal(resource)
-
-
 def _shown(type_: Any) -> str:
     return getattr(type_, "__name__", str(type_))
 
 
-def compile_filter(value: Any, kind: FilterKind, what: str, place: SourceLocation, problems: Problems) -> Filter | None:
+def compile_when(declaration: ResourceDeclaration, problems: Problems) -> Filter | None:
+    """Compile a decorator's `when=` condition."""
+    chooser = chooser_for(declaration, problems, declaration.resource)
+    return _compile_filter(declaration.when, FilterKind.GENERIC, "when", chooser)
+
+
+def _compile_filter(value: Any, kind: FilterKind, what: str, chooser: ModelChooser) -> Filter | None:
     """Return a filter option as a `Filter`, recording a problem for each of its functions with an invalid signature."""
-    found = problems.attempt(place, options.event_filter, value, kind, what)
-    if found is not None:
-        for part in found.parts():
-            for problem in filter_problems(part):
-                problems.add(place, problem)
-    return found
+    found = chooser.problems.attempt(chooser.place, options.event_filter, value, kind, what)
+    if found is None:
+        return None
+    for part in found.parts():
+        for problem in filter_problems(part):
+            chooser.problems.add(chooser.place, problem)
+    return typed_filter(found, chooser)
 
 
-def compile_filters(declaration: Declaration, declared: Iterable[FilterDeclaration], problems: Problems) -> Filters:
+def compile_filters(declaration: Declaration, declared: Iterable[Filters], problems: Problems) -> Filters:
     """Combine a decorator's event filters: those from `@opkit.filter.*`, from its `opkit.watch`, and its own."""
-    given = [_filters_in_watch(declaration.resource), declaration.options]
-    return _combined_filters(list(declared), given, declaration.place, problems)
-
-
-def compile_watch_filters(resource: Any, place: SourceLocation, problems: Problems) -> Filters:
-    """Compile the event filters of the `opkit.watch(...)` that names a resource. A plain name has none."""
-    return _combined_filters([], [_filters_in_watch(resource)], place, problems)
-
-
-def _filters_in_watch(resource: Any) -> Mapping[str, Any]:
-    watch = resources.watch_in(resource)
-    return {} if watch is None else watch.filters
-
-
-def _combined_filters(
-    declared: list[FilterDeclaration], given: list[Mapping[str, Any]], place: SourceLocation, problems: Problems
-) -> Filters:
+    chooser = chooser_for(declaration, problems, declaration.resource)
+    if isinstance(declaration, ReferenceDeclaration):
+        chooser = dataclasses.replace(chooser, keeps_dicts=False)  # these filters never got dicts for a model
+    # Resource-level filters come first, so they are evaluated and reported first.
+    groups = [
+        *declared,
+        compile_watch_filters(declaration.resource, declaration, problems),
+        _compile_options(declaration.options, chooser),
+    ]
     composed: dict[str, Filter | None] = {}
-    for kind, option in _OPTIONS.items():
-        # Resource-level filters come first, so they are evaluated and reported first.
-        found = [declared_filter(declaration, problems) for declaration in declared if declaration.kind is kind]
-        found += [compile_filter(arguments.get(option), kind, option, place, problems) for arguments in given]
-        present = [filter_ for filter_ in found if filter_ is not None]
+    for kind in FilterKind:
+        present = [filter_ for group in groups if (filter_ := getattr(group, kind)) is not None]
         composed[kind.value] = functools.reduce(operator.and_, present) if present else None
     return Filters(**composed)
 
 
-def declared_filter(declaration: FilterDeclaration, problems: Problems) -> Filter | None:
+def compile_watch_filters(resource: Any, declaration: Declaration, problems: Problems) -> Filters:
+    """Compile the event filters of the `opkit.watch(...)` that names a resource. A plain name has none."""
+    watch = resources.watch_in(resource)
+    # These filters never got dicts for a model.
+    chooser = dataclasses.replace(chooser_for(declaration, problems, resource), keeps_dicts=False)
+    return _compile_options({} if watch is None else watch.filters, chooser)
+
+
+def _compile_options(given: Mapping[str, Any], chooser: ModelChooser) -> Filters:
+    return Filters(
+        **{kind.value: _compile_filter(given.get(option), kind, option, chooser) for kind, option in _OPTIONS.items()}
+    )
+
+
+def declared_filter(declaration: FilterDeclaration, problems: Problems) -> Filters:
     """Compile a filter that was registered for a resource."""
-    what = f"@opkit.filter.{declaration.kind}"
-    return compile_filter(declaration.function, declaration.kind, what, declaration.place, problems)
+    kind = declaration.kind
+    chooser = chooser_for(declaration, problems, declaration.resource)
+    return Filters(**{kind.value: _compile_filter(declaration.function, kind, f"@opkit.filter.{kind}", chooser)})
 
 
 def _is_global(function: Any) -> bool:

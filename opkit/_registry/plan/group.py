@@ -24,16 +24,18 @@ from opkit._registry.declarations.declarations import (
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options
 from opkit._registry.plan.functions import (
-    compile_filter,
+    chooser_for,
     compile_filters,
     compile_handler,
     compile_watch_filters,
+    compile_when,
     declared_filter,
 )
 from opkit._registry.plan.metadata_only import metadata_only_problems
 from opkit._registry.plan.parts import (
     ANCHORS,
     ControllerPlan,
+    Filters,
     Finalizer,
     Handler,
     Poll,
@@ -42,7 +44,8 @@ from opkit._registry.plan.parts import (
     Secondary,
 )
 from opkit._registry.plan.problems import Problems
-from opkit._registry.predicates.expressions import FilterKind, function_name
+from opkit._registry.plan.typed_filters import typed_function
+from opkit._registry.predicates.expressions import function_name
 
 
 class ResourceGroup:
@@ -82,16 +85,16 @@ class ResourceGroup:
     def plan(self) -> ResourcePlan:
         """Compile this resource's declarations into its plan, recording any problems."""
         names = [self._name(declaration) for declaration in self.reconciles]
-        filters = [one for one in self.filters if self._check_controller_name(one, f"filter.{one.kind}", names)]
-        for one in self.filters:
-            # Also check filters that name an unknown controller, to report their own problems.
-            declared_filter(one, self.problems)
+        for declared in self.filters:
+            self._check_controller_name(declared, f"filter.{declared.kind}", names)
+        # Also check filters that name an unknown controller, to report their own problems.
+        filters = [(declared.controller, declared_filter(declared, self.problems)) for declared in self.filters]
         deletes = self._delete_handlers(names)
         controllers = tuple(
             self._controller(
                 declaration,
                 name,
-                [one for one in filters if one.controller in (None, name)],
+                [compiled for controller, compiled in filters if controller in (None, name)],
                 deletes.get(name),
             )
             for declaration, name in zip(self.reconciles, names, strict=True)
@@ -164,7 +167,7 @@ class ResourceGroup:
         self,
         declaration: ReconcileDeclaration,
         name: str,
-        filters: Iterable[FilterDeclaration],
+        filters: Iterable[Filters],
         delete: Handler | None,
     ) -> ControllerPlan:
         place, attempt = declaration.place, self.problems.attempt
@@ -181,7 +184,7 @@ class ResourceGroup:
         checked["label_selector"] = _both(LabelSelector.parse, checked["label_selector"], watch.label_selector)
         checked["field_selector"] = _both(FieldSelector.parse, checked["field_selector"], watch.field_selector)
         reconcile = compile_handler(declaration, HandlerRole.RECONCILE, self.problems)
-        filters_of = functools.partial(compile_watch_filters, place=place, problems=self.problems)
+        filters_of = functools.partial(compile_watch_filters, declaration=declaration, problems=self.problems)
         owned = attempt(place, options.watched, declaration.owns, "owns", filters_of)
         if checked["cross_namespace"] and owned == ():
             self.problems.add(place, "cross_namespace=True applies to the kinds in owns=, which is empty; list them")
@@ -191,6 +194,9 @@ class ResourceGroup:
                 "with terminating=True, the handler would recreate the children that cross_namespace=True deletes; "
                 "give the two options to separate controllers",
             )
+        if checked["throttle_key"] is not None:
+            chooser = chooser_for(declaration, self.problems, declaration.resource)
+            checked["throttle_key"] = typed_function(checked["throttle_key"], chooser)
         if checked["health"]:
             checked["error_condition"] = checked["error_condition"] or READY
         return ControllerPlan(
@@ -201,7 +207,7 @@ class ResourceGroup:
             metrics_name=name if declaration.controller is not None else "",
             delete=delete,
             filters=compile_filters(declaration, filters, self.problems),
-            when=compile_filter(declaration.when, FilterKind.GENERIC, "when", place, self.problems),
+            when=compile_when(declaration, self.problems),
             owned=(*owned, ANCHORS) if owned and checked["cross_namespace"] else owned or (),
             metadata_only=watch.metadata_only,
             **checked,
@@ -263,7 +269,7 @@ class ResourceGroup:
         for declaration in self.finalizers:
             place, attempt = declaration.place, self.problems.attempt
             handler = compile_handler(declaration, HandlerRole.FINALIZER, self.problems)
-            when = compile_filter(declaration.when, FilterKind.GENERIC, "when", place, self.problems)
+            when = compile_when(declaration, self.problems)
             order = attempt(place, options.order, declaration.order) or 0
             group = self.resource.group
             name = attempt(place, options.finalizer_name, declaration.name, declaration.function, group)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from opkit._crd.library_objects import is_typed_model
 from opkit._registry.declarations.arguments import NEED_CONTENT
 from opkit._registry.plan.parts import ControllerPlan, Handler, ResourcePlan
 
@@ -38,20 +39,22 @@ def _needs_of_content(controller: ControllerPlan, resource: ResourcePlan) -> Ite
     for poll in resource.polls:
         handler = poll.handler
         # Nothing would keep a poll from writing its partial body back.
-        if poll.each and (handler.object_argument or handler.typed or handler.takes_all or "body" in handler.arguments):
+        if poll.each and _takes_body(handler):
             yield f"the poll {handler.name}() takes the whole object"
 
 
 def _content_parameters(handler: Handler) -> list[str]:
     """Return the parameters that would show an absent spec or status as empty, or as its defaults."""
     typed = {argument.parameter for argument in handler.typed if not argument.is_kubernetes_object}
+    typed |= {dual.parameter for dual in handler.dual if not is_typed_model(dual.type)}
     return sorted(typed | (handler.arguments & NEED_CONTENT))
 
 
 def _shared_functions(resource: ResourcePlan) -> Iterator[str]:
     """Yield the functions that get their object from the cache of any controller."""
     yield from (f"when= of {finalizer.name}" for finalizer in resource.finalizers if finalizer.when is not None)
-    functions = [reference.function for reference in resource.references]
-    for function in functions:
-        if function.object_argument or function.typed or function.takes_all or "body" in function.arguments:
-            yield f"{function.name}()"
+    yield from (f"{reference.function.name}()" for reference in resource.references if _takes_body(reference.function))
+
+
+def _takes_body(handler: Handler) -> bool:
+    return bool(handler.object_argument or handler.typed or handler.takes_all or "body" in handler.arguments)

@@ -16,6 +16,7 @@ from opkit._core.config.defaults import UNDECLARED, Defaults
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, ClassDeclaration, FromSettings, KopfDeclaration
+from opkit._registry.declarations.dual_dicts import DualParameter
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.predicates.expressions import Filter
 
@@ -45,6 +46,8 @@ class Handler:
     """Whether the function is a module global, which is looked up again for each call."""
     resource_class: type | None = None
     """The class with which the decorator names the resource, if it uses one."""
+    dual: tuple[DualParameter, ...] = ()
+    """The parameters that receive a dict with the attributes of a model."""
 
     def resolve(self) -> Callable[..., Any]:
         """Return the function to call. It is looked up in its module each time, so that tests can patch it."""

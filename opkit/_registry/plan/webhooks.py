@@ -16,11 +16,10 @@ from opkit._core.reconcile.results import seconds
 from opkit._registry.declarations.declarations import AdmissionDeclaration, MutateDeclaration
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options, resources
-from opkit._registry.plan.functions import compile_filter, compile_handler
+from opkit._registry.plan.functions import compile_handler, compile_when
 from opkit._registry.plan.parts import AdmissionWebhook, Handler
 from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.resource_names import group_of
-from opkit._registry.predicates.expressions import FilterKind
 
 _NAME = bounded(DOMAIN, 253)
 _OPERATIONS = ("create", "update", "delete")
@@ -68,7 +67,7 @@ def _compile(declaration: AdmissionDeclaration, resource: ResourceSelector, prob
         name=problems.attempt(place, _name, declaration.name, handler, resource) or handler.name,
         resource=resource,
         handler=handler,
-        when=compile_filter(declaration.when, FilterKind.GENERIC, "when", place, problems),
+        when=compile_when(declaration, problems),
         **checked,
     )
     problems.attempt(place, _check_combination, webhook)

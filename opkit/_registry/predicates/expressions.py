@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import abc
+import copy
 import dataclasses
 import enum
 import functools
@@ -131,6 +132,12 @@ class FunctionFilter(Filter):
         self.function = _plain_partial(function)
         self.name = function_name(function)
         self._takes = _positional_arguments(kind, self.function)
+
+    def calling(self, wrapper: Callable[..., Any]) -> FunctionFilter:
+        """Return a copy of the filter that passes the same arguments to a wrapper of its function."""
+        copied = copy.copy(self)
+        copied.function = wrapper
+        return copied
 
     def accepts(self, *args: Any) -> bool:
         # A generic filter in an update or delete expression takes only the first argument.

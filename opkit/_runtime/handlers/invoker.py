@@ -28,7 +28,7 @@ from opkit._core.api.body import reference
 from opkit._registry.declarations.binding import PreservedArguments, preserved_arguments
 from opkit._registry.declarations.signature import wraps_async
 from opkit._registry.plan.parts import Handler
-from opkit._runtime.handlers.legacy_body import BodyAndExternal
+from opkit._runtime.handlers.legacy_body import BodyAndExternal, add_model_attributes
 from opkit._runtime.handlers.run import ObjectSource, Run, Source, current_run, typed_values
 from opkit._runtime.threads import ExecutorCalls, Pool, Threads, wait_for_threads
 
@@ -226,6 +226,8 @@ class Invoker:
         kept = self._kept.get(handler)
         if kept is None:
             kept = self._kept[handler] = preserved_arguments(handler.function)
+        if handler.dual:
+            add_model_attributes(handler, cast(ObjectSource, source))
         names = handler.arguments
         if handler.takes_all:
             names = names | (frozenset(source.names()) - kept.always)

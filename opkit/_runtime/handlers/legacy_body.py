@@ -1,12 +1,17 @@
-"""Keep handlers working that receive their object as `external`, a name that earlier releases did not use."""
+"""Keep handlers working that expect a dict as `external`, or under a union of models, as earlier releases passed."""
 
 from __future__ import annotations
 
+import functools
 from typing import Any
 
-from opkit._core.api.body import Body
+from opkit._core.api.body import Body, clone
 from opkit._core.api.placeholder import dump_as_dict
+from opkit._crd.objects import read_object, read_part
+from opkit._registry.declarations.dual_dicts import dual_body, dual_part
 from opkit._registry.declarations.external_calls import METHODS
+from opkit._registry.plan.parts import Handler
+from opkit._runtime.handlers.run import ObjectSource
 
 
 class BodyAndExternal(Body):
@@ -22,3 +27,19 @@ class BodyAndExternal(Body):
 
     def __reduce__(self) -> tuple[type[Body], tuple[dict[str, Any]]]:
         return Body, (dict(self),)  # a copy needs no methods
+
+
+def add_model_attributes(handler: Handler, source: ObjectSource) -> None:
+    """Replace a call's dict arguments with dicts that also have the attributes of their annotated models."""
+    made = source.__dict__
+    for dual in handler.dual:
+        if dual.part and isinstance(fields := source.raw.get(dual.part) or {}, dict):
+            read = functools.partial(read_part, dual.type, source, dual.part)
+            made[dual.part] = dual_part(dual, clone(fields), read)
+        elif dual.parameter == "old" and "old" in handler.arguments and source.old is not None:
+            made["old"] = dual_body(dual, source.old, functools.partial(read_object, dual.type, clone(source.old)))
+    whole = next((dual for dual in handler.dual if dual.parameter in ("body", handler.object_argument)), None)
+    if whole is not None:
+        body = dual_body(whole, source.body, functools.partial(read_object, whole.type, source.raw, source.readings))
+        # These arguments share their dicts with the body.
+        made.update({part: body[part] for part in ("spec", "status") if body.get(part)}, body=body, meta=body.meta)

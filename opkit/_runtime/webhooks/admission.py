@@ -7,7 +7,7 @@ import dataclasses
 import http
 from typing import Any
 
-from opkit._core.api.body import Body, Raw, clone, serialize
+from opkit._core.api.body import Body, Raw, serialize
 from opkit._crd.objects import as_json
 from opkit._registry.plan.parts import AdmissionWebhook, Handler
 from opkit._runtime.handlers.invoker import Invoker
@@ -26,7 +26,7 @@ _MAX_ERRORS = 10
 async def admit(webhook: AdmissionWebhook, source: AdmissionSource, invoker: Invoker) -> list[Raw]:
     """Call a handler, and return the JSON patch of its changes. Raises `Denied`, or the handler's exception."""
     handler = webhook.handler
-    if webhook.when is not None and not webhook.when.accepts(Body.of(clone(source.raw))):
+    if not _meets_condition(webhook, source):
         return []
     if handler.typed:
         source.__dict__["typed"] = _typed(webhook, source)
@@ -47,6 +47,22 @@ async def admit(webhook: AdmissionWebhook, source: AdmissionSource, invoker: Inv
     return json_patch(source.raw, as_json(source.patch, nulls=True))
 
 
+def _meets_condition(webhook: AdmissionWebhook, source: AdmissionSource) -> bool:
+    """Return whether a request's object meets `when=`. Raises `Denied` if it fails validation against that model."""
+    try:
+        return webhook.when is None or webhook.when.accepts(Body.of(source.raw))
+    except InvalidObject as error:
+        if source.operation == "delete":
+            return True  # a stored object must remain deletable, so the handler decides
+        raise _invalid(error) from None
+
+
+def _invalid(error: InvalidObject) -> Denied:
+    shown = "; ".join(f"{path}: {message}" for path, message in error.errors[:_MAX_ERRORS])
+    more = f" (and {len(error.errors) - _MAX_ERRORS} more)" if len(error.errors) > _MAX_ERRORS else ""
+    return Denied(shown + more, status=422, causes=error.errors[:_MAX_ERRORS])
+
+
 def _typed(webhook: AdmissionWebhook, source: AdmissionSource) -> dict[str, Any]:
     """Parse the object, and the old one, into a handler's types. Raises `Denied` if the new object is invalid."""
     handler = webhook.handler
@@ -60,9 +76,7 @@ def _typed(webhook: AdmissionWebhook, source: AdmissionSource) -> dict[str, Any]
     try:
         values = typed_values(_with_typed(handler, new), source)
     except InvalidObject as error:
-        shown = "; ".join(f"{path}: {message}" for path, message in error.errors[:_MAX_ERRORS])
-        more = f" (and {len(error.errors) - _MAX_ERRORS} more)" if len(error.errors) > _MAX_ERRORS else ""
-        raise Denied(shown + more, status=422, causes=error.errors[:_MAX_ERRORS]) from None
+        raise _invalid(error) from None
     if old := [dataclasses.replace(one, is_none_if_invalid=True) for one in handler.typed if one.parameter == "old"]:
         raw = source.request.get("oldObject")
         values |= typed_values(_with_typed(handler, old), ObjectSource(raw, source.resource)) if raw else {"old": None}

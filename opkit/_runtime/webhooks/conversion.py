@@ -53,7 +53,7 @@ def _is_spec(result: Any, arguments: WebhookSource) -> bool:
 
 def _completed(result: Any, raw: Raw, api_version: str, name: str, readings: ObjectReadings) -> Raw:
     """Add to a function's result what it must not change or has left out."""
-    if isinstance(result, Object):
+    if isinstance(result, Object) and not isinstance(result, Body):
         # Its spec and status are copies, so edits to them would be lost.
         raise TypeError(f"{name}() must return a dict, such as dict(spec=NewSpec(...)), not the typed object")
     if not isinstance(result, Mapping):

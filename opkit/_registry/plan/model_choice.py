@@ -1,0 +1,125 @@
+"""Choose, among the classes in a parameter's annotation, the one that describes a function's resource."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import logging
+import operator
+import sys
+import types
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from opkit._core.api.resource import ResourceSelector
+from opkit._core.config.defaults import DECLARATION
+from opkit._crd.library_objects import is_typed_model
+from opkit._crd.objects import Object, is_model, is_resource_class
+from opkit._registry.declarations.declarations import SourceLocation
+from opkit._registry.declarations.signature import alternatives
+from opkit._registry.plan import resources
+from opkit._registry.plan.problems import Problems
+from opkit._registry.plan.resource_names import parameter_names
+
+logger = logging.getLogger("opkit.operator")
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class ModelChooser:
+    """Choose the models for the functions of one decorator, and report the annotations that have none."""
+
+    named: Any
+    """The decorator's arguments that name the resource."""
+    place: SourceLocation
+    local: Mapping[str, Any]
+    problems: Problems
+    keeps_dicts: bool
+    """Whether the functions may be written for dicts, whatever their annotations say."""
+    subresource: str | None = None
+    """The subresource whose requests the functions get, if they contain another kind."""
+
+    @property
+    def cls(self) -> type | None:
+        """Return the class that names the resource, if one does."""
+        words = resources.without_watch(self.named)
+        word = words[0] if isinstance(words, tuple) and len(words) == 1 else words
+        return word if isinstance(word, type) else None
+
+    def choose(self, function: str, parameter: str, members: Sequence[Any], part: str = "") -> Any:
+        """Return the model for the object or its `part`, or `None` if the parameter receives a plain dict."""
+        members = [member for member in members if member is not types.NoneType]
+        models = [member for member in members if _is_candidate(member, part)]
+        if not models:
+            return None
+        try:
+            resource = resources.named(resources.without_watch(self.named))
+        except (TypeError, ValueError):
+            return None  # the invalid resource is reported elsewhere
+        try:
+            return _part_model(models, resource, self.cls, part) if part else self._object_model(models, resource)
+        except TypeError as error:
+            if len(models) == len(members):  # another member, such as opkit.Body, stands for the other kinds
+                shown = " | ".join(model.__name__ for model in models)
+                self._report(f"{function}() has the parameter {parameter!r} annotated with {shown}, but {error}")
+            return None
+
+    def _object_model(self, models: list[type], resource: ResourceSelector) -> type:
+        if self.subresource is not None:
+            raise TypeError(f"a request to {self.subresource} contains another kind; use opkit.Body")
+        if self.cls is not None and issubclass(self.cls, tuple(models)):
+            model = self.cls
+        else:
+            model = _only([model for model in models if is_class_of(model, resource)], f"the class of {resource}")
+        watch = resources.watch_in(self.named)
+        if watch is not None and watch.metadata_only and issubclass(model, Object):
+            raise TypeError("metadata_only=True caches no spec or status; use opkit.Body")
+        return model
+
+    def _report(self, message: str) -> None:
+        if self.keeps_dicts:
+            logger.warning("%s. It receives a dict. With %s, this is an error.", message, DECLARATION)
+        else:
+            self.problems.add(self.place, message)
+
+
+def is_class_of(cls: type, resource: ResourceSelector) -> bool:
+    """Return whether a class may describe a resource, which may be named by its singular, kind or short name."""
+    described = resources.named(cls)
+    if resource.name.lower() in parameter_names(described):
+        resource = dataclasses.replace(resource, name=described.name)
+    return described.may_equal(resource)
+
+
+def _is_candidate(member: Any, part: str) -> bool:
+    if part:
+        return is_model(member) and not issubclass(member, dict)
+    return is_resource_class(member) and not member.__module__.startswith("kubernetes_asyncio.")
+
+
+def _part_model(models: list[type], resource: ResourceSelector, cls: type | None, part: str) -> Any:
+    """Return the model of a resource's spec or status. Raises `TypeError` unless it is among `models`."""
+    what = f"the {part} of {resource}"
+    if cls is not None and issubclass(cls, Object):
+        field = cls.__opkit_parts__.get(part)
+        declared = [form for form in alternatives(field.form, None, {}) if form is not types.NoneType] if field else []
+        is_listed = declared and all(form in models for form in declared)
+        return _only([functools.reduce(operator.or_, declared)] if is_listed else [], what)
+    found = [model for model in models if _is_builtin_part(model, resource, part)]
+    if not found and cls is None and not all(map(is_typed_model, models)):
+        raise TypeError(f"opkit can't tell which is {what}; name the resource with its class")
+    return _only(found, what)
+
+
+def _is_builtin_part(model: type, resource: ResourceSelector, part: str) -> bool:
+    if not is_typed_model(model) or not model.__name__.endswith(part.title()):
+        return False
+    owner = getattr(sys.modules.get("kubernetes.client"), model.__name__.removesuffix(part.title()), None)
+    return owner is not None and is_class_of(owner, resource)
+
+
+def _only(found: list[type], what: str) -> type:
+    if not found:
+        raise TypeError(f"that lacks {what}; add it, or remove the annotation")
+    if len(found) > 1:
+        raise TypeError(f"several of those may be {what}; name the resource with its class")
+    return found[0]

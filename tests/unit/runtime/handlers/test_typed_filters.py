@@ -1,0 +1,224 @@
+"""Test filters that are annotated with models, and parameters with a union of kinds."""
+
+import copy
+import json
+import typing
+
+import pydantic
+import pytest
+import yaml
+
+import opkit
+
+WIDGETS = "widgets.v1.example.com"
+GADGETS = "gadgets.v1.example.com"
+
+
+class WidgetSpec(pydantic.BaseModel):
+    size: int = 1
+
+
+class GadgetSpec(pydantic.BaseModel):
+    color: str = "red"
+
+
+@opkit.resource(WIDGETS, crd=False, registry=opkit.Registry())
+class Widget(opkit.Object):
+    spec: WidgetSpec
+
+
+@opkit.resource(GADGETS, crd=False, registry=opkit.Registry())
+class Gadget(opkit.Object):
+    spec: GadgetSpec
+
+
+@pytest.fixture
+def newest_defaults(registry):
+    opkit.use_defaults("0.4", registry=registry)
+
+
+@pytest.fixture(params=["undeclared", "0.4"])
+def either_defaults(request, registry):
+    if request.param == "0.4":
+        opkit.use_defaults("0.4", registry=registry)
+
+
+async def nothing(): ...
+
+
+def is_large(widget: Widget):
+    return widget.spec.size > 1
+
+
+def test_combined_filters_get_what_each_annotates(registry, event_injector, either_defaults):
+    Local = Widget
+
+    @opkit.filter.update
+    def has_grown(new: "Local", old):
+        return new.spec.size > old["spec"]["size"]
+
+    on_update = has_grown | ~opkit.filter.generic(is_large)
+    opkit.filter.add(WIDGETS, registry=registry)(is_large)
+    opkit.reconcile(WIDGETS, on_update=on_update, registry=registry)(nothing)
+    op = event_injector(registry)
+    widget = op.add(WIDGETS, "a", spec={"size": 1})
+    counts = []
+    for size in (1, 5, 4, 0):
+        op.modify(widget, {"spec": {"size": size}})
+        op.drain()
+        counts.append(len(op.calls()))
+    assert counts == [0, 1, 1, 2]
+
+
+@pytest.mark.parametrize("place", ["secondary", "references", "watch"])
+def test_filters_of_other_objects_get_their_model(registry, event_injector, either_defaults, place):
+    opkit.reconcile(Gadget, registry=registry)(nothing)
+    if place == "watch":
+        declare = opkit.references(opkit.watch(Widget, generic=is_large), of=Gadget, registry=registry)
+    else:
+        declare = getattr(opkit, place)(Widget, of=Gadget, generic=is_large, registry=registry)
+    declare(lambda name: name)
+    op = event_injector(registry)
+    op.add(GADGETS, "a")
+    op.drain()
+    widget = op.add(WIDGETS, "a", spec={})
+    op.advance(5)
+    assert len(op.calls("nothing")) == 1
+    op.modify(widget, {"spec": {"size": 2}})
+    op.advance(5)
+    assert len(op.calls("nothing")) == 2
+
+
+def test_a_union_gets_the_matching_model(registry, event_injector, either_defaults):
+    seen = set()
+
+    def note(role, thing):
+        seen.add((role, thing.spec.size if isinstance(thing, Widget) else thing.spec.color))
+        return True
+
+    def when(thing: typing.Union["Widget", "Gadget"]):
+        return note("when", thing)
+
+    def reconcile(thing: Widget | Gadget, spec: WidgetSpec | GadgetSpec):
+        note("reconcile", thing)
+        seen.add(("spec", spec.size if isinstance(spec, WidgetSpec) else spec.color))
+
+    def cleanup(body: Widget | Gadget | None):
+        note("cleanup", body)
+
+    def check(body: Widget | Gadget, old: Widget | Gadget | None):
+        note("check", old or body)
+
+    for kind in (Widget, Gadget):
+        opkit.reconcile(kind, when=when, registry=registry)(reconcile)
+        opkit.finalizer(kind, when=when, registry=registry)(cleanup)
+        opkit.validate(kind, when=when, registry=registry)(check)
+    op = event_injector(registry)
+    for resource in (WIDGETS, GADGETS):
+        thing = op.add(resource, "a", spec={})
+        op.drain()
+        op.delete(thing)
+        op.drain()
+    assert seen == {(role, value) for role in ("when", "reconcile", "spec", "cleanup", "check") for value in (1, "red")}
+
+
+@pytest.mark.parametrize("how", ["patch", "replace"])
+def test_edits_of_a_built_in_model_are_written(registry, event_injector, either_defaults, how):
+    client = pytest.importorskip("kubernetes", minversion="37").client
+
+    @opkit.reconcile("services", registry=registry)
+    async def reconcile(body: client.V1Service | Widget, patch, cluster):
+        assert isinstance(body, client.V1Service) and body.metadata.resource_version
+        body.spec.ports[0].name = "http"
+        body.spec.selector = None
+        if how == "patch":
+            patch.spec = body.spec
+        else:
+            await cluster.replace(body)
+
+    op = event_injector(registry)
+    service = op.add("services", "a", spec={"ports": [{"port": 80}], "selector": {"app": "a"}})
+    op.settle()
+    spec = op.get(service).spec
+    assert (spec["ports"][0]["name"], "selector" in spec) == ("http", False)
+
+
+def test_a_program_that_expects_dicts_keeps_working(registry, event_injector):
+    def when(body: Widget):
+        return body.spec.get("size") == body["spec"]["size"] == "invalid" and not body.labels and body.status == {}
+
+    @opkit.reconcile(WIDGETS, when=when, registry=registry)
+    async def reconcile(body: Widget | Gadget, spec, cluster):
+        assert isinstance(body, opkit.Body) and spec is body.spec and when(copy.deepcopy(body))
+        assert json.loads(json.dumps(body)) == body and yaml.safe_dump(spec) == "size: invalid\n"
+        await cluster.apply(
+            {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": spec}, owner=body
+        )
+        spec["size"] = 3
+        await cluster.replace(body)
+
+    op = event_injector(registry)
+    widget = op.add(WIDGETS, "a", spec={"size": "invalid"})
+    op.add(WIDGETS, "b", spec={"size": 1})
+    op.settle()
+    assert (op.get(widget).spec, len(op.calls())) == ({"size": 3}, 1)
+
+
+@pytest.mark.parametrize("role", ["handler", "filter"])
+def test_a_union_without_the_kind_is_reported(registry, event_injector, caplog, role):
+    def function(thing: Widget | Gadget): ...
+
+    when = function if role == "filter" else None
+    opkit.reconcile("pods", when=when, registry=registry)(nothing if when else function)
+    event_injector(registry).drain()
+    assert "'thing' annotated with Widget | Gadget, but that lacks the class of pods" in caplog.text
+    opkit.use_defaults("0.4", registry=registry)
+    with pytest.raises(opkit.RegistrationError, match="lacks the class of pods"):
+        event_injector(registry)
+
+
+def test_an_invalid_object_is_not_selected_and_stays_deletable(registry, event_injector, newest_defaults, caplog):
+    seen = []
+    opkit.reconcile(Widget, when=is_large, generic=is_large, registry=registry)(lambda: seen.append("reconcile"))
+    opkit.finalizer(Widget, name="example.com/a", when=is_large, registry=registry)(lambda: seen.append("finalizer"))
+    opkit.delete(Widget, registry=registry)(lambda: seen.append("delete"))
+    opkit.validate(Widget, operations=["create", "delete"], when=is_large, registry=registry)(nothing)
+    op = event_injector(registry)
+    with pytest.raises(opkit.ApiError, match=r"spec\.size"):
+        op.add(WIDGETS, "a", spec={"size": "hunter2"})
+    widget = op.add(WIDGETS, "a", spec={"size": 2})
+    op.drain()
+    op.modify(widget, {"spec": {"size": "hunter2"}})
+    op.advance(10)
+    op.delete(widget)
+    op.advance(1)
+    assert seen == ["reconcile", "finalizer", "delete"]
+    assert "spec.size" in caplog.text and "hunter2" not in caplog.text
+
+
+def test_an_optional_filter_gets_none_for_an_invalid_object(registry, event_injector, newest_defaults):
+    def is_invalid(widget: Widget | None):
+        return widget is None
+
+    opkit.reconcile(Widget, when=is_invalid, registry=registry)(nothing)
+    op = event_injector(registry)
+    op.add(WIDGETS, "valid", spec={})
+    op.add(WIDGETS, "invalid", spec={"size": "x"})
+    op.drain()
+    assert [call.name for call in op.calls()] == ["invalid"]
+
+
+def test_a_throttle_key_gets_its_model(registry, event_injector, either_defaults):
+    sizes = []
+
+    def key(widget: Widget):
+        sizes.append(widget.spec.size)
+
+    @opkit.reconcile(Widget, throttle_key=key, registry=registry)
+    async def reconcile():
+        raise opkit.Throttled(delay=5)
+
+    op = event_injector(registry)
+    op.add(WIDGETS, "a", spec={})
+    op.drain()
+    assert set(sizes) == {1}
