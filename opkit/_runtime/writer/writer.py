@@ -90,6 +90,16 @@ def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], respo
     return True
 
 
+def _had_effect(patch: object, partial: Sequence[Raw], response: Raw) -> bool:
+    """Return whether a patch's precondition, or the cached metadata, shows that the patch was no no-op."""
+    if isinstance(patch, dict) and (made_for := metadata(patch).get("resourceVersion")):
+        return bool(made_for != version_of(response))
+    after = cached_metadata(response)
+    keys = ("labels", "annotations", "finalizers")
+    differs = all(any(metadata(known).get(key) != metadata(after).get(key) for key in keys) for known in partial)
+    return differs and is_ours(patch, None, partial, after)
+
+
 # Attempts of a patch for one exact object, each with the object's current version.
 _TRIES = 10
 
@@ -627,6 +637,8 @@ class Writer:
             elif not created and not known and (partial := watched.partial_bodies(write.name, write.namespace)):
                 # Without the old content, only managedFields can show that another client did not change it.
                 is_certain = is_last_writer(settled, manager) and is_ours(sent, None, partial, cached_metadata(settled))
+                if written_by is not None and (written_by == EVERYONE or written_by[1] == identity(settled)):
+                    is_certain = is_certain or _had_effect(sent, partial, settled)
                 written_by = written_by if is_certain else None
         except ApiError as error:
             if error.status == 409 and isinstance(write.body, dict) and metadata(write.body).get("name"):

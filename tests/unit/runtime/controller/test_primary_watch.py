@@ -104,6 +104,18 @@ def test_a_content_change_triggers_a_run_without_a_needless_patch(registry, even
     assert (len(op.calls()), len(op.writes(secret))) == (before + 1, 1)
 
 
+def test_own_writes_to_metadata_and_status_trigger_no_run(registry, event_injector):
+    @opkit.reconcile(opkit.watch("nodes", metadata_only=True), registry=registry)
+    async def reconcile(meta, patch):
+        patch.metadata.annotations["seen"] = meta["resourceVersion"]
+        patch.status["capacity"] = {"cpu": meta["resourceVersion"]}
+
+    op = event_injector(registry)
+    op.add("nodes", "a")
+    op.settle()
+    assert len(op.calls()) == 1
+
+
 def test_a_partial_body_is_not_written_back(registry, event_injector):
     class Status(pydantic.BaseModel):
         phase: str = "New"
