@@ -184,7 +184,7 @@ class _BuiltSource(ResponseSource):
 
 def is_built(value: object) -> bool:
     """Return whether a value is an `opkit.Object` that was built, rather than read."""
-    return isinstance(value, Object) and isinstance(value._source, _BuiltSource)
+    return isinstance(value, Object) and isinstance(vars(value).get("_source"), _BuiltSource)
 
 
 def is_foreign(cls: object) -> bool:

@@ -30,6 +30,8 @@ class Defaults:
     """Whether an ID that opkit has not recorded gives an object the right to delete its external resource."""
     limits_collector_wait: bool
     """Whether a finalizer that has long waited for the garbage collector creates its dependent anyway."""
+    annotated_bodies_are_dicts: bool
+    """Whether a filter's parameter, or a handler's with a union, is a dict that also has its model's attributes."""
     generates_doubtful_crds: bool
     """Whether a class without `crd=` gets only a warning if its kind may be another project's."""
 
@@ -44,6 +46,7 @@ UNDECLARED = Defaults(
     lists_all_namespaces=True,
     imports_without_mark=True,
     limits_collector_wait=True,
+    annotated_bodies_are_dicts=True,
     generates_doubtful_crds=True,
 )
 NEWEST = Defaults(
@@ -56,6 +59,7 @@ NEWEST = Defaults(
     lists_all_namespaces=False,
     imports_without_mark=False,
     limits_collector_wait=False,
+    annotated_bodies_are_dicts=False,
     generates_doubtful_crds=False,
 )
 DECLARABLE = (NEWEST,)

@@ -55,6 +55,7 @@ from opkit._registry.plan.parts import (
     ResourcePlan,
 )
 from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.primary_watches import without_primary_watches
 from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.resource_names import group_of, rbac_name
 from opkit._registry.plan.resources import named
@@ -254,7 +255,8 @@ class _Compiler:
 
     def __init__(self, declarations: tuple[Declaration, ...]) -> None:
         self.problems = Problems()
-        self._declarations = declarations
+        self.problems.defaults = compile_defaults(declarations, self.problems)
+        self._declarations = without_primary_watches(declarations, self.problems)
         self._named: dict[int, ResourceSelector] = {}
         self._groups: list[ResourceGroup] = []
         self._strays: list[ResourceGroup] = []
@@ -296,7 +298,7 @@ class _Compiler:
             webhooks=self._webhooks(definitions.bodies),
             conversions=conversions,
             names_kubernetes_models=any(map(is_typed_model, named)),
-            defaults=compile_defaults(self._declarations, self.problems),
+            defaults=self.problems.defaults,
         )
 
     def _resources(self, indirect: Sequence[tuple[ReferenceDeclaration, ResourceSelector]]) -> list[ResourcePlan]:

@@ -37,6 +37,7 @@ def defaults_lines(defaults: Defaults) -> Iterator[str]:
         "cluster.list": "all namespaces" if defaults.lists_all_namespaces else "the object's namespace",
         "an unrecorded external ID": "imported" if defaults.imports_without_mark else "used, but not deleted",
         "a finalizer waits for the garbage collector": "300 s" if defaults.limits_collector_wait else "until it ends",
+        "typed filters and unions": "dicts with attributes" if defaults.annotated_bodies_are_dicts else "models",
         "a class whose kind may be another project's": "reported" if defaults.generates_doubtful_crds else "rejected",
     }
     yield from (f"  {subject}: {behavior}" for subject, behavior in rows.items())

@@ -52,7 +52,7 @@ def manifest_of(body: Any, verb: str, *, overwrites: bool = True) -> Raw:
 
 def _check_type(body: Any, verb: str) -> None:
     """Raise `TypeError` for the values that are often mistaken for a manifest."""
-    if isinstance(body, Object):
+    if isinstance(body, Object) and not isinstance(body, dict):
         name = type(body).__name__
         if not is_built(body):
             raise TypeError(
