@@ -11,7 +11,7 @@ from opkit._crd.objects import read_object, read_part
 from opkit._registry.declarations.dual_dicts import dual_body, dual_part
 from opkit._registry.declarations.external_calls import METHODS
 from opkit._registry.plan.parts import Handler
-from opkit._runtime.handlers.run import ObjectSource
+from opkit._runtime.handlers.run import ObjectSource, note_foreign_kind
 
 
 class BodyAndExternal(Body):
@@ -31,6 +31,7 @@ class BodyAndExternal(Body):
 
 def add_model_attributes(handler: Handler, source: ObjectSource) -> None:
     """Replace a call's dict arguments with dicts that also have the attributes of their annotated models."""
+    note_foreign_kind(handler, source)
     made = source.__dict__
     for dual in handler.dual:
         if dual.part and isinstance(fields := source.raw.get(dual.part) or {}, dict):
