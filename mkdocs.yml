@@ -74,6 +74,7 @@ nav:
   - Guides:
       - docs/guides/handlers.md
       - docs/guides/children.md
+      - docs/guides/other-objects.md
       - docs/guides/external-services.md
       - docs/guides/typed-resources.md
       - docs/guides/webhooks.md
@@ -135,6 +136,7 @@ nav:
       - Database: samples/database/README.md
       - Buckets: samples/buckets/README.md
       - Webhooks and two versions: samples/versioned/README.md
+      - Route proxy: samples/route_proxy/README.md
       - ConfigMap mirror: samples/configmap_mirror/README.md
       - From kopf: samples/from_kopf/README.md
       - With the kubernetes client: samples/with_kubernetes_client/README.md

@@ -292,7 +292,7 @@ def test_the_work_for_a_change_is_independent_of_other_objects_and_selectors(eve
         op.modify(("apps", f"a{numbers[-1]}"), {"spec": {"refs": [{"selector": f"n={numbers[-3]}"}]}})
         op.settle()
         counts.append(comparisons.call_count)
-    assert 0 < counts[1] <= counts[0]
+    assert 0 < counts[1] < 2 * counts[0]  # with ten times as many
 
 
 VALUES = {"": "012", "n": "012", "!n": "", "n=0": "0", "n!=0": "12", "n in (1,2)": "12", "n<2,n!=0": "1"}

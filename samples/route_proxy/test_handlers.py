@@ -1,0 +1,84 @@
+"""Test the route proxy in virtual time, with the other project's real CRD."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+HERE = Path(__file__).parent
+PUBLIC = {"example.com/public": "true"}
+EDGE = {"proxy": "edge"}
+SPEC = {"routeSelector": {"matchLabels": EDGE}, "namespaceSelector": {"matchLabels": PUBLIC}}
+CART = ("routes", "cart", "shop")
+
+THEIRS = {"controller": "example.org/mesh", "namespace": "default", "name": "edge", "message": "Accepted"}
+OURS = {"controller": "example.com/route-proxy", "namespace": "default", "name": "edge", "path": "/shop/cart"}
+
+
+@pytest.fixture
+def op(event_injector):
+    op = event_injector(HERE / "handlers.py", crds=[HERE / "manifests/route-crd.yaml"])
+    op.add("namespaces", "shop", labels=PUBLIC)
+    op.add("routes", "cart", namespace="shop", labels=EDGE, spec={"service": "cart"}, status={"parents": [THEIRS]})
+    op.add("proxies", "edge", spec=SPEC)
+    op.settle()
+    return op
+
+
+def backends(op):
+    return json.loads(op.get("configmaps", "edge-routes")["data"]["routes.json"])
+
+
+def parents(op):
+    return op.get(CART).status["parents"]
+
+
+def test_serves_the_routes_of_selected_namespaces(op):
+    op.add("namespaces", "blog")
+    op.add("routes", "posts", namespace="blog", labels=EDGE, spec={"service": "posts", "port": 8080})
+    op.settle()
+    assert backends(op) == {"/shop/cart": "cart.shop.svc:80"}
+    assert parents(op) == [THEIRS, OURS]
+
+    op.modify(("namespaces", "blog"), {"metadata": {"labels": PUBLIC}})
+    op.settle()
+    assert backends(op) == {"/blog/posts": "posts.blog.svc:8080", "/shop/cart": "cart.shop.svc:80"}
+
+
+def test_follows_a_route(op):
+    op.modify(CART, {"spec": {"port": 81}})
+    op.settle()
+    assert backends(op) == {"/shop/cart": "cart.shop.svc:81"}
+    op.delete(CART)
+    op.settle()
+    assert backends(op) == {}
+
+
+@pytest.mark.parametrize("unlabeled", [CART, ("namespaces", "shop")], ids=["route", "namespace"])
+def test_removes_its_entry_from_a_former_match(op, unlabeled):
+    op.modify(unlabeled, {"metadata": {"labels": None}})
+    op.settle()
+    assert backends(op) == {}
+    assert parents(op) == [THEIRS]
+
+
+def test_restores_an_erased_entry(op):
+    op.modify_status(CART, {"parents": [THEIRS]})
+    op.settle()
+    assert parents(op) == [THEIRS, OURS]
+
+
+def test_removes_only_its_own_entry_when_it_is_deleted(op):
+    op.add("proxies", "spare", spec=SPEC)
+    op.settle()
+    op.delete(("proxies", "edge"))
+    op.settle()
+    assert parents(op) == [THEIRS, {**OURS, "name": "spare"}]
+    assert not op.exists("proxies", "edge")
+
+
+def test_reports_a_malformed_selector(op):
+    proxy = op.add("proxies", "broken", spec={"routeSelector": {"matchLabels": {"two words": "a"}}})
+    op.advance(1)
+    ready = next(condition for condition in op.get(proxy).status["conditions"] if condition["type"] == "Ready")
+    assert "'two words' is not a label key" in ready["message"]
