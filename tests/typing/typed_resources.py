@@ -67,3 +67,10 @@ def read_secondaries(secondary: opkit.Secondary, name: str | None) -> None:
     assert_type(secondary("pods", name), opkit.Body | None)
     assert_type(secondary(WebApp), list[WebApp])
     assert_type(secondary(WebApp, "shop", "default"), WebApp | None)
+
+
+async def send_built(spec: Spec, cluster: opkit.Cluster, blocking: opkit.BlockingCluster) -> None:
+    webapp = WebApp(metadata={"name": "shop"}, spec=spec)
+    assert_type(await cluster.sync([webapp, opkit.create_only(webapp)]), list[opkit.Body])
+    assert_type(await cluster.create(webapp), opkit.Body)
+    assert_type(blocking.apply(webapp), opkit.Body)

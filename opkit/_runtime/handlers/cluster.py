@@ -28,7 +28,7 @@ from opkit._core.api.watch import Watch, WatchOptions, name_parts
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.reconcile.results import seconds
 from opkit._crd.library_objects import KubernetesModel, LibraryObject
-from opkit._crd.objects import Object, ResourceClass, as_json, body_of, read_object, selector_of
+from opkit._crd.objects import Object, ResourceClass, as_json, body_of, is_foreign, read_object, selector_of
 from opkit._crd.write_back.payloads import restored_body, restored_patch
 from opkit._crd.write_back.readings import Readings
 from opkit._crd.write_back.snapshots import Snapshot, take_snapshot
@@ -66,10 +66,10 @@ ResourceName = str | Sequence[str] | Resource | Watch
 """A resource name as in the decorators, such as `"deployments.apps"`, or a tuple of its parts."""
 AnyResource = ResourceName | ResourceClass
 """A resource, given by name, as a subclass of `opkit.Object` or as a model class of the `kubernetes` client."""
-Manifest = Mapping[str, Any] | LibraryObject
-"""A Kubernetes object to send, given as a dict, a model of the `kubernetes` client or a pykube object."""
-AnyBody = Manifest | Object
-"""A Kubernetes object, given as a `Manifest` or as an instance of an `opkit.Object` subclass."""
+Manifest = Mapping[str, Any] | LibraryObject | Object
+"""An object to write: a dict, a `kubernetes` model, a pykube object, or an `opkit.Object` that you have built."""
+AnyBody = Manifest
+"""A Kubernetes object, given as a `Manifest` or as an `opkit.Object` that was read."""
 AnyPatch = Manifest | Sequence[Mapping[str, Any]]
 """A merge patch, or the operations of a JSON patch."""
 
@@ -734,8 +734,9 @@ class Cluster:
                 "seen": self._targets.seen.get((target.kind_name, where, name), 0),
             }
             payload: Any = wanted
-            if self._readings and type == "merge" and isinstance(wanted, dict):
-                readings = self._readings.named(target.api_version, target.kind, where, name)
+            if (self._readings or is_foreign(resource)) and type == "merge" and isinstance(wanted, dict):
+                readings = (self._readings or Readings()).named(target.api_version, target.kind, where, name)
+                readings.is_foreign |= is_foreign(resource)
                 payload = restored_patch(snapshot, wanted, readings)
                 readings.is_patched = True
             payload = await self._patch_without_copied_marks(target, name, where, payload)

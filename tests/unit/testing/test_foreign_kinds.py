@@ -146,6 +146,22 @@ def test_a_new_model_patches_only_its_given_fields(event_injector, registry, ass
     assert op.get(route).status == {"rules": RULES, "seen": 1}
 
 
+def test_a_new_model_patches_only_its_given_fields_of_an_unread_object(event_injector, registry):
+    cls = route_class(registry)
+
+    @opkit.reconcile("gateways.v1.example.com", registry=registry)
+    async def reconcile(cluster):
+        await cluster.patch(cls, "web", None, {"spec": Spec(host="b")})
+        await cluster.patch_status(cls, "web", None, Status(seen=1))
+
+    op = event_injector(registry)
+    route = op.add(cls, "web", spec={"host": "a", "mode": "theirs"}, status={"rules": RULES})
+    op.add("gateways", "main")
+    op.drain()
+    assert op.get(route).spec == {"host": "b", "mode": "theirs"}
+    assert op.get(route).status == {"rules": RULES, "seen": 1}
+
+
 def test_a_mutating_webhook_changes_only_the_edit(event_injector, registry):
     cls = route_class(registry)
 
