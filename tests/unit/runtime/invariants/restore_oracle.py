@@ -44,6 +44,12 @@ def values(body, names):
     return [{name: entries[name] for name in names if name in entries} for entries in maps]
 
 
+def edited_fields(old, new):
+    """Return the names and new values of the fields that an update changes, unless it also changes opkit's marks."""
+    changed = annotations(new).items() - annotations(old).items()
+    return set() if any(name.startswith("opkit/") for name, _ in changed) else changed
+
+
 def is_kept(child):
     return CHILDREN[name_of(child)].is_retained or RELEASED in annotations(child)
 
@@ -79,6 +85,7 @@ class RestoreOracle(ClientOracle):
         super().__init__(world)
         self._last_write = 0
         self._confirmed = {}  # the owner's UID and the installation when a child was last settled, by its UID
+        self._edited = {}  # by child: the fields that a restore has set as a user's edit would, and so owns
         self.buckets = {}  # the creator's namespace and the token, by ID
         self._numbers = itertools.count()
 
@@ -117,6 +124,8 @@ class RestoreOracle(ClientOracle):
             if writer == "restore":
                 # Until the handler lists it again, a restored child may as well be a copy.
                 self._confirmed.pop(uid_of(body), None)
+                if old and new:
+                    self._edited.setdefault(key, set()).update(edited_fields(old, new))
             elif writer != "user" and old and is_going(new):
                 self._on_deletion(writer, key, old)
             elif writer == "operator" and old:
@@ -191,7 +200,9 @@ class RestoreOracle(ClientOracle):
     def _check_listed(self, name, child, owner):
         if not CHILDREN[name].is_create_only:
             wanted = owner["spec"]["fields"]
-            for found in values(child, FIELDS):
+            kept = {field for field in self._edited.get(key_of(child), ()) if field[0] not in wanted}
+            for stored in values(child, FIELDS):
+                found = dict(stored.items() - kept)
                 self.require(found == wanted, f"{name} has the fields {found} instead of {wanted}")
         if is_kept(child):
             self.require(not owners(child), f"{name} has an owner, although it is retained or released")
