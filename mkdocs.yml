@@ -117,6 +117,7 @@ nav:
       - docs/reference/object-metadata.md
       - Details:
           - docs/reference/handlers.md
+          - docs/reference/backoff.md
           - docs/reference/children.md
           - docs/reference/external-services.md
           - docs/reference/models.md

@@ -26,6 +26,9 @@ requests = st.builds(
     conflicts=st.integers(0, 5),
     reset_backoff=st.booleans(),
     low_priority=st.booleans(),
+    edit_delay=st.none() | st.integers(5, 1000).map(float),
+    failed_at=st.none() | st.integers(-1000, 0).map(float),
+    edited_runs=st.integers(0, 5),
 )
 entries = st.builds(
     Entry,
