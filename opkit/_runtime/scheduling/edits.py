@@ -10,7 +10,7 @@ import collections
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from opkit._core.api.body import Raw, metadata
+from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._runtime.cache.store import Change
 from opkit._workqueue.requests import INTERRUPT_DELAY
 
@@ -46,7 +46,7 @@ class Edits:
         body = change.body
         # Only newer servers give Pods a generation.
         has_generation = "generation" in body["metadata"] and body.get("kind") != "Pod"
-        if has_generation or change.old is None or change.written_by is not None:
+        if has_generation or change.old is None or change.written_by is not None or is_deleting(body):
             return None
         while self._series and now - next(iter(self._series.values())).last >= _HEARTBEAT_GAP:
             self._series.popitem(last=False)
