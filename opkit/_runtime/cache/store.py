@@ -440,6 +440,9 @@ class Store:
         If the event has the resource version of such a write, the change is tagged with its `written_by`.
         """
         own = self._own[uid]
+        if relisted and self.metadata_only:
+            # A list merges our writes with earlier changes of the content, which the writer could not compare.
+            own.expected = [(expected, None, response) for expected, _, response in own.expected]
         if relisted and (later := own.after_list(raw)):
             # The list is older than these writes. The watch that follows it delivers their events.
             first_version, written_by, _ = own.expected[0]

@@ -1,5 +1,7 @@
 """Test controllers that name their resource with `opkit.watch`."""
 
+import asyncio
+
 import pydantic
 import pytest
 
@@ -114,6 +116,24 @@ def test_own_writes_to_metadata_and_status_trigger_no_run(registry, event_inject
     op.add("nodes", "a")
     op.settle()
     assert len(op.calls()) == 1
+
+
+def test_an_own_write_hides_no_content_change_from_a_new_list(registry, event_injector):
+    @opkit.reconcile(opkit.watch("configmaps", metadata_only=True), registry=registry)
+    async def reconcile(name, namespace, cluster, patch):
+        whole = await cluster.get("configmaps", name, namespace)
+        await asyncio.sleep(5)
+        patch.metadata.annotations["seen"] = whole["data"]["color"]
+
+    op = event_injector(registry)
+    config = op.add("configmaps", "a", data={"color": "red"})
+    op.advance(1)
+    op.watch("configmaps").silence()
+    op.modify(config, {"data": {"color": "blue"}})
+    op.advance(10)
+    op.watch("configmaps").expire()
+    op.advance(60)
+    assert op.get(config).annotations["seen"] == "blue"
 
 
 def test_a_partial_body_is_not_written_back(registry, event_injector):
