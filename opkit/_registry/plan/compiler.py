@@ -38,6 +38,7 @@ from opkit._registry.declarations.declarations import (
 )
 from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options, resources
+from opkit._registry.plan.annotated_types import annotated_types
 from opkit._registry.plan.chains import with_chains
 from opkit._registry.plan.conversions import compile_conversions, missing_conversions
 from opkit._registry.plan.crd_ownership import unreconciled_crds
@@ -297,7 +298,7 @@ class _Compiler:
             kopf_handlers=tuple(KopfHandler.of(one) for one in self._declarations if isinstance(one, KopfDeclaration)),
             webhooks=self._webhooks(definitions.bodies),
             conversions=conversions,
-            names_kubernetes_models=any(map(is_typed_model, named)),
+            names_kubernetes_models=any(map(is_typed_model, [*named, *annotated_types(self._declarations)])),
             defaults=self.problems.defaults,
         )
 

@@ -390,7 +390,7 @@ class Parts:
     classes: tuple[ClassDeclaration, ...] = ()
     """The declarations of the typed classes."""
     names_kubernetes_models: bool = False
-    """Whether a decorator names a resource with a model of the `kubernetes` client."""
+    """Whether a decorator or a parameter's annotation names a model of the `kubernetes` client."""
     defaults: Defaults = UNDECLARED
 
     @property

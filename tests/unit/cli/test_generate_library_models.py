@@ -60,14 +60,20 @@ def test_the_same_check_on_a_field_of_the_user_is_still_a_breaking_change(genera
     assert "sizeLimit" not in result.stderr
 
 
+READS_POD = "import opkit, kubernetes.client as k8s\ndef read(body: k8s.V1Pod | k8s.V1Job): ...\n"
+
+
 @pytest.mark.parametrize(
     "lines",
     [
         HANDLERS,
         f"{TYPED}\nfrom kubernetes.client import V1Secret\nopkit.rbac(V1Secret, verbs=['get'])",
         "import opkit, kubernetes.client as k8s\n@opkit.reconcile('pods')\ndef reconcile(pod: k8s.V1Pod): ...",
+        f"{READS_POD}opkit.reconcile('pods')(read)",
+        f"{READS_POD}opkit.reconcile('pods', when=~opkit.filter.generic(read))(lambda: None)",
+        f"{READS_POD}opkit.reconcile('jobs', owns=[opkit.watch('pods', on_add=read)])(lambda: None)",
     ],
-    ids=["spec", "decorator", "parameter"],
+    ids=["spec", "decorator", "parameter", "union", "filter", "filter of a watch"],
 )
 def test_the_image_installs_the_client_whose_models_are_used(write, opkit_command, lines):
     write(handlers=lines)
