@@ -13,7 +13,7 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
-from opkit._core.api.body import Body, Meta, Raw
+from opkit._core.api.body import Body, Meta, Raw, map_at
 from opkit._core.api.placeholder import Placeholder, dump_as_dict
 from opkit._core.config.defaults import DECLARATION
 from opkit._crd.objects import Object, as_json
@@ -87,11 +87,16 @@ class _Dual(dict[str, Any]):
     _attribute = ""
     """The attribute of the linked model that this dict stands for, unless it stands for all of it."""
 
+    @property
+    def _is_linked(self) -> bool:
+        """Return whether there is a model. A copy by `type(value)(...)`, as in `dataclasses.asdict`, has none."""
+        return "_link" in vars(self)
+
     def _model(self) -> Any:
         return getattr(self._link.model, self._attribute) if self._attribute else self._link.model
 
     def __getattr__(self, name: str) -> Any:
-        if name.startswith("_"):
+        if name.startswith("_") or not self._is_linked:
             raise AttributeError(name)
         if (model := self._model()) is None:
             return None  # `status is None or status.ready` gets here, because an absent part is an empty dict
@@ -100,14 +105,15 @@ class _Dual(dict[str, Any]):
         return value
 
     def __setattr__(self, name: str, value: Any) -> None:
-        if name.startswith("_") or not hasattr(self._model(), name):
+        if name.startswith("_") or not self._is_linked or not hasattr(self._model(), name):
             super().__setattr__(name, value)
         else:
             setattr(self._model(), name, value)
             self._link.is_used = True
 
     def items(self) -> Any:
-        self._link.copy_edits()  # serializers read a subclass of dict through this method
+        if self._is_linked:
+            self._link.copy_edits()  # serializers read a subclass of dict through this method
         return super().items()
 
     def __reduce_ex__(self, protocol: Any) -> tuple[Any, ...]:
@@ -139,6 +145,8 @@ class _DualBody(_Dual):
         return self._part("status")
 
     def _part(self, name: str) -> Any:
+        if not self._is_linked:
+            return map_at(self, name)
         if (part := self.get(name)) is None:
             self._link.parameter.warn(f"an absent {name} is an empty dict")
             return _linked(_DualPart.at(self, name), self._link, name)
@@ -163,7 +171,7 @@ def _posing_as(model: Any, *bases: type) -> Any:
     """Return a subclass of `bases` whose instances also pass `isinstance(..., model)`, which tells kinds apart."""
     if not isinstance(model, type):
         return bases[0]
-    return type(model.__name__, bases, {"__class__": property(lambda self: model)})
+    return type(model.__name__, bases, {"__class__": property(lambda self: model if self._is_linked else type(self))})
 
 
 def dual_body(parameter: DualParameter, body: Body, read: Callable[[], Any]) -> Any:
@@ -185,6 +193,7 @@ def dual_part(parameter: DualParameter, fields: Raw, read: Callable[[], Any]) ->
 
 def as_used(value: Any, stored: Any) -> Any:
     """Return the model of a dual dict that was used as one, unless the dict was edited too; otherwise the value."""
-    if isinstance(value, _Dual) and value._link.is_used and value == (stored or {}) and value._model() is not None:
+    is_used = isinstance(value, _Dual) and value._is_linked and value._link.is_used
+    if is_used and value == (stored or {}) and value._model() is not None:
         return value._model()
     return value

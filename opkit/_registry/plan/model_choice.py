@@ -63,6 +63,16 @@ class ModelChooser:
                 self._report(f"{function}() has the parameter {parameter!r} annotated with {shown}, but {error}")
             return None
 
+    def check_whole(self, function: str, parameter: str, members: Sequence[Any]) -> None:
+        """Report a parameter that always gets a whole object, if it is annotated with the model of a part."""
+        members = [member for member in members if member is not types.NoneType]
+        if members and all(_is_candidate(member, "spec") and not is_resource_class(member) for member in members):
+            shown = " | ".join(member.__name__ for member in members)
+            self._report(
+                f"{function}() has the parameter {parameter!r} annotated with {shown}, but it gets the whole object; "
+                "use the resource's class or opkit.Body"
+            )
+
     def _object_model(self, models: list[type], resource: ResourceSelector) -> type:
         if self.subresource is not None:
             raise TypeError(f"a request to {self.subresource} contains another kind; use opkit.Body")

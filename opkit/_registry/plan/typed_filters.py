@@ -40,6 +40,7 @@ def typed_function(function: Callable[..., Any], chooser: ModelChooser, *, bodie
     for position, parameter in enumerate((parameters_of(function) or [])[:bodies]):
         members = alternatives(parameter.annotation, function, local)
         if (model := chooser.choose(name, parameter.name, members)) is None:
+            chooser.check_whole(name, parameter.name, members)
             continue
         if chooser.keeps_dicts:
             readers[position] = functools.partial(_read_dual, DualParameter(name, parameter.name, model))

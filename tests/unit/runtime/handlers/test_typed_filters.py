@@ -1,6 +1,7 @@
 """Test filters that are annotated with models, and parameters with a union of kinds."""
 
 import copy
+import dataclasses
 import json
 import typing
 
@@ -162,6 +163,34 @@ def test_a_program_that_expects_dicts_keeps_working(registry, event_injector):
     op.add(WIDGETS, "b", spec={"size": 1})
     op.settle()
     assert (op.get(widget).spec, len(op.calls())) == ({"size": 3}, 1)
+
+
+def test_a_dict_can_be_rebuilt_from_its_type(registry, event_injector):
+    @dataclasses.dataclass
+    class Record:
+        body: dict
+
+    @opkit.reconcile(WIDGETS, registry=registry)
+    async def reconcile(body: Widget | Gadget, patch):
+        copied = dataclasses.asdict(Record(body))["body"]
+        assert json.dumps(copied) == json.dumps(body) and not isinstance(copied, Widget)
+        patch.status = copied.spec
+
+    op = event_injector(registry)
+    widget = op.add(WIDGETS, "a", spec={"size": 2})
+    op.settle()
+    assert op.get(widget).status == {"size": 2}
+
+
+def test_a_filter_that_expects_a_spec_is_reported(registry, event_injector, caplog):
+    def when(spec: WidgetSpec): ...
+
+    opkit.reconcile(Widget, when=when, registry=registry)(nothing)
+    event_injector(registry).drain()
+    assert "'spec' annotated with WidgetSpec, but it gets the whole object" in caplog.text
+    opkit.use_defaults("0.4", registry=registry)
+    with pytest.raises(opkit.RegistrationError, match="gets the whole object"):
+        event_injector(registry)
 
 
 @pytest.mark.parametrize("role", ["handler", "filter"])
