@@ -62,6 +62,6 @@ def select(
 
 def _parse(selector: AnyLabelSelector | None, what: str) -> LabelSelector | None:
     try:
-        return None if selector is None else LabelSelector.parse(selector)
+        return None if selector is None else LabelSelector.parse(selector, strict=True)
     except ValueError as error:
         raise ValueError(f"invalid {what}: {error}") from None

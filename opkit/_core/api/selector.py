@@ -125,11 +125,15 @@ class LabelSelector:
     requirements: tuple[Requirement, ...] = ()
 
     @classmethod
-    def parse(cls, source: AnyLabelSelector | None) -> LabelSelector:
-        """Parse a label selector in any of its forms. Raises `ValueError` for an invalid one."""
+    def parse(cls, source: AnyLabelSelector | None, *, strict: bool = False) -> LabelSelector:
+        """
+        Parse a label selector in any of its forms. Raises `ValueError` for an invalid one.
+
+        Values for `Exists` and `DoesNotExist` are invalid with `strict`, as in Kubernetes, and otherwise ignored.
+        """
         if source is None:
             return cls()
-        found = _parse_text(source) if isinstance(source, str) else _parse_mapping(_as_mapping(source))
+        found = _parse_text(source) if isinstance(source, str) else _parse_mapping(_as_mapping(source), strict)
         return cls(tuple(sorted(set(found))))
 
     def matches(self, labels: Mapping[str, Any] | None) -> bool:
@@ -171,7 +175,7 @@ def _expression_as_mapping(expression: object) -> Mapping[str, Any]:
     return {name: value.value if isinstance(value, enum.Enum) else value for name, value in fields.items()}
 
 
-def _parse_mapping(source: Mapping[str, Any]) -> Iterator[Requirement]:
+def _parse_mapping(source: Mapping[str, Any], strict: bool) -> Iterator[Requirement]:
     structured = bool(source) and set(source) <= {"matchLabels", "matchExpressions"}
     labels = source.get("matchLabels") or {} if structured else source
     expressions = source.get("matchExpressions") or () if structured else ()
@@ -193,6 +197,8 @@ def _parse_mapping(source: Mapping[str, Any]) -> Iterator[Requirement]:
             raise ValueError(f"a label key must be a string, not {key!r}")
         if not _is_list_of(str, values := expression.get("values") or ()):
             raise ValueError(f"the values of the label {key!r} must be a list of strings, not {values!r}")
+        if strict and values and op not in ("in", "notin"):
+            raise ValueError(f"{name} takes no values for the label {key!r}; remove them, or use In or NotIn")
         yield Requirement.of(key, op, values if op in ("in", "notin") else ())
 
 

@@ -8,6 +8,8 @@ from typing import Any
 
 from opkit._core.api.resource import Resource
 from opkit._core.api.select import Select
+from opkit._core.api.selector import is_selector_model
+from opkit._core.safe_text import safe_repr
 from opkit._registry.plan.parts import Reference
 from opkit._runtime.sources.label_index import LabelQuery
 from opkit._runtime.sources.secondary import Name, named
@@ -34,6 +36,11 @@ def targets_in(result: Any, namespace: str | None, declared: Reference, referenc
                 LabelQuery(result.selector, None if is_wide else result.namespace or namespace),
                 None if result.namespace_selector is None else LabelQuery(result.namespace_selector),
             )
+    elif is_selector_model(result) or isinstance(result, dict):
+        raise TypeError(
+            "the function must return names, or pairs of namespace and name, not "
+            f"{safe_repr(result)}; wrap a label selector in opkit.select()"
+        )
     elif _has_several(result):
         for item in result:
             yield from targets_in(item, namespace, declared, referenced)
@@ -52,7 +59,7 @@ def _has_several(result: Any) -> bool:
     """Return whether a result is a collection of results, and not a pair of namespace and name."""
     if isinstance(result, tuple) and len(result) == 2 and isinstance(result[1], str):
         return isinstance(result[0], Select)
-    return isinstance(result, Iterable) and not isinstance(result, (str, bytes, dict))
+    return isinstance(result, Iterable) and not isinstance(result, (str, bytes))
 
 
 def _check(select: Select, namespace: str | None, declared: Reference, referenced: Resource) -> None:

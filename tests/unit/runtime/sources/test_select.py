@@ -1,6 +1,7 @@
 """Test references by label selector."""
 
 import random
+import types
 
 import pytest
 
@@ -151,6 +152,7 @@ def test_a_forbidden_namespace_fails_only_the_object_that_names_it(event_injecto
         ({"selector": "n in 1"}, {}, "expected '('"),
         ({"selector": {"matchExpressions": [{"key": "n", "operator": "Is"}]}}, {}, "'Is' is not one of In"),
         ({"selector": {"matchLabel": {"n": "1"}}}, {}, "'matchLabel' must be a string"),
+        ({"selector": {"matchExpressions": [{"key": "n", "operator": "Exists", "values": ["1"]}]}}, {}, "no values"),
         ({"selector": []}, {}, "must be a string in Kubernetes' syntax"),
         ({"selector": "n", "namespace": "../a"}, {}, "the name of one namespace"),
         ({"selector": "n", "all_namespaces": "false"}, {}, "True or False"),
@@ -168,6 +170,16 @@ def test_a_mistake_fails_only_its_object(event_injector, registry, ref, options,
     op.advance(10)
     errors = {call.name: call.error for call in op.calls()}
     assert cause in str(errors["a"]) and errors["b"] is None
+
+
+@pytest.mark.parametrize("selector", [{"n": "1"}, types.SimpleNamespace(match_labels={"n": "1"})])
+def test_the_error_for_a_bare_selector_names_select(event_injector, registry, selector):
+    opkit.references("secrets", of=APPS, registry=registry)(lambda: selector)
+    opkit.reconcile(*APPS, registry=registry)(lambda secondary: secondary("secrets"))
+    op = event_injector(registry)
+    add_app(op)
+    op.advance(1)
+    assert "wrap a label selector in opkit.select()" in str(op.calls()[0].error)
 
 
 def test_namespace_selectors_cannot_protect(registry):
