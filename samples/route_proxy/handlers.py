@@ -63,6 +63,7 @@ async def write_entries(cluster: Cluster, proxy: Body, routes: list[Route], serv
     """Add the Proxy's entry to the Routes that it serves, and remove it from the others."""
     served_uids = {route.uid for route in served}
     result = opkit.success()
+    rejections: list[opkit.ApiError] = []
     for route in routes:
         parents = wanted_parents(proxy, route, is_served=route.uid in served_uids)
         if parents == route.status.parents:
@@ -75,6 +76,10 @@ async def write_entries(cluster: Cluster, proxy: Body, routes: list[Route], serv
         except (opkit.Conflict, opkit.NotFound):
             # The filters may reject the other writer's event, so don't wait for it.
             result = opkit.success(requeue_after=RETRY_DELAY)
+        except opkit.ApiError as error:
+            rejections.append(error)  # one team's Route must not block the others
+    if rejections:
+        raise rejections[0]
     return result
 
 

@@ -82,3 +82,13 @@ def test_reports_a_malformed_selector(op):
     op.advance(1)
     ready = next(condition for condition in op.get(proxy).status["conditions"] if condition["type"] == "Ready")
     assert "'two words' is not a label key" in ready["message"]
+
+
+def test_a_route_that_rejects_the_entry_does_not_block_the_others(op):
+    full = {"parents": [{**THEIRS, "name": f"mesh-{number}"} for number in range(32)]}
+    op.add("routes", "busy", namespace="shop", labels=EDGE, spec={"service": "busy"}, status=full)
+    op.modify(CART, {"metadata": {"labels": None}})
+    op.advance(5)
+    assert parents(op) == [THEIRS]
+    op.delete(("routes", "busy", "shop"))
+    op.settle()

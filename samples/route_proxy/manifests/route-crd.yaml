@@ -29,6 +29,7 @@ spec:
               properties:
                 parents:
                   type: array
+                  maxItems: 32
                   items:
                     type: object
                     required: [controller, namespace, name]
