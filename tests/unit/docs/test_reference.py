@@ -53,5 +53,6 @@ def test_declared_handler_arguments_match_those_a_run_provides():
     given = set(inspect.signature(Run).parameters) - {"raw", "controller", "tools", "number", "has_default_timeout"}
     given |= {"errors"} & set(Run.__annotations__)  # set only if there are errors
     given |= {*Run.makers, *HANDLER_ARGUMENTS} - {"calls", "used_external_fields"}
+    given.remove("collector_wait")  # for `cluster`, not for handlers
     assert given == HandlerRole.DELETE.known | HandlerRole.INVALID.known
     assert {*ARGUMENTS, *HANDLER_ARGUMENTS} == {name for role in HandlerRole for name in role.known}
