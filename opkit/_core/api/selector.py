@@ -177,8 +177,10 @@ def _expression_as_mapping(expression: object) -> Mapping[str, Any]:
 
 def _parse_mapping(source: Mapping[str, Any], strict: bool) -> Iterator[Requirement]:
     structured = bool(source) and set(source) <= {"matchLabels", "matchExpressions"}
-    labels = source.get("matchLabels") or {} if structured else source
-    expressions = source.get("matchExpressions") or () if structured else ()
+    # An empty value of the wrong type would match everything.
+    given = {key: value for key, value in source.items() if value or (strict and value is not None)}
+    labels = given.get("matchLabels", {}) if structured else source
+    expressions = given.get("matchExpressions", ()) if structured else ()
     if not isinstance(labels, Mapping):
         raise ValueError(f"matchLabels must map label keys to values, not {labels!r}")
     if not _is_list_of(Mapping, expressions):

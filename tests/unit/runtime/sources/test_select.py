@@ -153,6 +153,7 @@ def test_a_forbidden_namespace_fails_only_the_object_that_names_it(event_injecto
         ({"selector": {"matchExpressions": [{"key": "n", "operator": "Is"}]}}, {}, "'Is' is not one of In"),
         ({"selector": {"matchLabel": {"n": "1"}}}, {}, "'matchLabel' must be a string"),
         ({"selector": {"matchExpressions": [{"key": "n", "operator": "Exists", "values": ["1"]}]}}, {}, "no values"),
+        ({"selector": {"matchLabels": ""}}, {}, "matchLabels must map"),
         ({"selector": []}, {}, "must be a string in Kubernetes' syntax"),
         ({"selector": "n", "namespace": "../a"}, {}, "the name of one namespace"),
         ({"selector": "n", "all_namespaces": "false"}, {}, "True or False"),
