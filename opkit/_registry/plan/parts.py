@@ -73,8 +73,8 @@ class Finalizer:
     order: int = 0
     is_builtin: bool = False
     """Whether it is opkit's own, which is removed even without `finalizers.auto_detach`."""
-    is_on_demand: bool = False
-    """Whether only `cluster.sync` attaches it, for as long as the object has a cross-namespace child."""
+    accompanies: tuple[Finalizer, ...] = ()
+    """For opkit's own: the finalizers with which it is attached. Otherwise, only `cluster.sync` attaches it."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -93,7 +93,9 @@ class FilterEvaluator:
 
     def wants(self, finalizer: Finalizer, raw: Raw) -> bool:
         """Return whether an object meets a finalizer's `when=` condition. A condition that raises counts as met."""
-        return not finalizer.is_on_demand and self.run((finalizer.when, (self._visible(raw),))).accepted
+        if finalizer.is_builtin:
+            return any(other.name in finalizers(raw) or self.wants(other, raw) for other in finalizer.accompanies)
+        return self.run((finalizer.when, (self._visible(raw),))).accepted
 
     def _visible(self, raw: Raw) -> Raw:
         """Return the cached part of an object, so that a condition has the same result for an API response."""
@@ -184,9 +186,9 @@ class PredicateChain:
         self._default_filters = default_filters
         self._ours = frozenset(finalizer.name for finalizer in finalizers)
         self._always = tuple(
-            finalizer.name for finalizer in finalizers if finalizer.when is None and not finalizer.is_on_demand
+            finalizer.name for finalizer in finalizers if finalizer.when is None and not finalizer.is_builtin
         )
-        self._on_demand = tuple(finalizer.name for finalizer in finalizers if finalizer.is_on_demand)
+        self._on_demand = tuple(finalizer.name for finalizer in finalizers if finalizer.is_builtin)
         self._conditional = tuple(finalizer for finalizer in finalizers if finalizer.when is not None)
         self._inherited = inherited
         self.unreconciled: dict[str, _UnreconciledChanges] = {}

@@ -9,6 +9,7 @@ from opkit._core.api.body import Raw, finalizers, identity, is_deleting, referen
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan.parts import Finalizer
+from opkit._runtime.cache.predicates import FilterEvaluator
 from opkit._runtime.children.cross_namespace import CrossNamespaceChildren
 from opkit._runtime.children.lifetimes import Lifetime
 from opkit._runtime.handlers.tools import HandlerTools
@@ -31,9 +32,16 @@ class ChildrenCleanup:
     """Decide when one controller checks whether an object still needs the finalizer for its children."""
 
     def __init__(
-        self, finalizer: Finalizer, tools: HandlerTools, scheduler: Scheduler, kind: KindState, now: Callable[[], float]
+        self,
+        finalizer: Finalizer,
+        filters: FilterEvaluator,
+        tools: HandlerTools,
+        scheduler: Scheduler,
+        kind: KindState,
+        now: Callable[[], float],
     ) -> None:
         self._finalizer = finalizer
+        self._filters = filters
         self._tools = tools
         self._scheduler = scheduler
         self._kind = kind
@@ -41,11 +49,13 @@ class ChildrenCleanup:
 
     async def after_run(self, raw: Raw, request: Request, report: Report) -> None:
         """Make an object's finalizer match its children. An API error does not fail the reconcile."""
-        if not self._finalizer.is_on_demand or report.is_skipped or is_deleting(raw):
+        if report.is_skipped or is_deleting(raw):
             return
         has_succeeded = report.outcome is Outcome.SUCCESS
         with self._tools.cross_namespace_children(self._finalizer.handler, raw) as children:
             children.end_run(has_succeeded=has_succeeded)
+            if self._filters.wants(self._finalizer, raw):
+                return
             try:
                 if self._finalizer.name in finalizers(raw):
                     if has_succeeded and self._sees_all_kinds() and not children.are_listed():

@@ -16,8 +16,10 @@ def children_finalizer(operator: str, declared: Iterable[Finalizer]) -> Finalize
         delete_children, "opkit.delete_children", code.co_filename, code.co_firstlineno, True, frozenset({"cluster"})
     )
     # A user's finalizer may sync such a child, when it is too late to add this one.
-    may_sync = any(finalizer.handler.takes_all or "cluster" in finalizer.handler.arguments for finalizer in declared)
-    return Finalizer(finalizer_name(operator), handler, is_builtin=True, is_on_demand=not may_sync)
+    may_sync = tuple(
+        finalizer for finalizer in declared if finalizer.handler.takes_all or "cluster" in finalizer.handler.arguments
+    )
+    return Finalizer(finalizer_name(operator), handler, is_builtin=True, accompanies=may_sync)
 
 
 async def delete_children(cluster: Cluster) -> None:

@@ -348,7 +348,9 @@ class Wiring:
             clock=runtime.clock,
         )
         builtin = next((finalizer for finalizer in finalizers.declared if finalizer.is_builtin), None)
-        children_cleanup = None if builtin is None else ChildrenCleanup(builtin, tools, scheduler, kind, now)
+        children_cleanup = (
+            None if builtin is None else ChildrenCleanup(builtin, selector.filters, tools, scheduler, kind, now)
+        )
         finalizer_calls = FinalizerCalls(
             finalizers,
             resource=resource,

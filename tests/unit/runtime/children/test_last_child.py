@@ -221,3 +221,19 @@ def test_a_cleanup_counts_as_skipped_only_if_a_child_remains(event_injector, reg
     op.settle()
     assert [event["reason"] for event in op.list("events")] == ([] if cleans_up else ["CleanupSkipped"])
     assert state(op, app) == (False, 0 if cleans_up else 1)
+
+
+@pytest.mark.parametrize("has_own_finalizer", [False, True])
+def test_the_finalizer_stays_only_beside_one_that_may_sync(event_injector, registry, has_own_finalizer):
+    @opkit.finalizer(*APPS, when=lambda body: has_own_finalizer, registry=declare(registry))
+    async def report(cluster):
+        await cluster.sync([secret("two")], group="report")
+
+    op = event_injector(registry)
+    app = populate(op, ["one"])
+    op.settle()
+    retarget(op, app)
+    assert state(op, app) == (HELD if has_own_finalizer else FREE)
+    op.delete(app)
+    op.advance(5)
+    assert not op.exists(app) and places(op) == []
