@@ -11,6 +11,8 @@ import opkit
 from opkit._cli.manifests.manifests import MARK
 from opkit.testing._crds import permissive_crd
 
+pytestmark = pytest.mark.rule("18.11")
+
 NAME = "certificates.example.org"
 THEIRS = yaml.safe_dump(permissive_crd("certificates", "Certificate", "example.org"))
 DEFAULTS = 'opkit.use_defaults("0.4")'

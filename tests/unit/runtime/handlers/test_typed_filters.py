@@ -11,6 +11,8 @@ import yaml
 
 import opkit
 
+pytestmark = pytest.mark.rule("2.20")
+
 WIDGETS = "widgets.v1.example.com"
 GADGETS = "gadgets.v1.example.com"
 
