@@ -483,8 +483,9 @@ class Cluster:
         controller is adopted, and so deleted like any child. Without `opkit.use_defaults("0.4")`, most such objects are
         adopted unless you pass `adopt=False`.
 
-        With `cross_namespace=True` in `@opkit.reconcile`, a child may be in another namespace or cluster-scoped. An
-        existing object there is never adopted, and an error in one namespace is raised after the others are written.
+        With `cross_namespace=True` in `@opkit.reconcile`, a child may be in another namespace or cluster-scoped.
+        Someone else's object there is never adopted, and an error in one namespace is raised after the others are
+        written.
 
         Raises `ValueError` before any write if a kind is not in `owns=`, a child is listed twice or can't be owned, or
         the group was already synced in this run.
@@ -745,7 +746,8 @@ class Cluster:
                 request = functools.partial(send_patch, payload, type=type, subresource=subresource)
                 return await self._subresource(target, name, where, subresource, request)
             if is_status:
-                return Body.of(await Delivery(self._writer, target, send_patch).patch_status(payload, type))
+                get = functools.partial(self._server.get, target, name, where)
+                return Body.of(await Delivery(self._writer, target, send_patch, get).patch_status(payload, type))
             return Body.of(await send_patch(payload, type=type))
 
         with unmask_own_conflict(wanted):

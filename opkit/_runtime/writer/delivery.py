@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol
 
 from opkit._core.api.body import Raw, metadata, reference
@@ -18,7 +18,7 @@ from opkit._core.api.patches import is_safe_to_resend, would_change
 from opkit._core.api.protocol import PatchType
 from opkit._core.api.resource import Resource
 from opkit._runtime.writer.writer import ObjectGone, Writer
-from opkit.errors import Conflict, NotFound
+from opkit.errors import Conflict, Forbidden, NotFound
 
 # Delays in seconds between attempts when neither the object nor its subresource accepts a status. A busy kube-apiserver
 # 1.20 needs up to half a second to apply a CRD change.
@@ -36,10 +36,13 @@ class Send(Protocol):
 class Delivery:
     """Send patches to one object or to its status subresource, whichever applies."""
 
-    def __init__(self, writer: Writer, resource: Resource, send: Send) -> None:
+    def __init__(
+        self, writer: Writer, resource: Resource, send: Send, get: Callable[[], Awaitable[Raw]] | None = None
+    ) -> None:
         self._writer = writer
         self._resource = resource
         self._send = send
+        self._get = get
 
     async def patch_status(self, patch: Raw | Sequence[Raw], type: PatchType = "merge") -> Raw:
         """Send a patch that changes only the status."""
@@ -52,12 +55,22 @@ class Delivery:
                 raise
             except NotFound:
                 # A 404 can mean a deleted object or a removed subresource. Patching the object distinguishes them.
-                response = await self._send(patch, type=type)
+                response = await self._patch_after_404(patch, type)
                 if _ignored_status_patch(response, patch) is None:
                     return response
             await asyncio.sleep(pause)
         # Don't raise the 404, which callers would take for a deleted object.
         raise Conflict(f"the status of {reference(response)} can't be written while its CRD is changing")
+
+    async def _patch_after_404(self, patch: Raw | Sequence[Raw], type: PatchType) -> Raw:
+        try:
+            return await self._send(patch, type=type)
+        except Forbidden:
+            # A role may allow writes only to the status. The read raises `NotFound` for a deleted object.
+            if self._get is not None:
+                with contextlib.suppress(Forbidden):
+                    await self._get()
+            raise
 
     async def patch_object(self, patch: Raw | Sequence[Raw], type: PatchType = "merge") -> Raw:
         """Send a patch to the object itself, and its status to a subresource that was just added."""

@@ -39,8 +39,8 @@ def cluster(store, clock):
 
 def pods(cluster):
     """
-    Pods are not scheduled and never run: they stay `Pending`. Deleting or evicting one has no grace period. There is no
-    exec, attach, port-forward or proxy.
+    Pods are not scheduled and never run: they stay `Pending`. Deleting or evicting one has no grace period, even if you
+    request one. There is no exec, attach, port-forward or proxy.
     """
     pod = cluster.create("Pod", "a", spec=POD)
     assert pod["status"]["phase"] == "Pending" and "nodeName" not in pod["spec"]

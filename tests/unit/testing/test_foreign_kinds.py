@@ -282,3 +282,19 @@ def test_versions_can_be_converted(event_injector, registry):
     op = event_injector(registry)
     op.add(old, "web", spec={"host": "a"})
     assert op.get(new, "web").spec == {"host": "A"}
+
+
+@pytest.mark.parametrize(("exists", "error"), [(False, opkit.NotFound), (True, opkit.Forbidden)])
+def test_a_role_for_only_the_status_still_shows_a_deleted_object(event_injector, registry, exists, error):
+    @opkit.reconcile("proxies.v1.example.com", owns=["routes.v1.example.org"], registry=registry)
+    async def reconcile(cluster):
+        await cluster.patch_status("routes.v1.example.org", "cart", None, {"accepted": True})
+
+    op = event_injector(registry)
+    if exists:
+        op.add("routes", "cart")
+    op.fail("patch", "routes", "status").once(404)
+    op.fail("patch", "routes").once(403)
+    op.add("proxies", "edge")
+    op.advance(0.01)
+    assert type(op.calls()[0].error) is error
