@@ -4,6 +4,7 @@ Collect the Routes that each Proxy selects into one ConfigMap, and tell each Rou
 The entries in the Routes' statuses are the only record of what a Proxy has served, so a restart loses nothing.
 """
 
+import asyncio
 import json
 from typing import Any
 
@@ -62,25 +63,27 @@ async def remove_entries(proxy: Body, secondary: Secondary, cluster: Cluster) ->
 async def write_entries(cluster: Cluster, proxy: Body, routes: list[Route], served: list[Route]) -> opkit.Result:
     """Add the Proxy's entry to the Routes that it serves, and remove it from the others."""
     served_uids = {route.uid for route in served}
-    result = opkit.success()
-    rejections: list[opkit.ApiError] = []
-    for route in routes:
-        parents = wanted_parents(proxy, route, is_served=route.uid in served_uids)
-        if parents == route.status.parents:
-            continue
-        # A merge patch replaces the whole list. With the resource version, it fails if the list is outdated.
-        precondition = {"resourceVersion": route.metadata["resourceVersion"]}
-        change = {"metadata": precondition, "status": {"parents": parents or None}}
-        try:
-            await cluster.patch_status(Route, route.name, route.namespace, change)
-        except (opkit.Conflict, opkit.NotFound):
-            # The filters may reject the other writer's event, so don't wait for it.
-            result = opkit.success(requeue_after=RETRY_DELAY)
-        except opkit.ApiError as error:
-            rejections.append(error)  # one team's Route must not block the others
-    if rejections:
-        raise rejections[0]
-    return result
+    writes = [write_parents(cluster, route, wanted_parents(proxy, route, route.uid in served_uids)) for route in routes]
+    # Concurrently, because each write also triggers the Route's other Proxies, and a burst of triggers is one run.
+    results = await asyncio.gather(*writes, return_exceptions=True)
+    for result in results:
+        if isinstance(result, BaseException):
+            raise result  # only now, so that one team's Route can't block the others
+    # The filters may reject the other writer's event, so don't wait for it.
+    return opkit.success(requeue_after=None if all(results) else RETRY_DELAY)
+
+
+async def write_parents(cluster: Cluster, route: Route, parents: list[Entry]) -> bool:
+    """Store a Route's entries. Return `False` if the Route has changed since it was read."""
+    if parents == route.status.parents:
+        return True
+    precondition = {"resourceVersion": route.metadata["resourceVersion"]}
+    change = {"metadata": precondition, "status": {"parents": parents or None}}
+    try:
+        await cluster.patch_status(Route, route.name, route.namespace, change)
+    except (opkit.Conflict, opkit.NotFound):
+        return False
+    return True
 
 
 def wanted_parents(proxy: Body, route: Route, is_served: bool) -> list[Entry]:
