@@ -20,7 +20,7 @@ def link_models(snapshot: Snapshot, reading: Reading) -> None:
 
 
 class _Link(list[Reading]):
-    """Hold a model's reading, which a pickle leaves out because it identifies objects by their addresses."""
+    """Hold a model's reading, which is not serialized because it identifies objects by their addresses."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         return list, ()
