@@ -20,6 +20,7 @@ from tests.unit.runtime.invariants.scenario import FAULTS
 
 REQUESTS = [*["write child"] * 4, "get child", "delete child", "write owner", "get owner", "write anchor"]
 STATUS_RETRY_SECONDS = 60
+SETTLE_SECONDS = 80  # after a lost response, the finalizer for the children stays for 60 s
 """How long an owner that was restored without its status can take to see that status (rule 24.9)."""
 
 
@@ -218,7 +219,7 @@ class RestoreScenario(Clients):
         if self.has_late_status:
             self.has_late_status = False
             self.world.advance(STATUS_RETRY_SECONDS)  # a change of the status triggers no run
-        self.world.advance(60)
+        self.world.advance(SETTLE_SECONDS)
         self.oracle.check_settled()
 
     def lose(self, keys):
