@@ -171,7 +171,11 @@ def _posing_as(model: Any, *bases: type) -> Any:
     """Return a subclass of `bases` whose instances also pass `isinstance(..., model)`, which tells kinds apart."""
     if not isinstance(model, type):
         return bases[0]
-    return type(model.__name__, bases, {"__class__": property(lambda self: model if self._is_linked else type(self))})
+    # Older versions of pydantic look for one of these before they compare the classes.
+    markers = ("__pydantic_validator__", "__pydantic_decorators__")
+    attributes = {name: getattr(model, name) for name in markers if hasattr(model, name)}
+    attributes["__class__"] = property(lambda self: model if self._is_linked else type(self))
+    return type(model.__name__, bases, attributes)
 
 
 def dual_body(parameter: DualParameter, body: Body, read: Callable[[], Any]) -> Any:
