@@ -323,9 +323,8 @@ class Cluster:
         """
         if all_namespaces and namespace is not None:
             raise ValueError(f"cluster.list() got both namespace={namespace!r} and all_namespaces=True; remove one")
-        # The API server checks a string, and handlers may catch its BadRequest.
-        labels = label_selector if isinstance(label_selector, str) else str(LabelSelector.parse(label_selector)) or None
-        fields = field_selector if isinstance(field_selector, str) else str(FieldSelector.parse(field_selector)) or None
+        labels = _selector_text(label_selector, LabelSelector.parse)
+        fields = _selector_text(field_selector, FieldSelector.parse)
         return self._calls.note("list", self._list(resource, namespace, labels, fields, all_namespaces))
 
     async def _list(
@@ -811,6 +810,14 @@ class Cluster:
             owning = dict(body_of(owner))
             add_owner(prepared, owning, owner_reference(owning))
         return target
+
+
+def _selector_text(selector: Any, parse: Callable[[Any], object]) -> str | None:
+    """Return a selector for a list request, or `None` for any empty value."""
+    if not selector:
+        return None
+    # The API server checks a string, and handlers may catch its BadRequest.
+    return selector if isinstance(selector, str) else str(parse(selector)) or None
 
 
 def _check_resource_version(version: object) -> None:
