@@ -27,7 +27,7 @@ class ReferenceIndex:
     ) -> None:
         """
         Create the index. `targets_in` calls the user's function, which is named `function`, for a primary object.
-        `labels` indexes the referenced objects, and is told which selectors are in use.
+        The selectors are registered in `labels`, the index of the referenced objects.
         """
         self.function = function
         self._targets_in = targets_in
