@@ -15,7 +15,6 @@ import click
 
 from opkit._cli.connection_options import embedded_environment
 from opkit._cli.failure import report_errors
-from opkit._cli.supplied_crds import check_supplied_crds
 from opkit._files.crd_files import crds_in
 from opkit._registry.plan.plan import Plan
 
@@ -55,6 +54,7 @@ class ClusterOptions:
         """Compare the CRDs of --apply with the operator's classes. Raises `RegistrationError`."""
         if self.apply and plan.classes:
             from opkit._apiserver.http.manifests import files_in
+            from opkit._cli.manifests.supplied_crds import check_supplied_crds
 
             files = (file for path in self.apply for file in files_in(Path(path)))
             for warning in check_supplied_crds(plan, crds_in(files)):

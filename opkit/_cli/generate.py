@@ -6,12 +6,8 @@ from pathlib import Path
 
 import click
 
-from opkit._cli.generate_helm import chart_directory, write_chart
-from opkit._cli.generate_image import for_image, make_image
-from opkit._cli.generate_manifests import print_manifests, write_manifests
-from opkit._cli.generation import Generation, WriteOptions
-from opkit._cli.install_options import installation_options, known_kinds, opkit_source_option
 from opkit._cli.loading import load_offline
+from opkit._cli.manifests.generation import Generation, WriteOptions
 from opkit._cli.manifests.image import (
     BuildContext,
     Image,
@@ -22,9 +18,13 @@ from opkit._cli.manifests.image import (
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.manifests import Part
 from opkit._cli.manifests.opkit_source import OpkitSource
+from opkit._cli.manifests.options.command_line import installation_options, known_kinds, opkit_source_option
+from opkit._cli.manifests.options.project import is_from_project, with_project_defaults
 from opkit._cli.manifests.usage import Usage
+from opkit._cli.manifests.writing.chart import chart_directory, write_chart
+from opkit._cli.manifests.writing.image import for_image, make_image
+from opkit._cli.manifests.writing.kustomize import print_manifests, write_manifests
 from opkit._cli.output import write_lines
-from opkit._cli.project_options import is_from_project, with_project_defaults
 from opkit._registry.plan.plan import Plan
 
 _FOLDER = "config"

@@ -9,7 +9,7 @@ from pathlib import Path
 from opkit._apiserver.http.manifests import ManifestError
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import ClusterStore
-from opkit._cli.supplied_crds import check_supplied_crds
+from opkit._cli.manifests.supplied_crds import check_supplied_crds
 from opkit._core.api.body import Raw, clone
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._crd.placeholders import permissive_version

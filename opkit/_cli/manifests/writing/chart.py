@@ -9,8 +9,8 @@ from pathlib import Path
 import click
 
 from opkit._cli.failure import Failure
-from opkit._cli.generation import Generation, WriteOptions
 from opkit._cli.manifests import crd_sizes, folder, option_changes, replica_notes, retention, webhook_changes, webhooks
+from opkit._cli.manifests.generation import Generation, WriteOptions
 from opkit._cli.manifests.helm.chart import CRDS, Chart, read_crd
 from opkit._cli.manifests.image import missing_extra_notes
 from opkit._cli.manifests.manifests import KUSTOMIZATION

@@ -9,16 +9,16 @@ from pathlib import Path
 import click
 
 from opkit._cli.failure import Failure
-from opkit._cli.generate_image import check_wheel, refuse_to_replace, write_image
-from opkit._cli.generation import Generation, WriteOptions
 from opkit._cli.manifests import crd_sizes, folder, option_changes, replica_notes, retention, webhook_changes
+from opkit._cli.manifests.generation import Generation, WriteOptions
 from opkit._cli.manifests.helm.chart import is_generated
 from opkit._cli.manifests.image import Image, missing_extra_notes
 from opkit._cli.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, KUSTOMIZATION, Manifests, Part, file_of
 from opkit._cli.manifests.opkit_source import OpkitSource
+from opkit._cli.manifests.options.project import is_from_project
 from opkit._cli.manifests.serialization import as_json, as_yaml
+from opkit._cli.manifests.writing.image import check_wheel, refuse_to_replace, write_image
 from opkit._cli.output import write, write_lines
-from opkit._cli.project_options import is_from_project
 
 
 def print_manifests(generation: Generation, form: str) -> None:

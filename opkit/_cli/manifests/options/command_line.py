@@ -15,15 +15,15 @@ from typing import Any
 
 import click
 
-from opkit._cli.crd_validation import checked_plan
 from opkit._cli.failure import UsageFailure, report_errors, with_relative_paths
+from opkit._cli.manifests.crd_validation import checked_plan
 from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.kinds import Kinds, kinds_in_files
 from opkit._cli.manifests.opkit_source import OpkitSource
+from opkit._cli.manifests.options.project import is_from_project
+from opkit._cli.manifests.supplied_crds import check_supplied_crds
 from opkit._cli.namespaces import namespace_list
-from opkit._cli.project_options import is_from_project
-from opkit._cli.supplied_crds import check_supplied_crds
 from opkit._core.api import namespace_patterns
 from opkit._core.api.names import DNS_LABEL, bounded
 from opkit._core.config.operator_name import lease_name
