@@ -65,6 +65,8 @@ class Generation:
         rules, recorded = self._rules(self.installation)
         if self.part.includes(Part.RBAC):
             write_lines(from_record.notes(recorded))
+            # As comments, because a script may mix this stream with the manifests.
+            write_lines(f"# {note}" for note in self._owner_reference_notes(rules))
             write_lines(scope_warnings(self.kinds, self.installation))
             write_lines(kopf_needs.notes(self.plan, self.kinds, self.installation, is_observed=self.usage is not None))
             write_lines(escalation.notes(self.plan, self.kinds, rules, recorded))
@@ -79,6 +81,11 @@ class Generation:
         if self.part.includes(Part.OPERATOR):
             write_lines(webhook_notes.notes(self.plan, self.kinds, self.installation))
         return manifests
+
+    def _owner_reference_notes(self, rules: _Rules) -> Iterable[str]:
+        if self.usage is None:
+            return ()
+        return from_record.owner_reference_notes(rules_for(self.plan, self.installation, kinds=self.kinds), rules)
 
     def report_breaking_changes(self, definitions: Sequence[Raw], compare: _Compare) -> bool:
         """

@@ -1,4 +1,4 @@
-"""Grant an operator with kopf handlers the API requests that its tests recorded, since it can't declare them."""
+"""Grant kopf handlers the requests in `--observed`, which they can't declare, and report what that option changes."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds
-from opkit._cli.manifests.rules import RoleScope, Rule, Rules, permitted_resource
+from opkit._cli.manifests.rules import RoleScope, Rule, Rules, permitted_resource, rbac_call
 from opkit._cli.manifests.usage import Usage
 from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.resource_names import rbac_name
 
 RulesByScope = Mapping[RoleScope, Sequence[Rule]]
 
@@ -55,3 +56,32 @@ def notes(recorded: RulesByScope) -> Iterator[str]:
             "the record has no namespaces, so its requests are granted only in those after --watch-namespace; if "
             "a handler uses another one, declare that with opkit.rbac(..., namespace=NAME), or omit that option"
         )
+
+
+def owner_reference_notes(unrestricted: RulesByScope, restricted: RulesByScope) -> Iterator[str]:
+    """
+    Yield a line for each kind of child that has lost `delete`, which some clusters need to change owner references.
+
+    Their other requirement, `update` on the owner's finalizers, is never dropped.
+    """
+    for (group, resource), verbs in sorted(_dropped_verbs(unrestricted, restricted).items()):
+        if "delete" in verbs:
+            needed = verbs & {"delete", "patch"}  # the change itself is a patch
+            yield (
+                f"--observed drops delete on {rbac_name(group, resource)}, which clusters with "
+                "OwnerReferencesPermissionEnforcement, such as OpenShift, require to adopt or release a child; "
+                f"to keep it, add {rbac_call(group, resource, needed)}"
+            )
+
+
+def _dropped_verbs(unrestricted: RulesByScope, restricted: RulesByScope) -> dict[tuple[str, str], set[str]]:
+    """Return the verbs that `restricted` lacks in any namespace, by API group and resource."""
+    dropped: dict[tuple[str, str], set[str]] = {}
+    for scope, rules in unrestricted.items():
+        present = [*restricted.get(scope, ()), *restricted.get(None, ())]
+        for rule in rules:
+            if rule not in present:
+                key = (rule.group, rule.resource)
+                missing = {verb for verb in rule.verbs if not any(kept.allows(verb, *key) for kept in present)}
+                dropped.setdefault(key, set()).update(missing)
+    return dropped

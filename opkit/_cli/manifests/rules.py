@@ -45,6 +45,10 @@ class Rule:
     names: tuple[str, ...]
     verbs: tuple[str, ...]
 
+    def allows(self, verb: str, group: str, resource: str) -> bool:
+        """Return whether the rule allows a verb on every object of a resource."""
+        return verb in self.verbs and (self.group, self.resource, self.names) == (group, resource, ())
+
 
 class Rules:
     """Collect RBAC rules, merged per namespace and resource."""
@@ -144,11 +148,16 @@ def missing_rule_messages(usage: Usage, rules: Mapping[RoleScope, Iterable[Rule]
         rest.get((rule.group, rule.resource), set()).difference_update(rule.verbs)
     for (group, resource), verbs in sorted(rest.items()):
         if verbs:
-            words = ", ".join(f'"{verb}"' for verb in sorted(verbs))
             yield (
                 f"the tests use {' and '.join(sorted(verbs))} on {resource}, which no RBAC rule allows: "
-                f'add opkit.rbac("{rbac_name(group, resource)}", verbs=[{words}])'
+                f"add {rbac_call(group, resource, verbs)}"
             )
+
+
+def rbac_call(group: str, resource: str, verbs: Iterable[str]) -> str:
+    """Return the `opkit.rbac` call that allows verbs on a resource."""
+    words = ", ".join(f'"{verb}"' for verb in sorted(verbs))
+    return f'opkit.rbac("{rbac_name(group, resource)}", verbs=[{words}])'
 
 
 class _ResourceRules:

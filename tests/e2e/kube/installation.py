@@ -19,6 +19,9 @@ from .audit import verbs
 SAMPLES = ROOT / "samples"
 CEL_RULES = "x-kubernetes-validations"
 
+# As on OpenShift. The plugin discovers owner kinds only periodically, so install CRDs before the first owned object.
+OWNER_ENFORCEMENT = "--enable-admission-plugins=OwnerReferencesPermissionEnforcement"
+
 
 def generate(*arguments):
     """Return the output of `opkit generate`."""

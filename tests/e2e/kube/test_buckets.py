@@ -17,7 +17,7 @@ from tests.e2e.requirements import controller_manager
 from tests.support.client import Api, eventually, unique
 
 from .audit import Audit
-from .installation import SAMPLES, Installed, Site, at_work
+from .installation import OWNER_ENFORCEMENT, SAMPLES, Installed, Site, at_work
 
 pytestmark = pytest.mark.full
 
@@ -61,7 +61,10 @@ def installed(kube_assets, tmp_path_factory):
     sample = shutil.copytree(SAMPLES / "buckets", folder / "buckets")
     with (sample / "handlers.py").open("a") as handlers:
         handlers.write(SHORT_LEASE)
-    with KubeServer(options=audit.options) as server, (folder / "controller-manager.log").open("w") as log:
+    with (
+        KubeServer(options=[*audit.options, OWNER_ENFORCEMENT]) as server,
+        (folder / "controller-manager.log").open("w") as log,
+    ):
         site, crds = Site(server, audit), sample / "manifests/crd.yaml"
         # Before the garbage collector starts, which looks for new kinds only every 30 s. Old servers drop the CEL rule.
         site.kubectl("apply", "--validate=false", "-f", crds)

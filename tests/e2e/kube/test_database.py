@@ -11,11 +11,12 @@ import time
 import pytest
 import yaml
 
+from opkit.testing._kube import KubeServer
 from tests.e2e.requirements import controller_manager
 from tests.support.client import Api, eventually
 from tests.support.lagging_proxy import LaggingProxy
 
-from .installation import SAMPLES, Installed, Site, at_work
+from .installation import OWNER_ENFORCEMENT, SAMPLES, Installed, Site, at_work
 
 CHILDREN = {
     "secrets": "/api/v1",
@@ -88,6 +89,12 @@ class Scenario:
         """Return the watch events of all children of a kind since the start."""
         with self.api.watch(path(plural), resourceVersion=self.start[plural], timeoutSeconds=1) as watch:
             return [event for event in watch.rest() if "opkit/group" in event["object"]["metadata"].get("labels", {})]
+
+
+@pytest.fixture
+def own_server(kube_assets):
+    with KubeServer(options=[OWNER_ENFORCEMENT]) as server:
+        yield server
 
 
 @pytest.fixture

@@ -1,6 +1,7 @@
 """Test that real servers accept the output of `opkit generate`, and that its RBAC rules suffice."""
 
 import json
+import re
 import shutil
 
 import click.testing
@@ -9,11 +10,12 @@ import yaml
 
 from opkit._cli import main
 from opkit._cli.manifests.kinds import Kinds
+from opkit._cli.manifests.usage import as_file
 from opkit.testing._kube import KubeServer
 from tests.support.client import eventually
 
 from .audit import Audit, refused, verbs
-from .installation import SAMPLES, Installed, Site, generate
+from .installation import OWNER_ENFORCEMENT, SAMPLES, Installed, Site, generate
 
 pytestmark = pytest.mark.full
 
@@ -22,10 +24,8 @@ pytestmark = pytest.mark.full
 def site(kube_assets, tmp_path_factory):
     """Start a server that, like OpenShift, requires permission on an owner's finalizers."""
     audit = Audit(tmp_path_factory.mktemp("audit"))
-    options = [*audit.options, "--enable-admission-plugins=OwnerReferencesPermissionEnforcement"]
-    with KubeServer(options=options) as server:
+    with KubeServer(options=[*audit.options, OWNER_ENFORCEMENT]) as server:
         site = Site(server, audit)
-        # Install all CRDs before the first owned object, because the server discovers owner kinds only periodically.
         site.define(*SPARE)
         yield site
 
@@ -93,6 +93,43 @@ def test_missing_permission_on_owner_finalizers_is_logged_with_the_fix(site, tmp
     with installed.at_work(tmp_path):
         eventually(lambda: "on the owner's finalizers: add to a Role: " in log.read_text(), 30)
         site.kubectl("delete", "-f", manifest, "--timeout=20s")
+
+
+ADOPTING = """
+import opkit
+
+@opkit.reconcile("v1", "configmaps", owns=["secrets"])
+async def reconcile(name, cluster):
+    await cluster.sync([{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}}], adopt=True)
+"""
+
+
+@pytest.mark.parametrize("rules", ["default", "observed"])
+def test_a_child_is_adopted_and_released(site, rules, tmp_path):
+    """With `--observed`, that works once the printed advice is followed."""
+    namespace = f"adopting-{rules}"
+    child = ("secret", "shop", "-n", namespace)
+    options = ["--name", namespace, "-n", namespace]
+    handlers = tmp_path / "handlers.py"
+    handlers.write_text(ADOPTING)
+    site.kubectl("create", "namespace", namespace)
+    site.kubectl("create", "configmap", "shop", "-n", namespace)
+    site.kubectl("create", "secret", "generic", "shop", "-n", namespace)
+
+    def owners():
+        return site.kubectl("get", *child, "-o=jsonpath={.metadata.ownerReferences[*].kind}")
+
+    if rules == "observed":
+        (tmp_path / "used.json").write_text(as_file([("", "secrets", "create"), ("", "secrets", "patch")]))
+        options += ["--observed", str(tmp_path / "used.json")]
+        with Installed(site, handlers, *options).at_work(tmp_path):
+            eventually(lambda: "on a resource you can't delete" in (tmp_path / "log").read_text(), 30)
+        notes = click.testing.CliRunner().invoke(main, ["generate", str(handlers), *options]).stderr
+        handlers.write_text(ADOPTING + re.search(r"opkit\.rbac\(.*\)", notes)[0])
+    with Installed(site, handlers, *options).at_work(tmp_path):
+        eventually(lambda: owners() == "ConfigMap", 30)
+        site.kubectl("annotate", *child, "opkit/keep=true")
+        eventually(lambda: owners() == "", 30)
 
 
 def test_rbac_check_lists_missing_permissions(site, tmp_path):

@@ -18,7 +18,7 @@ from tests.support import ROOT
 from tests.support.client import Api, eventually
 
 from .audit import Audit, refused
-from .installation import SAMPLES, Installed, Site, at_work, generate
+from .installation import OWNER_ENFORCEMENT, SAMPLES, Installed, Site, at_work, generate
 from .migration import migrate_objects
 
 pytestmark = pytest.mark.full
@@ -51,7 +51,7 @@ def down(body): return body
 @pytest.fixture(scope="module")
 def site(kube_assets, tmp_path_factory):
     audit = Audit(tmp_path_factory.mktemp("audit"))
-    with KubeServer(options=audit.options) as server:
+    with KubeServer(options=[*audit.options, OWNER_ENFORCEMENT]) as server:
         yield Site(server, audit)
 
 

@@ -9,7 +9,7 @@ from opkit.testing._kube import KubeServer
 from tests.support.client import eventually
 
 from .audit import Audit, refused
-from .installation import SAMPLES, Installed, Site, generate
+from .installation import OWNER_ENFORCEMENT, SAMPLES, Installed, Site, generate
 
 pytestmark = pytest.mark.full
 
@@ -22,7 +22,7 @@ CART = ("route", "cart", "-n", "shop")
 @pytest.fixture
 def site(kube_assets, tmp_path_factory):
     audit = Audit(tmp_path_factory.mktemp("audit"))
-    with KubeServer(options=audit.options) as server:
+    with KubeServer(options=[*audit.options, OWNER_ENFORCEMENT]) as server:
         site = Site(server, audit)
         site.kubectl("apply", "-f", SAMPLE / "manifests/route-crd.yaml", "-f", SAMPLE / "manifests/crd.yaml")
         site.kubectl("wait", "--for=condition=Established", "crd", "--all")
