@@ -1,7 +1,8 @@
 """
 Implement `opkit dev`, which restarts the operator on file changes while the API server keeps running.
 
-The web UI keeps one address across restarts. A browser opens it if the command runs interactively on a desktop.
+This process binds the web UI's port and passes it to each operator process, so nothing can take it between restarts.
+A browser opens the web UI if the command runs interactively on a desktop.
 """
 
 from __future__ import annotations
@@ -26,17 +27,21 @@ from opkit._cli.manifests.workload import UI_PORT
 from opkit._cli.output import echo
 from opkit._cli.reload.reloader import Reloader
 from opkit._cli.run import run
-from opkit._endpoints.server.address import LOOPBACK, Address
-
-_POLL_INTERVAL = 0.2
+from opkit._endpoints.server.address import LOOPBACK, Address, parse_address
 
 
-def free_address() -> Address:
-    """Return a loopback address for the web UI: port 8091, as in generated Deployments, or else any free port."""
-    for port in (UI_PORT, 0):
-        with contextlib.suppress(OSError), socket.create_server((LOOPBACK, port)) as listener:
-            return Address(LOOPBACK, listener.getsockname()[1])
-    return Address(LOOPBACK, UI_PORT)  # the operator will report why it cannot bind
+def _bind_ui(requested: str | None) -> list[socket.socket]:
+    """
+    Return listening sockets for `--ui`, or else for port 8091 as in generated Deployments, or else for any free port.
+
+    Return none if that fails, so that the operator reports why.
+    """
+    from opkit._endpoints.server.listeners import bind
+
+    for address in (f":{UI_PORT}", ":0") if requested is None else (requested,):
+        with contextlib.suppress(OSError, ValueError):
+            return bind(parse_address(address, "--ui"))
+    return []
 
 
 def is_desktop_session() -> bool:
@@ -48,7 +53,7 @@ def is_desktop_session() -> bool:
 
 @contextlib.asynccontextmanager
 async def open_in_browser(address: Address, url: str) -> AsyncIterator[None]:
-    """Open the URL in a browser once the address accepts connections, unless the block ends first."""
+    """Open the URL in a browser once an operator serves the address, unless the block ends first."""
     opening = asyncio.create_task(_open(address, url), name="page")
     try:
         yield
@@ -58,19 +63,14 @@ async def open_in_browser(address: Address, url: str) -> AsyncIterator[None]:
 
 
 async def _open(address: Address, url: str) -> None:
-    while not await _is_listening(address):  # noqa: ASYNC110  (there is no event for an opened port)
-        await asyncio.sleep(_POLL_INTERVAL)
+    # The port is open from the start, but only a running operator closes a connection that has no request.
+    with contextlib.suppress(OSError):
+        reader, writer = await asyncio.open_connection(*address)
+        with contextlib.closing(writer):
+            writer.write_eof()
+            await reader.read()
     # Starting a browser can block for a while.
     await asyncio.to_thread(webbrowser.open, url)
-
-
-async def _is_listening(address: Address) -> bool:
-    try:
-        _, writer = await asyncio.open_connection(*address)
-    except OSError:
-        return False
-    writer.close()
-    return True
 
 
 # The files of a new project that are applied when --apply is not given.
@@ -111,8 +111,9 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
     _check_usage(options, has_cluster=cluster)
     command = [sys.executable, "-P", "-m", "opkit", "run", *context.meta[__name__]]
     page: _BrowserOpener = contextlib.nullcontext()
+    ui_sockets = [context.with_resource(bound) for bound in _bind_ui(options["ui"])]
     if options["ui"] is None:
-        address = free_address()
+        address = Address(LOOPBACK, ui_sockets[0].getsockname()[1] if ui_sockets else UI_PORT)
         command += ["--ui", str(address)]
         url = f"{'https' if options['ui_tls'] else 'http'}://{address}/"
         _log(f"Web UI: {url}")
@@ -123,12 +124,13 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
     with report_errors(debug=options["debug"]), chosen_cluster(options["kubeconfig"], options["context"]):
         if cluster:
             # No CRDs are applied, because a half-written handler file must not change a real cluster.
-            return asyncio.run(_run(Reloader(command, handler_paths, contents=None, log=_log), page))
+            return asyncio.run(_run(Reloader(command, handler_paths, ui_sockets, contents=None, log=_log), page))
         manifests = options["apply"] or [path for path in _MANIFESTS if Path(path).exists()]
         if not options["apply"]:
             command += [f"--apply={path}" for path in manifests]  # the operator compares their CRDs with its classes
         data, kubeconfig = options["data"], options["write_kubeconfig"]
-        return asyncio.run(_run_embedded([*command, "--embedded"], handler_paths, manifests, data, kubeconfig, page))
+        command.append("--embedded")
+        return asyncio.run(_run_embedded(command, handler_paths, ui_sockets, manifests, data, kubeconfig, page))
 
 
 def _check_usage(options: dict[str, Any], *, has_cluster: bool) -> None:
@@ -151,6 +153,7 @@ def _log(text: str) -> None:
 async def _run_embedded(
     command: Sequence[str],
     handler_paths: Sequence[Path],
+    ui_sockets: Sequence[socket.socket],
     manifests: Sequence[str],
     data: str | None,
     kubeconfig: Path | None,
@@ -167,7 +170,7 @@ async def _run_embedded(
         with embedded_environment(embedded.kubeconfig), written_kubeconfig(embedded.kubeconfig, kubeconfig) as file:
             _log(f"The embedded API server is running. To use it: export KUBECONFIG={file}")
             async with contextlib.aclosing(contents):
-                return await _run(Reloader(command, handler_paths, contents=contents, log=_log), page)
+                return await _run(Reloader(command, handler_paths, ui_sockets, contents=contents, log=_log), page)
 
 
 async def _run(reloader: Reloader, page: _BrowserOpener) -> int:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import click
 
 from opkit._cli.failure import Failure
+from opkit._cli.reload.worker import current_dev_child
 from opkit._cli.supervisor.membership import current_worker
 from opkit._endpoints.server.address import Address, is_loopback, parse_address, parse_url
 from opkit._files import reader
@@ -114,9 +115,18 @@ class EndpointOptions:
         from opkit._endpoints.server.routes import HttpEndpoint
 
         with _as_usage_error():
-            return group_by_address(
+            listeners = group_by_address(
                 HttpEndpoint(one.option, one.address, one.group(provider), one.certificates) for one in self.requested
             )
+        return [_with_inherited_sockets(listener) for listener in listeners]
+
+
+def _with_inherited_sockets(listener: Listener) -> Listener:
+    """Give the web UI's listener the sockets that `opkit dev` has bound for it."""
+    dev_child = current_dev_child()
+    if dev_child is None or all(endpoint.option != "--ui" for endpoint in listener.endpoints):
+        return listener
+    return dataclasses.replace(listener, sockets=dev_child.ui_sockets)
 
 
 def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import socket
 import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from pathlib import Path
@@ -58,9 +59,14 @@ class OperatorProcess:
         self._is_stopping = False
 
     @classmethod
-    async def start(cls, command: Sequence[str]) -> OperatorProcess:
+    async def start(cls, command: Sequence[str], ui_sockets: Sequence[socket.socket]) -> OperatorProcess:
         """Start an operator process that loads the handlers, and then waits until the parent allows it to run."""
-        return cls(await ChildProcess.start(command, lambda link: {VARIABLE: str(link)}))
+        descriptors = [bound.fileno() for bound in ui_sockets]
+
+        def variables(link: int) -> dict[str, str]:
+            return {VARIABLE: " ".join(map(str, (link, *descriptors)))}
+
+        return cls(await ChildProcess.start(command, variables, descriptors))
 
     async def report(self) -> dict[str, Any] | None:
         """Wait for the operator process to report its source files and CRDs. Return `None` if it exits first."""
@@ -99,12 +105,14 @@ class Reloader:
         self,
         command: Sequence[str],
         handler_paths: Iterable[Path],
+        ui_sockets: Sequence[socket.socket],
         *,
         contents: Contents | None,
         log: Log,
     ) -> None:
         """Prepare to run `command`, and to watch its handlers and manifests. A real cluster has no `contents`."""
         self._command = command
+        self._ui_sockets = ui_sockets
         self._folders = {place if place.is_dir() else place.parent for place in handler_paths}
         self._files: set[Path] = set()
         self._contents = contents
@@ -140,7 +148,7 @@ class Reloader:
         Return `None` if the command line is invalid.
         """
         self._report = None
-        self._next = version = await OperatorProcess.start(self._command)
+        self._next = version = await OperatorProcess.start(self._command, self._ui_sockets)
         # A version can hang while importing, so the next file change must be able to cancel it.
         report, changed = await _first_completed(
             version.report(), FileWatcher(self._candidate_files, version.since).change()

@@ -21,14 +21,15 @@ from opkit._registry.loader.isolation import import_library
 from opkit._runtime.operator import Operator
 
 VARIABLE = "OPKIT_SUCCESSOR"
-"""The environment variable that holds the file descriptor of the socket to the parent `opkit dev` process."""
+"""The environment variable with the file descriptors of the socket to `opkit dev`, and then of the web UI's."""
 
 
 class DevChild:
     """Communicate with the `opkit dev` process that started this operator process."""
 
-    def __init__(self, link: socket.socket) -> None:
+    def __init__(self, link: socket.socket, *ui_sockets: socket.socket) -> None:
         self._link = link
+        self.ui_sockets = ui_sockets
 
     def wait_for_start(self, operator: Operator, namespaces: Sequence[str]) -> None:
         """
@@ -61,8 +62,9 @@ class DevChild:
 @functools.cache
 def current_dev_child() -> DevChild | None:
     """Return the connection to `opkit dev` if that command started this process, otherwise `None`."""
-    descriptor = os.environ.pop(VARIABLE, None)
-    if descriptor is None:
+    descriptors = [int(word) for word in os.environ.pop(VARIABLE, "").split()]
+    if not descriptors:
         return None
-    make_non_inheritable(int(descriptor))
-    return DevChild(socket.socket(fileno=int(descriptor)))
+    for descriptor in descriptors:
+        make_non_inheritable(descriptor)
+    return DevChild(*(socket.socket(fileno=descriptor) for descriptor in descriptors))

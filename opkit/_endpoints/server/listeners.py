@@ -37,6 +37,8 @@ class Listener:
 
     address: Address
     endpoints: tuple[HttpEndpoint, ...]
+    sockets: Sequence[socket.socket] = ()
+    """The sockets that a parent process has already bound to the address, if any."""
 
     @property
     def what(self) -> str:
@@ -121,7 +123,9 @@ async def _open(listener: Listener) -> AsyncIterator[Address]:
             context = certificates.context
             await stack.enter_async_context(certificates.reloading())
         runner = await stack.enter_async_context(serving([endpoint.group for endpoint in listener.endpoints]))
-        await _site(runner, listener.address, context).start()
+        inherited = [aiohttp.web.SockSite(runner, bound, ssl_context=context) for bound in listener.sockets]
+        for site in inherited or [_site(runner, listener.address, context)]:
+            await site.start()
         address = listener.address._replace(port=runner.addresses[0][1])
         logger.info("Serving %s at %s.", listener.what, address)
         yield address

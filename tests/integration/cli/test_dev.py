@@ -4,6 +4,7 @@ import contextlib
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import urllib.request
@@ -90,7 +91,7 @@ class Developing:
 
 
 @pytest.fixture
-def develop(tmp_path, default_page_port):
+def develop(tmp_path):
     """Return a function that writes files and starts `opkit dev` on them."""
     with contextlib.ExitStack() as stack:
 
@@ -246,3 +247,41 @@ def test_kopf_handlers_see_a_crd_that_is_added_later(develop, tmp_path):
 def test_kopf_handlers_can_be_ignored(develop):
     files = {"handlers.py": KOPF + CONFIG_MAPS, "words.py": "HELLO = 'Hello'", "sample.yaml": CONFIG_MAP}
     assert "Hosting" not in develop(files, "--ignore-kopf-handlers").said("works on plain")
+
+
+@pytest.mark.parametrize("count", [2, pytest.param(5, marks=pytest.mark.full)])
+def test_commands_that_start_together_keep_their_own_ports(tmp_path, count):
+    """The handlers are broken at first, so that every command has chosen its port before any operator runs."""
+    with contextlib.ExitStack() as stack:
+        projects = []
+        for number in range(count):
+            (folder := tmp_path / str(number)).mkdir()
+            (folder / "handlers.py").write_text("broken =")
+            projects.append(stack.enter_context(contextlib.closing(Developing(folder))))
+        ports = [re.search(r"Web UI: \S+:(\d+)/", project.said("Waiting for a file"))[1] for project in projects]
+        assert len(set(ports)) == count
+        for project in projects:
+            (project.folder / "handlers.py").write_text(CONFIG_MAPS)
+        for project, port in zip(projects, ports, strict=True):
+            project.said(f"Serving the web UI at 127.0.0.1:{port}.")
+            assert b"<title>" in urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=10).read()
+
+
+@pytest.mark.full
+def test_the_port_stays_reserved_between_operator_processes(develop):
+    project = develop({"handlers.py": CONFIG_MAPS}, "--ui=:0")
+    port = int(re.search(r"web UI at \S+:(\d+)", project.said("Caches synced"))[1])
+    (version,) = project.versions()
+    os.kill(version, signal.SIGTERM)
+    project.said("Change a file")
+    with pytest.raises(OSError, match="in use"):
+        socket.create_server(("127.0.0.1", port))
+    (project.folder / "handlers.py").write_text(f"{CONFIG_MAPS}\n")
+    assert b"<title>" in urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=60).read()
+
+
+@pytest.mark.full
+def test_a_requested_port_that_is_taken_is_an_error(develop):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        address = f"127.0.0.1:{taken.getsockname()[1]}"
+        develop({"handlers.py": CONFIG_MAPS}, "--ui", address).said(f"Error: cannot serve the web UI at {address}")

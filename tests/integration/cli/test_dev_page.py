@@ -2,21 +2,25 @@
 
 import asyncio
 import contextlib
+import re
 import socket
 import sys
 
+import aiohttp.web
 import pytest
 
 from opkit._cli import dev
 from opkit._endpoints.server.address import Address
+from opkit._endpoints.server.listeners import serving
 
 
-def test_default_port_is_used_unless_it_is_taken(monkeypatch):
+def test_default_port_is_used_unless_it_is_taken(opkit_command, monkeypatch):
+    monkeypatch.setattr(dev, "_run_embedded", lambda *_: asyncio.sleep(0, result=0))
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         monkeypatch.setattr(dev, "UI_PORT", port)
-        assert dev.free_address().port not in (0, port)
-    assert dev.free_address() == Address("127.0.0.1", port)
+        assert int(re.search(r":(\d+)/", opkit_command("dev").stderr)[1]) not in (0, port)
+    assert f"Web UI: http://127.0.0.1:{port}/" in opkit_command("dev").stderr
 
 
 @pytest.mark.parametrize(
@@ -40,27 +44,18 @@ def test_browser_opens_only_in_a_local_interactive_session(monkeypatch, environm
     assert dev.is_desktop_session() is has_viewer
 
 
-def test_browser_opens_once_the_port_is_listening(monkeypatch):
-    probes, answers = [], dev._is_listening
-
+def test_browser_opens_once_the_port_is_served(monkeypatch):
     async def main():
-        opened, loop = asyncio.Future(), asyncio.get_running_loop()
-        with socket.socket() as listener:
-            listener.bind(("127.0.0.1", 0))
-            address = Address(*listener.getsockname())
-
-            async def probe(address):
-                probes.append(await answers(address))
-                if len(probes) == 2:
-                    listener.listen()
-                return probes[-1]
-
-            monkeypatch.setattr(dev, "_POLL_INTERVAL", 0.0)
-            monkeypatch.setattr(dev, "_is_listening", probe)
-            monkeypatch.setattr("webbrowser.open", lambda url: loop.call_soon_threadsafe(opened.set_result, url))
-            async with dev.open_in_browser(address, "http://there/"), asyncio.timeout(10):
-                assert await opened == "http://there/"
-        assert probes == [False, False, True]
+        opened = asyncio.Future()
+        loop = asyncio.get_running_loop()
+        monkeypatch.setattr("webbrowser.open", lambda url: loop.call_soon_threadsafe(opened.set_result, url))
+        with socket.create_server(("127.0.0.1", 0)) as bound:
+            async with dev.open_in_browser(Address(*bound.getsockname()), "http://there/"), asyncio.timeout(10):
+                await asyncio.sleep(0.1)
+                assert not opened.done()
+                async with serving([]) as runner:
+                    await aiohttp.web.SockSite(runner, bound).start()
+                    assert await opened == "http://there/"
 
     asyncio.run(main())
 
@@ -72,11 +67,11 @@ def test_browser_opens_once_the_port_is_listening(monkeypatch):
         (["--browser"], "http"),
         (["--ui-tls", "tls"], "https"),
         (["--no-browser"], None),
-        (["--ui", ":8080"], None),
+        (["--ui", ":0"], None),
     ],
     ids=str,
 )
-def test_options_control_whether_a_browser_opens(opkit_command, monkeypatch, default_page_port, options, scheme):
+def test_options_control_whether_a_browser_opens(opkit_command, monkeypatch, options, scheme):
     """`--ui` suppresses the browser, and browser options are not passed on to the operator."""
     urls, commands = [], []
 

@@ -62,9 +62,7 @@ COMMANDS = {
 @pytest.mark.parametrize("setup", SETUPS)
 @pytest.mark.parametrize("command", COMMANDS)
 @pytest.mark.full(keep=3)
-def test_only_the_embedded_server_is_contacted(tmp_path, capfd, request, command, setup):
-    if command == "dev":
-        request.getfixturevalue("default_page_port")
+def test_only_the_embedded_server_is_contacted(tmp_path, capfd, command, setup):
     (tmp_path / "handlers.py").write_text(HANDLERS.format(setup=SETUPS[setup]))
     (tmp_path / "token").write_text("token")
     with socket.create_server(("127.0.0.1", 0)) as other:

@@ -25,9 +25,7 @@ def command(*arguments):
 
 @pytest.mark.parametrize("name", COMMANDS)
 @pytest.mark.full(keep=1)
-def test_an_async_handler_may_use_a_blocking_client(tmp_path, request, name):
-    if name == "dev":
-        request.getfixturevalue("default_page_port")
+def test_an_async_handler_may_use_a_blocking_client(tmp_path, name):
     (tmp_path / "handlers.py").write_text(HANDLERS)
     with subprocess.Popen(command(*COMMANDS[name]), cwd=tmp_path) as process:
         try:

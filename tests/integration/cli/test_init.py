@@ -74,7 +74,7 @@ def test_project_reconciles_its_sample_on_the_embedded_server(project):
 
 
 @pytest.mark.full
-def test_project_runs_with_opkit_dev_without_options(project, default_page_port):
+def test_project_runs_with_opkit_dev_without_options(project):
     developing = Developing(project)
     with contextlib.closing(developing):
         developing.said("reconcile succeeded")
