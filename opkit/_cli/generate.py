@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from opkit._cli.deployment_options.table import MONITORING, OPTIONS
 from opkit._cli.loading import load_offline
 from opkit._cli.manifests.generation import Generation, WriteOptions
 from opkit._cli.manifests.image import (
@@ -43,21 +44,7 @@ def _without_part(context: click.Context, argument: click.Parameter, words: tupl
 
 @click.command()
 @click.argument("paths", nargs=-1, metavar=f"[{'|'.join(Part)}] [PATHS]...", is_eager=True, callback=_without_part)
-@installation_options(load_offline)
-@click.option("--image", help="The operator's container image.  [default: the operator's name]")
-@click.option(
-    "--replicas",
-    type=click.IntRange(min=1),
-    metavar="N",
-    help="The number of Pods. The default is two with leader election or only webhooks, and otherwise one.",
-)
-@click.option(
-    "--disruption-budget/--no-disruption-budget",
-    default=None,
-    help="Include the PodDisruptionBudget of several replicas, which needs Kubernetes 1.27. By default, it is in a "
-    "file that the kustomization does not list, and a chart includes it where it works.",
-)
-@click.option("--metrics-tls", metavar="DIR", help="Serve metrics over HTTPS, with a certificate mounted at this path.")
+@installation_options(load_offline, OPTIONS)
 @click.option("--out", metavar="DIR", help="The output directory, or - for standard output (the default).")
 @click.option("--check", is_flag=True, help="Write nothing; fail if the files in --out are out of date.")
 @click.option(
@@ -75,8 +62,6 @@ def _without_part(context: click.Context, argument: click.Parameter, words: tupl
     help="Restrict the RBAC rules to the API requests that `pytest --opkit-rbac FILE` recorded. With kopf handlers, "
     "also grant those that are not declared.",
 )
-@click.option("--monitoring/--no-monitoring", "monitored", help="Include the ServiceMonitor and the PrometheusRule.")
-@click.option("--no-create-namespace/--create-namespace", help="Omit the Namespace, because it already exists.")
 @opkit_source_option
 @click.option(
     "--force",
@@ -94,7 +79,6 @@ def generate(
     check: bool,
     form: str,
     observed: str | None,
-    monitored: bool,
     force: bool,
     allow_breaking: bool,
     opkit_source: OpkitSource | None,
@@ -129,7 +113,7 @@ def generate(
         usage=Usage.read(observed) if observed is not None else None,
         kinds=known_kinds(plan, source, crds),
         part=Part.ALL if part is Part.HELM else part,  # a chart has all manifests, and needs the same notes
-        monitored=monitored,
+        monitored=installation.value(MONITORING),
     )
     if target is None:
         print_manifests(generation, form)

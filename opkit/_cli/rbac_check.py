@@ -11,6 +11,7 @@ from pathlib import Path
 import click
 
 from opkit._cli.connection_options import chosen_cluster
+from opkit._cli.deployment_options.table import OPTIONS
 from opkit._cli.loading import load_online
 from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Installation
@@ -37,7 +38,7 @@ def _with_defaults(context: click.Context, argument: click.Parameter, paths: tup
 
 @click.command("rbac-check")
 @click.argument("paths", nargs=-1, is_eager=True, callback=_with_defaults)
-@installation_options(load_online)
+@installation_options(load_online, [option for option in OPTIONS if option.affects_rbac])
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
 def rbac_check(

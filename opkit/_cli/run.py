@@ -18,12 +18,13 @@ import click
 
 from opkit._cli.cluster_options import ClusterOptions, cluster_options
 from opkit._cli.connection_options import chosen_cluster
-from opkit._cli.election_options import ElectionOptions, election_options, kopf_options
+from opkit._cli.deployment_options.record import flags
+from opkit._cli.deployment_options.table import ALL_NAMESPACES, LEADER_ELECTION, OPTIONS, WATCH_NAMESPACE
+from opkit._cli.election_options import election_options, kopf_options
 from opkit._cli.endpoints import EndpointOptions, OperatorRoutes, endpoint_options, open_listeners
 from opkit._cli.failure import report_errors
 from opkit._cli.kopf_variables import KopfVariables
 from opkit._cli.logs import LogFormat, configure, show_kopf_logs, use_log_lock
-from opkit._cli.namespaces import namespace_list
 from opkit._cli.queue_options import QueueOptions, queue_options
 from opkit._cli.reload.worker import current_dev_child
 from opkit._cli.signals import Signals, default_signals_in_forks, exit_for_handover, exit_with_leftovers
@@ -115,14 +116,7 @@ class _Run(click.Command):
 @click.command(cls=_Run)
 @click.argument("paths", nargs=-1)
 @click.option("-m", "--module", multiple=True, help="A module with handlers. May be repeated.")
-@click.option(
-    "-n",
-    "--watch-namespace",
-    multiple=True,
-    callback=namespace_list,
-    help="Namespaces or patterns to watch, separated by commas. May be repeated. The default is all namespaces.",
-)
-@click.option("-A", "--all-namespaces", is_flag=True, help="Watch all namespaces.")
+@flags([WATCH_NAMESPACE, ALL_NAMESPACES], for_run=True)
 @cluster_options
 @click.option("--until-idle", is_flag=True, help="Exit with a summary once all objects are reconciled.")
 @click.option(
@@ -147,9 +141,9 @@ class _Run(click.Command):
     metavar="N",
     help="Shard the objects among N processes; use at most one per CPU core. Requires --lease.",
 )
-@click.option("--ignore-kopf-handlers", is_flag=True, help="Run only opkit's handlers, and skip those of kopf.")
 @endpoint_options
 @webhook_options
+@flags([option for option in OPTIONS if option.setting], for_run=True)
 @election_options
 @queue_options
 @kopf_options
@@ -165,11 +159,11 @@ def run(
     strategy: str | None,
     parallel: int | None,
     processes: int | None,
-    ignore_kopf_handlers: bool,
     endpoints: EndpointOptions,
     webhook: WebhookOptions | None,
-    election: ElectionOptions,
+    identity: str | None,
     queue: QueueOptions,
+    **deployment: Any,
 ) -> int:
     """
     Run an operator from the handlers in PATHS (default: handlers.py) until it receives a signal.
@@ -191,7 +185,7 @@ def run(
         return _run_processes(processes, endpoints, webhook, functools.partial(own_server.for_processes, plan))
     link = worker.open_link() if worker is not None else None
     # Errors above are usage errors (exit status 2); errors below are in the user's files.
-    settings = _settings(strategy, parallel, election, queue, ignore_kopf_handlers=ignore_kopf_handlers)
+    settings = _settings(strategy, parallel, identity, queue, deployment)
     kubeconfig = cluster.selected_kubeconfig()
     # For the clients that the modules create. The embedded server's kubeconfig is already selected.
     with chosen_cluster(cluster.kubeconfig, cluster.context):
@@ -208,7 +202,9 @@ def run(
         on_stuck=exit_for_handover,
         pod_identity=worker.pod_identity if worker is not None else PodIdentity.here(port=endpoints.port("--trigger")),
     )
-    _prepare_kopf(operator, is_standalone=cluster.embedded or election.mode == LeaderElectionMode.NONE.value)
+    _prepare_kopf(
+        operator, is_standalone=cluster.embedded or deployment[LEADER_ELECTION.run_name] == LeaderElectionMode.NONE
+    )
     if cluster.embedded:
         _report_other_credentials(operator, kubeconfig)
     if worker is None:
@@ -256,12 +252,7 @@ def _check_usage(
 
 
 def _settings(
-    strategy: str | None,
-    parallel: int | None,
-    election: ElectionOptions,
-    queue: QueueOptions,
-    *,
-    ignore_kopf_handlers: bool,
+    strategy: str | None, parallel: int | None, identity: str | None, queue: QueueOptions, deployment: dict[str, Any]
 ) -> Settings:
     worker = current_worker()
     settings = Settings() if worker is None else worker.settings()
@@ -269,8 +260,10 @@ def _settings(
         settings.reconcile.strategy = ReconcileStrategy(strategy)
     if parallel is not None:
         settings.parallel.limit = parallel
-    settings.ignore_kopf_handlers = ignore_kopf_handlers
-    election.apply(settings)
+    if identity is not None:
+        settings.leader_election.identity = identity
+    for option in OPTIONS:
+        option.apply(settings, deployment.get(option.run_name))
     queue.apply(settings)
     return settings
 

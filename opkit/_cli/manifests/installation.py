@@ -6,7 +6,11 @@ import dataclasses
 import enum
 import hashlib
 import re
+from collections.abc import Mapping
+from typing import Any
 
+from opkit._cli.deployment_options.record import Option
+from opkit._cli.deployment_options.table import LEASE_NAMESPACE
 from opkit._core.api.body import Raw
 from opkit._core.config.settings import LeaderElectionMode
 
@@ -45,18 +49,30 @@ class Installation:
     disruption_budget: bool | None = None
     """Whether the user wants the PodDisruptionBudget among the other manifests, or `None` if they have not said."""
     lease: str | None = None
-    lease_namespace: str | None = None
     metrics_tls: str | None = None
     """The path in the container at which the metrics certificate is mounted."""
     is_namespace_named: bool = False
     """Whether the user chose the operator's namespace, in which case other workloads may share it."""
-    create_namespace: bool = True
     webhook_certs: Certificates | None = None
     """The issuer of the webhooks' certificate, or `None` if the operator has no webhooks."""
     has_only_webhooks: bool = False
     """Whether the operator watches nothing, so that its replicas need no coordination."""
     has_legacy_image: bool = False
     """Whether the image has a release of opkit that accepts only the legacy names of options."""
+    options: Mapping[Option, Any] = dataclasses.field(default_factory=dict)
+    """The values of the deployment options that have no field."""
+
+    def value(self, option: Option) -> Any:
+        """Return the value of a deployment option as the command line has it, or `None` if it is not set."""
+        value = getattr(self, option.field) if option.field else self.options.get(option)
+        return value.word if isinstance(value, LeaderElectionMode) else value
+
+    def with_options(self, values: Mapping[Option, Any]) -> Installation:
+        """Return a copy with these values of deployment options."""
+        fields = {option.field: value for option, value in values.items() if option.field}
+        fields["election"] = LeaderElectionMode(fields.get("election", self.election) or LeaderElectionMode.NONE)
+        others = {option: value for option, value in values.items() if not option.field}
+        return dataclasses.replace(self, **fields, options={**self.options, **others})
 
     def metadata(self, namespace: str | None) -> Raw:
         """Return the metadata for one of the operator's objects. `namespace` is `None` for a cluster-scoped one."""
@@ -152,7 +168,7 @@ class Installation:
     @property
     def effective_lease_namespace(self) -> str:
         """Return the namespace of the leader election Leases."""
-        return self.lease_namespace or self.namespace
+        return self.value(LEASE_NAMESPACE) or self.namespace
 
     @property
     def has_patterns(self) -> bool:

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from opkit._aliases.commands import in_legacy_form
+from opkit._cli.deployment_options.record import Option
+from opkit._cli.deployment_options.table import OPTIONS
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.manifests import OPERATOR
 from opkit._cli.manifests.webhook_changes import MALFORMED
@@ -21,23 +23,20 @@ def read_installation(folder: Path, current: Installation) -> Installation | Non
         documents = filter(None, reader.read_documents(folder / OPERATOR))
         (deployment,) = (document for document in documents if document["kind"] == "Deployment")
         container = deployment["spec"]["template"]["spec"]["containers"][0]
-        arguments = container["args"]
-
-        def values(option: str) -> tuple[str, ...]:
-            prefixes = (f"{option}=", in_legacy_form(f"{option}=x").removesuffix("x"))
-            return tuple(argument.partition("=")[2] for argument in arguments if argument.startswith(prefixes))
-
+        values = {option: _value_in(container["args"], option) for option in OPTIONS if option.is_argument}
         return dataclasses.replace(
-            current,
+            current.with_options(values),
             name=deployment["metadata"]["name"],
             namespace=deployment["metadata"]["namespace"],
             image=container["image"],
-            served=values("--watch-namespace"),
-            election=LeaderElectionMode("".join(values("--leader-election")) or LeaderElectionMode.NONE),
-            lease="".join(values("--lease")) or None,
-            lease_namespace="".join(values("--lease-namespace")) or None,
         )
     return None
+
+
+def _value_in(arguments: list[str], option: Option) -> object:
+    names = (f"--{option.key}", in_legacy_form(f"--{option.key}=x").removesuffix("=x"))
+    parts = (argument.partition("=") for argument in arguments)
+    return option.parse([text for name, _, text in parts if name in names])
 
 
 def dropped(before: Installation, after: Installation) -> Iterator[str]:

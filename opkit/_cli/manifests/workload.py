@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from opkit._aliases.commands import in_legacy_form
+from opkit._cli.deployment_options.table import LEASE, METRICS_TLS, NO_CREATE_NAMESPACE, OPTIONS
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._core.api.body import Raw
 from opkit._core.api.namespace_patterns import matches
@@ -37,7 +38,7 @@ def namespace(installation: Installation) -> Raw | None:
     A Pod Security level is enforced only in a namespace dedicated to the operator, because other pods may not meet it.
     """
     name = installation.namespace
-    if not installation.create_namespace or name in installation.served or _SYSTEM_NAMESPACE.fullmatch(name):
+    if installation.value(NO_CREATE_NAMESPACE) or name in installation.served or _SYSTEM_NAMESPACE.fullmatch(name):
         return None
     metadata: Raw = {"name": name}
     is_watched = any(matches(name, pattern) for pattern in installation.served)
@@ -167,20 +168,17 @@ def _arguments(installation: Installation) -> Iterator[str]:
     """Yield the `opkit run` command line of the operator's container."""
     yield "run"
     yield from installation.handlers
-    yield from (f"--watch-namespace={name}" for name in installation.served)
     if not installation.served:
         yield "--all-namespaces"
-    if installation.is_elected:
-        yield f"--leader-election={installation.election.word}"
-        yield f"--lease={installation.lease or installation.name}"
-        if installation.lease_namespace is not None:
-            yield f"--lease-namespace={installation.lease_namespace}"
+    with_lease = installation.with_options({LEASE: installation.lease or installation.name})
+    for option in OPTIONS:
+        if option.is_argument and (installation.is_elected or not option.needs_election):
+            yield from option.arguments(with_lease.value(option))
     yield "--log-format=json"
     # Probes and scrapes use the pod's address, which may be IPv4 or IPv6.
     yield f"--liveness=http://*:{HEALTH_PORT}/healthz"
     yield f"--metrics=*:{METRICS_PORT}"
-    if installation.metrics_tls is not None:
-        yield f"--metrics-tls={installation.metrics_tls}"
+    yield from METRICS_TLS.arguments(installation.metrics_tls)
     yield f"--ui=127.0.0.1:{UI_PORT}"
     if installation.webhook_certs is not None:
         yield f"--webhook=*:{WEBHOOK_PORT}"

@@ -2,9 +2,6 @@
 
 import pytest
 
-from opkit._cli.election_options import ElectionOptions
-from opkit.settings import Settings
-
 HANDLERS = """
 import opkit
 
@@ -24,6 +21,7 @@ def reconcile():
     ("arguments", "expected"),
     [
         ([], "none None None None"),
+        (["--lease-namespace", "ns"], "none None ns None"),
         (["--lease", "op"], "single op None None"),
         (["--lease", "op", "--lease-namespace", "ns", "--identity", "me"], "single op ns me"),
         (["--leader-election", "single"], "single None None None"),
@@ -54,11 +52,3 @@ def test_invalid_election_options_are_rejected(write, opkit_command, arguments, 
     write(handlers=HANDLERS)
     result = opkit_command("run", "handlers.py", *arguments)
     assert result.exit_code == 2 and expected in result.output
-
-
-def test_omitted_options_keep_existing_settings():
-    settings = Settings()
-    settings.leader_election.mode, settings.leader_election.lease_name = "single", "mine"
-    ElectionOptions(None, None, "ns", None).apply(settings)
-    election = settings.leader_election
-    assert (election.mode, election.lease_name, election.lease_namespace) == ("single", "mine", "ns")

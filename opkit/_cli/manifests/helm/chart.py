@@ -46,19 +46,10 @@ _HAS_BUDGET = re.compile(r"""^kind:\s*["']?PodDisruptionBudget\b""", re.MULTILIN
 class Chart:
     """Compare an operator's chart with the contents of its directory."""
 
-    def __init__(
-        self,
-        target: Path,
-        plan: Plan,
-        installation: Installation,
-        kinds: Kinds,
-        rules_of: RulesOf,
-        *,
-        monitored: bool,
-    ) -> None:
+    def __init__(self, target: Path, plan: Plan, installation: Installation, kinds: Kinds, rules_of: RulesOf) -> None:
         """Build the chart. Raises `OpkitError` if the user's values.yaml or Chart.yaml can't be read."""
         self.target = target
-        self._installation, self._monitored = installation, monitored
+        self._installation = installation
         own = {name: _read_map(target / name) for name in (_METADATA, _VALUES) if self._is_users(name)}
         self._values = own.get(_VALUES)
         self.has_users_values = self._values is not None
@@ -74,7 +65,7 @@ class Chart:
         self._added_values = values.allow(schema, self._values)
         texts = {
             _METADATA: _EDITABLE + as_yaml([_metadata(installation)]),
-            _VALUES: f"{_EDITABLE}\n{values.values_file(installation, monitored=monitored)}",
+            _VALUES: f"{_EDITABLE}\n{values.values_file(installation)}",
             _SCHEMA: json.dumps({"$comment": _FIXED, **schema}, indent=2) + "\n",
         }
         # The user's templates call the named ones by the chart's name, which may be the user's too.
@@ -153,9 +144,7 @@ class Chart:
         installation = self._installation
         if installation.is_namespace_named:
             yield f"a chart follows the namespace of its release, so pass --namespace {installation.namespace} to helm"
-        if self._values is not None and (
-            ignored := list(values.ignored_options(installation, self._values, monitored=self._monitored))
-        ):
+        if self._values is not None and (ignored := list(values.ignored_options(installation, self._values))):
             yield f"{self.target / _VALUES} is kept, because you have edited it; set there: {', '.join(ignored)}"
         image = (self._values or {}).get("image")
         if isinstance(image, dict) and image.get("digest") and image.get("tag"):

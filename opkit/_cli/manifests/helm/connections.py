@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from opkit._aliases.names import OPTIONS, VARIABLES
+from opkit._cli.deployment_options import table
+from opkit._cli.deployment_options.record import Option
 from opkit._cli.manifests.helm.merging import Block, Code, variable
 from opkit._core.api.body import Raw
 
@@ -19,14 +21,15 @@ EACH_WATCHED = "range $watched := $.Values.watchNamespaces"
 _COMMON_ANNOTATIONS = "($.Values.commonAnnotations | default dict)"
 
 # The options of `opkit run` that the roles or other objects must agree with, and the values that set them all.
-_SET_BY_VALUES = {
-    "watch-namespace": "watchNamespaces",
-    "leader-election": "leaderElection.mode",
-    "lease": "leaderElection.leaseName",
-    "lease-namespace": "leaderElection.leaseNamespace",
-    "webhook-certs": "webhooks.certificates",
-    "webhook-service": "webhooks.certificates",
+_SET_BY_VALUES = {option.key: option.helm.path for option in table.OPTIONS if option.helm and option.affects_rbac}
+_SET_BY_VALUES["webhook-service"] = _SET_BY_VALUES[table.WEBHOOK_CERTS.key]
+
+PLAIN_ARGUMENTS = {
+    option: option.helm.expression
+    for option in table.OPTIONS
+    if option.is_argument and option.helm and not (option.field or option.helm.variable)
 }
+"""The options that only become an argument, and so need no variant of the manifests, with their values' code."""
 
 
 def with_values(manifest: Raw) -> Raw:
@@ -107,13 +110,25 @@ def _connect_argument(argument: str) -> Iterator[str | Block]:
     option = argument.removeprefix("--").partition("=")[0]
     option = OPTIONS["run"].get(option, option)
     names = _variables_of(option)
+    item = next((_plain_argument(record) for record in PLAIN_ARGUMENTS if record.key == option), argument)
     if value := _SET_BY_VALUES.get(option):
         message = f"extraEnv cannot set {names[0]}, because other objects depend on that option; set {value} instead"
         yield Block(f"if {_is_in_extra_env(names)}", [Code(f'{{{{- fail "{message}" }}}}')])
-        yield Block(EACH_WATCHED, [argument]) if WATCHED in argument else argument
+        yield Block(EACH_WATCHED, [argument]) if WATCHED in argument else item
     else:
         rivals = _variables_of("watch-namespace") if option == "all-namespaces" else []
-        yield Block(f"if not {_is_in_extra_env([*names, *rivals])}", [argument])
+        yield Block(f"if not {_is_in_extra_env([*names, *rivals])}", [item])
+
+
+def _plain_argument(option: Option) -> Block:
+    """Return the template of an argument that is omitted if its value is empty. The number 0 is not."""
+    value = PLAIN_ARGUMENTS[option]
+    if option.value_type is bool:
+        return Block(f"if {value}", option.arguments(True))
+    if option.value_type is int:
+        return Block(f'if not (kindIs "invalid" {value})', [Code(f"- --{option.key}={{{{ int64 {value} }}}}")])
+    action = "range" if option.value_type is list else "with"
+    return Block(f"{action} {value}", [Code(f'- {{{{ print "--{option.key}=" . | quote }}}}')])
 
 
 def _variables_of(option: str) -> list[str]:

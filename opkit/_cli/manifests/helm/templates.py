@@ -9,8 +9,9 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from opkit._cli.deployment_options.table import NO_CREATE_NAMESPACE, OPTIONS
 from opkit._cli.manifests.helm import merging
-from opkit._cli.manifests.helm.connections import CHART, EACH_WATCHED, WATCHED, field, with_values
+from opkit._cli.manifests.helm.connections import CHART, EACH_WATCHED, PLAIN_ARGUMENTS, WATCHED, field, with_values
 from opkit._cli.manifests.helm.merging import Block, Case, variable
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.kinds import Kinds
@@ -23,6 +24,8 @@ from opkit._registry.plan.plan import Plan
 
 RulesOf = Callable[[Installation], dict[RoleScope, list[Rule]]]
 
+_VARIED = {option: option.helm for option in OPTIONS if option.helm and option.helm.variable}
+
 _VARIABLES = {
     "name": f'include "{CHART}.fullname" $',
     "namespace": "$.Release.Namespace",
@@ -30,7 +33,7 @@ _VARIABLES = {
     "webhookName": f'include "{CHART}.webhookName" $',
     "account": f'include "{CHART}.serviceAccountName" $',
     "lease": f'include "{CHART}.leaseName" $',
-    "leaseNamespace": "$.Values.leaderElection.leaseNamespace",
+    **{str(value.variable): f"$.Values.{value.path}" for value in _VARIED.values()},
     "watchScope": f'include "{CHART}.watchScope" $',
     "metricsService": f'include "{CHART}.metricsServiceName" $',
     "extraEnv": f'include "{CHART}.extraEnvNames" $ | fromJson',
@@ -96,13 +99,16 @@ def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _R
     choices: dict[str, list[Any]] = {
         "$watchScope": ["all", "names", "patterns"],
         "$.Values.leaderElection.mode": [mode.word for mode in election_modes(plan, installation)],
-        "$leaseNamespace": [False, True],
+        **{f"${value.variable}": [False, True] for value in _VARIED.values()},
         "$.Values.webhooks.certificates": list(Certificates) if plan.has_webhooks else [None],
         "$.Values.monitoring.tls": [False, True],
         '(eq $namespace "kube-system")': [False, True] if plan.webhooks else [False],
     }
     for values in itertools.product(*choices.values()):
-        scope, election, has_lease_namespace, certificates, has_tls, has_system_namespace = values
+        scope, election, *are_set, certificates, has_tls, has_system_namespace = values
+        options = {**installation.options, **dict.fromkeys(PLAIN_ARGUMENTS, True)}  # `with_values` adds their values
+        for (option, value), is_set in zip(_VARIED.items(), are_set, strict=True):
+            options[option] = variable(str(value.variable)) if is_set else None
         release = _Release(
             name=variable("name"),
             namespace=variable("namespace"),
@@ -113,10 +119,9 @@ def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _R
             has_system_namespace=has_system_namespace,
             election=LeaderElectionMode(election),
             lease=variable("lease"),
-            lease_namespace=variable("leaseNamespace") if has_lease_namespace else None,
             metrics_tls=(installation.metrics_tls or "/etc/metrics-tls") if has_tls else None,
             # `helm uninstall` would delete it with its contents. `helm install --create-namespace` creates it.
-            create_namespace=False,
+            options=options | {NO_CREATE_NAMESPACE: True},
             webhook_certs=certificates,
             has_only_webhooks=installation.has_only_webhooks,
             has_legacy_image=installation.has_legacy_image,

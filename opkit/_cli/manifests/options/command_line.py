@@ -15,6 +15,8 @@ from typing import Any
 
 import click
 
+from opkit._cli.deployment_options import table
+from opkit._cli.deployment_options.record import Decorator, Option, flags
 from opkit._cli.failure import UsageFailure, report_errors, with_relative_paths
 from opkit._cli.manifests.crd_validation import checked_plan
 from opkit._cli.manifests.image import BuildContext
@@ -23,10 +25,7 @@ from opkit._cli.manifests.kinds import Kinds, kinds_in_files
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.manifests.options.project import is_from_project
 from opkit._cli.manifests.supplied_crds import check_supplied_crds
-from opkit._cli.namespaces import namespace_list
 from opkit._core.api import namespace_patterns
-from opkit._core.api.names import DNS_LABEL, bounded
-from opkit._core.config.operator_name import lease_name
 from opkit._core.config.settings import LeaderElectionMode, Settings
 from opkit._files import reader
 from opkit._files.crd_files import distinct_crds, find_crds, read_named_crds
@@ -35,13 +34,6 @@ from opkit._registry.plan.crd_ownership import unreconciled_crds
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import singular_of
 from opkit._registry.registry import Registry
-
-_MODES = [mode.word for mode in LeaderElectionMode if mode is not LeaderElectionMode.CUSTOM]
-
-_NAME = bounded(DNS_LABEL, 63)
-
-_IGNORE_KOPF = "--ignore-kopf-handlers"
-
 
 Load = Callable[[Sequence[str], Sequence[str]], Registry]
 
@@ -54,113 +46,70 @@ crds_option = click.option(
 )
 
 
-def installation_options(load: Load) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+def installation_options(load: Load, records: Sequence[Option]) -> Decorator:
     """
-    Return a decorator that adds the options that describe how the operator is deployed, and loads its handlers.
+    Return a decorator that adds these deployment options, and loads the operator's handlers.
 
     The command receives the results as `plan`, `source` and `installation`, and the paths of `--crds` as `crds`.
     """
-    return functools.partial(_with_installation, load)
+    return functools.partial(_with_installation, load, records)
 
 
-def _with_installation(load: Load, function: Callable[..., Any]) -> Callable[..., Any]:
+def _with_installation(load: Load, records: Sequence[Option], function: Callable[..., Any]) -> Callable[..., Any]:
     @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
     @crds_option
-    @click.option("--name", help="The operator's name in the cluster.  [default: the resource name plus -operator]")
-    @click.option(
-        "--operator-namespace",
-        "namespace",
-        metavar="NS",
-        help="The namespace that the operator runs in.  [default: its name plus -system]",
-    )
-    @click.option(
-        "-n",
-        "--watch-namespace",
-        "served",
-        metavar="NS",
-        multiple=True,
-        callback=namespace_list,
-        help="Namespaces or patterns to watch, separated by commas. May be repeated.",
-    )
-    @click.option("-A", "--all-namespaces", "clusterwide", is_flag=True, help="Watch all namespaces (the default).")
-    @click.option("--leader-election", "mode", type=click.Choice(_MODES), help="The leader election mode.")
-    @click.option(
-        "--lease", metavar="NAME", help="The name of the leader election Lease.  [default: the operator's name]"
-    )
-    @click.option("--lease-namespace", metavar="NS", help="The Lease's namespace.  [default: the operator's]")
-    @click.option(
-        "--webhook-certs",
-        type=click.Choice([one.value for one in Certificates]),
-        default=Certificates.AUTO.value,
-        show_default=True,
-        help="What issues the webhooks' certificate: the operator itself, or cert-manager.",
-    )
-    @click.option(
-        f"{_IGNORE_KOPF}/--no-ignore-kopf-handlers", help="Deploy only opkit's handlers, and skip those of kopf."
-    )
+    @flags(records)
     @click.option("-d", "--debug", is_flag=True, help="Show tracebacks.")
     @functools.wraps(function)
-    def wrapper(
-        paths: tuple[str, ...],
-        modules: tuple[str, ...],
-        name: str | None,
-        namespace: str | None,
-        served: tuple[str, ...],
-        clusterwide: bool,
-        mode: str | None,
-        lease: str | None,
-        lease_namespace: str | None,
-        webhook_certs: str,
-        ignore_kopf_handlers: bool,
-        debug: bool,
-        image: str | None = None,
-        metrics_tls: str | None = None,
-        no_create_namespace: bool = False,
-        replicas: int | None = None,
-        disruption_budget: bool | None = None,
-        **options: Any,
-    ) -> Any:
-        served = _watched_namespaces(served, clusterwide=clusterwide)
-        mode = _election_mode(mode, lease)
+    def wrapper(paths: tuple[str, ...], modules: tuple[str, ...], debug: bool, **options: Any) -> Any:
+        given = {record: options.pop(record.name) for record in records}
+        served = _watched_namespaces(given[table.WATCH_NAMESPACE], clusterwide=given[table.ALL_NAMESPACES])
         with report_errors(debug=debug):
             handler_paths = paths or (() if modules else (str(default_handlers_file()),))
             registry = load(handler_paths, modules)
             plan = checked_plan(registry)
             source = BuildContext.of(handler_paths, modules)
-            if ignore_kopf_handlers:
+            if ignoring := table.IGNORE_KOPF_HANDLERS.arguments(given[table.IGNORE_KOPF_HANDLERS]):
                 settings = Settings()
                 settings.ignore_kopf_handlers = True
                 plan = registry.compile(settings)
-                source = dataclasses.replace(source, handlers=(*source.handlers, _IGNORE_KOPF))
-            name = _validate_name("--name", name or _default_name(plan))
-            if lease is not None and lease_name(lease) != lease:
-                raise click.UsageError(f"--lease {lease!r} is not a valid name: use lowercase letters, digits, - and .")
-            if plan.has_webhooks and not name[0].isalpha():
-                raise click.UsageError(f"--name {name!r} must start with a letter, because it names a Service")
-            has_only_webhooks = plan.has_webhooks and not plan.resources and not plan.kopf_handlers
-            if has_only_webhooks and mode not in (None, LeaderElectionMode.NONE):
-                click.echo("leader election is omitted, because all replicas serve the webhooks", err=True)
-                mode = None
-            installation = Installation(
-                name=name,
-                namespace=_validate_name("--operator-namespace", namespace or f"{name}-system"),
-                image=image or f"{name}:latest",
-                handlers=source.handlers,
-                served=served,
-                election=LeaderElectionMode(mode or LeaderElectionMode.NONE),
-                lease=lease,
-                lease_namespace=lease_namespace and _validate_name("--lease-namespace", lease_namespace),
-                metrics_tls=metrics_tls,
-                is_namespace_named=bool(namespace),
-                create_namespace=not no_create_namespace,
-                webhook_certs=Certificates(webhook_certs) if plan.has_webhooks else None,
-                has_only_webhooks=has_only_webhooks,
-                is_election_named=mode is not None,
-                disruption_budget=disruption_budget,
-            )
-            return function(plan=plan, source=source, installation=_with_replicas(installation, replicas), **options)
+                source = dataclasses.replace(source, handlers=(*source.handlers, *ignoring))
+            installation = _installation(plan, source, given | {table.WATCH_NAMESPACE: served})
+            return function(plan=plan, source=source, installation=installation, **options)
 
     return wrapper
+
+
+def _installation(plan: Plan, source: BuildContext, given: dict[Option, Any]) -> Installation:
+    """Return the installation for the given options, with the defaults that depend on others. Raises `UsageError`."""
+    name = given[table.NAME] or _default_name(plan)
+    mode = _election_mode(given[table.LEADER_ELECTION], given[table.LEASE])
+    has_only_webhooks = plan.has_webhooks and not plan.resources and not plan.kopf_handlers
+    if has_only_webhooks and mode not in (None, LeaderElectionMode.NONE):
+        click.echo("leader election is omitted, because all replicas serve the webhooks", err=True)
+        mode = None
+    values: dict[Option, Any] = given | {
+        table.NAME: name,
+        table.OPERATOR_NAMESPACE: given[table.OPERATOR_NAMESPACE] or f"{name}-system",
+        table.IMAGE: given.get(table.IMAGE) or f"{name}:latest",
+        table.LEADER_ELECTION: mode,
+        table.WEBHOOK_CERTS: Certificates(given[table.WEBHOOK_CERTS]) if plan.has_webhooks else None,
+    }
+    for option, value in values.items():
+        option.validate(value)
+    if plan.has_webhooks and not name[0].isalpha():
+        raise click.UsageError(f"--name {name!r} must start with a letter, because it names a Service")
+    replicas = values.pop(table.REPLICAS, None)
+    installation = Installation(
+        name=name,
+        namespace=values[table.OPERATOR_NAMESPACE],
+        image=values[table.IMAGE],
+        handlers=source.handlers,
+        is_namespace_named=bool(given[table.OPERATOR_NAMESPACE]),
+        has_only_webhooks=has_only_webhooks,
+        is_election_named=mode is not None,
+    )
+    return _with_replicas(installation.with_options(values), replicas)
 
 
 def _watched_namespaces(served: tuple[str, ...], *, clusterwide: bool) -> tuple[str, ...]:
@@ -245,11 +194,3 @@ def _default_name(plan: Plan) -> str:
     if not names:
         raise click.UsageError("no handler names a resource after which the operator could be named; pass --name")
     return f"{singular_of(names[0].lower())}-operator"
-
-
-def _validate_name(option: str, name: str) -> str:
-    if not _NAME.fullmatch(name):
-        raise click.UsageError(
-            f"{option} {name!r} is not a valid name: use up to 63 lower-case letters, digits and '-'"
-        )
-    return name

@@ -13,35 +13,18 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
+from opkit._cli.deployment_options.table import OPTIONS
 from opkit._cli.failure import UsageFailure
 from opkit._files import reader
 from opkit._registry.plan.printing import short_path
 
 # The commands share one table, so each accepts the keys of the others.
 _TYPES: dict[str, type] = {
-    "all-namespaces": bool,
-    "context": str,
+    **{option.key: option.value_type for option in OPTIONS},
+    **dict.fromkeys(("context", "kubeconfig", "observed", "opkit-source", "out"), str),
     "crds": list,
     "debug": bool,
-    "disruption-budget": bool,
-    "ignore-kopf-handlers": bool,
-    "image": str,
-    "kubeconfig": str,
-    "leader-election": str,
-    "lease": str,
-    "lease-namespace": str,
-    "metrics-tls": str,
     "module": list,
-    "monitoring": bool,
-    "name": str,
-    "no-create-namespace": bool,
-    "observed": str,
-    "operator-namespace": str,
-    "opkit-source": str,
-    "out": str,
-    "replicas": int,
-    "watch-namespace": list,
-    "webhook-certs": str,
 }
 
 _EXAMPLES = {

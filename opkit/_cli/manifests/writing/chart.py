@@ -31,14 +31,7 @@ def write_chart(generation: Generation, target: Path, options: WriteOptions) -> 
     """Write a chart, or with `check`, print how it differs. Return whether that check has failed."""
     manifests = generation.manifests()
     write_lines(missing_extra_notes(generation.plan, generation.source, generation.installation))
-    chart = Chart(
-        target,
-        generation.plan,
-        generation.installation,
-        generation.kinds,
-        generation.rules_of,
-        monitored=generation.monitored,
-    )
+    chart = Chart(target, generation.plan, generation.installation, generation.kinds, generation.rules_of)
     if not options.check:
         _refuse(chart.users_files(edited=False), "opkit did not generate {}; move your files, or choose another --out")
     if not (options.check or options.force):

@@ -3,6 +3,7 @@
 import pytest
 
 import opkit
+from opkit._cli.deployment_options.table import LEASE_NAMESPACE
 from opkit._cli.manifests.rules import missing_rule_messages, rules_for
 from opkit._cli.manifests.usage import Usage
 from opkit._core.config.settings import LeaderElectionMode
@@ -54,7 +55,7 @@ def test_rules_cover_primary_owned_secondary_and_declared_resources(registry, ru
         ({"served": ("b", "a")}, {"a", "b"}),
         ({"served": ("team-*", "a")}, {None}),
         ({"served": ("a",), "election": LeaderElectionMode.SINGLE}, {"a", "shop-system"}),
-        ({"served": ("a",), "election": LeaderElectionMode.SHARDED, "lease_namespace": "b"}, {"a", "b"}),
+        ({"served": ("a",), "election": LeaderElectionMode.SHARDED, "options": {LEASE_NAMESPACE: "b"}}, {"a", "b"}),
     ],
     ids=["all namespaces", "some", "patterns", "an election", "its Lease elsewhere"],
 )
