@@ -122,11 +122,11 @@ def test_a_child_is_adopted_and_released(site, rules, tmp_path):
     if rules == "observed":
         (tmp_path / "used.json").write_text(as_file([("", "secrets", "create"), ("", "secrets", "patch")]))
         options += ["--observed", str(tmp_path / "used.json")]
-        with Installed(site, handlers, *options).at_work(tmp_path):
+        with Installed(site, tmp_path, *options).at_work(tmp_path):
             eventually(lambda: "on a resource you can't delete" in (tmp_path / "log").read_text(), 30)
         notes = click.testing.CliRunner().invoke(main, ["generate", str(handlers), *options]).stderr
         handlers.write_text(ADOPTING + re.search(r"opkit\.rbac\(.*\)", notes)[0])
-    with Installed(site, handlers, *options).at_work(tmp_path):
+    with Installed(site, tmp_path, *options).at_work(tmp_path):
         eventually(lambda: owners() == "ConfigMap", 30)
         site.kubectl("annotate", *child, "opkit/keep=true")
         eventually(lambda: owners() == "", 30)
