@@ -2,7 +2,8 @@
 Mirror ConfigMaps into other namespaces.
 
 A ConfigMap with the label `mirror.example.com/enabled=true` is copied into the namespaces that its annotation
-`mirror.example.com/namespaces` lists. ConfigMaps have no generation, so every change triggers a run.
+`mirror.example.com/namespaces` lists, if they accept copies from its namespace. ConfigMaps have no generation, so every
+change triggers a run.
 """
 
 import logging
@@ -16,6 +17,7 @@ opkit.use_defaults("0.4")
 CONFIGMAPS = "configmaps"
 ENABLED = "mirror.example.com/enabled"
 NAMESPACES = "mirror.example.com/namespaces"
+ACCEPT_FROM = "mirror.example.com/accept-from"
 OWNER = "opkit/owner"
 ORIGIN = "opkit/origin"
 LEGACY_SOURCE = "mirror.example.com/source-namespace"
@@ -29,9 +31,19 @@ def configure(settings: opkit.Settings) -> None:
     settings.finalizers.on_leave = opkit.OnLeave.FINALIZE
 
 
+@opkit.references("namespaces", of=CONFIGMAPS)
+def wanted_namespaces(body: Body) -> list[str]:
+    """Return the namespaces in the annotation, except the original's. A change of one triggers a run."""
+    return sorted(listed_in(body, NAMESPACES) - {body.namespace or ""})
+
+
 @opkit.reconcile(CONFIGMAPS, label_selector={ENABLED: "true"}, owns=[CONFIGMAPS], cross_namespace=True)
-async def mirror(body: Body, cluster: Cluster, event: opkit.Event) -> opkit.Result:
-    targets = wanted_namespaces(body)
+async def mirror(body: Body, cluster: Cluster, secondary: opkit.Secondary, event: opkit.Event) -> opkit.Result:
+    # Without the target's consent, anyone who can label a ConfigMap could write into every namespace.
+    targets = {target.name for target in secondary("namespaces") if body.namespace in listed_in(target, ACCEPT_FROM)}
+    if refused := [name for name in wanted_namespaces(body) if name not in targets]:
+        message = f"These namespaces must exist, and list {body.namespace} in {ACCEPT_FROM}: {', '.join(refused)}"
+        event("NotMirrored", message, type="Warning")
     for copy in await find_copies(cluster, body):
         # `sync` rejects a legacy copy, and after a restore it takes back only the copies that are listed.
         if OWNER not in copy.labels or (copy.labels[OWNER] != body.uid and copy.namespace not in targets):
@@ -39,7 +51,7 @@ async def mirror(body: Body, cluster: Cluster, event: opkit.Event) -> opkit.Resu
     try:
         await cluster.sync([copy_of(body, target) for target in sorted(targets)])
     except (opkit.AlreadyOwned, opkit.NotFound) as error:
-        # The other namespaces are done. Neither a freed name nor a new namespace triggers a run.
+        # The other namespaces are done. A freed name triggers no run.
         event("NotMirrored", error.message, type="Warning")
         return opkit.success(requeue_after=REQUEUE_DELAY)
     return opkit.success()
@@ -58,10 +70,9 @@ async def stop_mirroring(reason: opkit.DeleteReason, logger: logging.LoggerAdapt
     logger.info("Stopped mirroring (%s).", reason)
 
 
-def wanted_namespaces(body: Body) -> set[str]:
-    """Return the namespaces in the annotation, except the original's."""
-    words = body.annotations.get(NAMESPACES, "").split(",")
-    return {word.strip() for word in words} - {"", body.namespace or ""}
+def listed_in(body: Body, annotation: str) -> set[str]:
+    """Return the names in a comma-separated annotation."""
+    return {word.strip() for word in body.annotations.get(annotation, "").split(",")} - {""}
 
 
 def copy_of(body: Body, namespace: str) -> dict[str, Any]:

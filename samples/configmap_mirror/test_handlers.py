@@ -8,6 +8,7 @@ import pytest
 HANDLERS = Path(__file__).with_name("handlers.py")
 LABELS = {"mirror.example.com/enabled": "true"}
 TARGETS = "mirror.example.com/namespaces"
+CONSENT = {"mirror.example.com/accept-from": "default, red"}
 
 
 @pytest.fixture
@@ -18,7 +19,7 @@ def op(event_injector):
 @pytest.fixture
 def original(op):
     for name in ("one", "two"):
-        op.add("namespaces", name)
+        op.add("namespaces", name, annotations=CONSENT)
     found = op.add("configmaps", "cm", labels=LABELS, annotations={TARGETS: "one,two"}, data={"a": "1"})
     op.settle()
     return found
@@ -56,7 +57,7 @@ def test_removes_the_copy_from_an_unlisted_namespace(op, original):
 
 @pytest.mark.parametrize("is_copy", [False, True], ids=["plain", "another team's copy"])
 def test_a_taken_name_and_a_missing_namespace_block_no_other_copy(op, original, is_copy):
-    op.add("namespaces", "blue")
+    op.add("namespaces", "blue", annotations=CONSENT)
     if is_copy:
         op.add("configmaps", "cm", "red", labels=LABELS, annotations={TARGETS: "blue"}, data={"a": "theirs"})
     else:
@@ -73,10 +74,24 @@ def test_a_taken_name_and_a_missing_namespace_block_no_other_copy(op, original, 
     assert op.get("configmaps", "cm", "blue") == theirs
 
 
+@pytest.mark.parametrize("target", ["kube-system", "one", "not/a name"])
+def test_writes_nothing_without_consent(op, original, target):
+    op.add("configmaps", "unwanted", "green", labels=LABELS, annotations={TARGETS: target})
+    op.settle()
+    assert [body.namespace for body in op.list("configmaps") if body.name == "unwanted"] == ["green"]
+    assert {event["reason"] for event in op.list("events", "green")} == {"NotMirrored"}
+
+
+def test_removes_the_copy_when_a_namespace_withdraws_its_consent(op, original):
+    op.modify(("namespaces", "two"), {"metadata": {"annotations": None}})
+    op.settle()
+    assert copies(op) == {"one": {"a": "1"}}
+
+
 def test_waits_for_a_namespace(op):
     op.add("configmaps", "cm", labels=LABELS, annotations={TARGETS: "late"}, data={"a": "1"})
     op.drain()
-    op.add("namespaces", "late")
+    op.add("namespaces", "late", annotations=CONSENT)
     op.advance(60)
     assert op.exists("configmaps", "cm", "late")
 

@@ -22,11 +22,17 @@ RETRY_DELAY = 1
 Entry = dict[str, Any]
 
 
-def spec_changed(new: Route, old: Route) -> bool:
-    return new.spec != old.spec
+def allowed_namespaces(route: Route) -> set[str | None]:
+    """Return the namespaces whose Proxies may serve a Route. Anyone can write a selector, so the Route decides."""
+    listed = route.annotations.get("example.com/proxy-namespaces", "").split(",")
+    return {route.namespace, *map(str.strip, listed)}
 
 
-@opkit.references(Route, of=Proxy, namespace_selectors=True, on_update=spec_changed)
+def route_changed(new: Route, old: Route) -> bool:
+    return new.spec != old.spec or allowed_namespaces(new) != allowed_namespaces(old)
+
+
+@opkit.references(Route, of=Proxy, namespace_selectors=True, on_update=route_changed)
 def selected_routes(spec: ProxySpec) -> opkit.Select:
     return opkit.select(spec.routeSelector, namespace_selector=spec.namespaceSelector)
 
@@ -48,10 +54,11 @@ def proxies_in_status(route: Route | None) -> list[tuple[str, str]]:
 async def reconcile(
     proxy: Body, secondary: Secondary, cluster: Cluster, patch: opkit.Patch, conditions: opkit.Conditions
 ) -> opkit.Result:
-    served = secondary(Route, source=selected_routes)
+    selected = secondary(Route, source=selected_routes)
+    served = [route for route in selected if proxy.namespace in allowed_namespaces(route)]
     await cluster.sync([config_map(proxy, served)])
     patch.status["routes"] = len(served)
-    conditions.set("Ready", True, "Configured", "The configuration has all selected Routes")
+    conditions.set("Ready", True, "Configured", "The configuration has all selected Routes that allow this Proxy")
     return await write_entries(cluster, proxy, secondary(Route), served)
 
 

@@ -8,6 +8,7 @@ import pytest
 HERE = Path(__file__).parent
 PUBLIC = {"example.com/public": "true"}
 EDGE = {"proxy": "edge"}
+OFFERED = {"labels": EDGE, "annotations": {"example.com/proxy-namespaces": "default"}}
 SPEC = {"routeSelector": {"matchLabels": EDGE}, "namespaceSelector": {"matchLabels": PUBLIC}}
 CART = ("routes", "cart", "shop")
 
@@ -19,7 +20,7 @@ OURS = {"controller": "example.com/route-proxy", "namespace": "default", "name":
 def op(event_injector):
     op = event_injector(HERE / "handlers.py", crds=[HERE / "manifests/route-crd.yaml"])
     op.add("namespaces", "shop", labels=PUBLIC)
-    op.add("routes", "cart", namespace="shop", labels=EDGE, spec={"service": "cart"}, status={"parents": [THEIRS]})
+    op.add("routes", "cart", namespace="shop", **OFFERED, spec={"service": "cart"}, status={"parents": [THEIRS]})
     op.add("proxies", "edge", spec=SPEC)
     op.settle()
     return op
@@ -35,7 +36,7 @@ def parents(op):
 
 def test_serves_the_routes_of_selected_namespaces(op):
     op.add("namespaces", "blog")
-    op.add("routes", "posts", namespace="blog", labels=EDGE, spec={"service": "posts", "port": 8080})
+    op.add("routes", "posts", namespace="blog", **OFFERED, spec={"service": "posts", "port": 8080})
     op.settle()
     assert backends(op) == {"/shop/cart": "cart.shop.svc:80"}
     assert parents(op) == [THEIRS, OURS]
@@ -43,6 +44,21 @@ def test_serves_the_routes_of_selected_namespaces(op):
     op.modify(("namespaces", "blog"), {"metadata": {"labels": PUBLIC}})
     op.settle()
     assert backends(op) == {"/blog/posts": "posts.blog.svc:8080", "/shop/cart": "cart.shop.svc:80"}
+
+
+def test_another_teams_proxy_neither_reads_nor_changes_a_route(op):
+    op.add("routes", "posts", namespace="blog", spec={"service": "posts"})
+    op.add("proxies", "all", "blog", spec={"routeSelector": {}, "namespaceSelector": {}})
+    op.settle()
+    assert list(json.loads(op.get("configmaps", "all-routes", "blog")["data"]["routes.json"])) == ["/blog/posts"]
+    assert parents(op) == [THEIRS, OURS]
+
+
+def test_a_route_can_withdraw_its_consent(op):
+    op.modify(CART, {"metadata": {"annotations": None}})
+    op.settle()
+    assert backends(op) == {}
+    assert parents(op) == [THEIRS]
 
 
 def test_follows_a_route(op):
@@ -86,7 +102,7 @@ def test_reports_a_malformed_selector(op):
 
 def test_a_route_that_rejects_the_entry_does_not_block_the_others(op):
     full = {"parents": [{**THEIRS, "name": f"mesh-{number}"} for number in range(32)]}
-    op.add("routes", "busy", namespace="shop", labels=EDGE, spec={"service": "busy"}, status=full)
+    op.add("routes", "busy", namespace="shop", **OFFERED, spec={"service": "busy"}, status=full)
     op.modify(CART, {"metadata": {"labels": None}})
     op.advance(5)
     assert parents(op) == [THEIRS]

@@ -8,7 +8,7 @@ import logging
 from typing import Any
 
 import children
-from nameserver import create_dns, drop_dns
+from nameserver import canonical, create_dns, drop_dns, find_hosts
 
 import opkit
 from opkit import Body
@@ -17,6 +17,7 @@ opkit.use_defaults("0.4")
 
 WEBAPPS = "webapps.v1.example.com"
 REQUEUE_DELAY = 5
+HOST_RETRY_DELAY = 30
 
 
 @opkit.filter.generic
@@ -37,7 +38,6 @@ def is_paused(body: Body) -> bool:
 def reconcile(
     webapp: Body,
     spec: dict[str, Any],
-    status: dict[str, Any],
     patch: opkit.Patch,
     conditions: opkit.Conditions,
     cluster: opkit.BlockingCluster,
@@ -47,15 +47,16 @@ def reconcile(
     # Creates or updates each child, and reverts manual edits. The children are deleted with the WebApp.
     *_, deployment = cluster.sync([children.config_map(webapp), children.service(webapp), children.deployment(webapp)])
 
-    # The DNS record has no owner reference, so the status records which one to clean up.
-    host, former_host = spec.get("host"), status.get("host")
-    if former_host and former_host != host:
-        drop_dns(former_host)
-    if host:
-        create_dns(host, children.address(webapp))
+    # A record belongs to the WebApp that it points to. That address includes the namespace, and survives a restore.
+    host = canonical(spec.get("host", ""))
+    drop_hosts(webapp, keep=host)
+    has_record = bool(host) and create_dns(host, children.address(webapp))
 
     ready, wanted = deployment.status.get("readyReplicas", 0), children.replicas(webapp)
-    patch.status.update(host=host, replicas=wanted, readyReplicas=ready)
+    patch.status.update(host=host if has_record else None, replicas=wanted, readyReplicas=ready)
+    if host and not has_record:
+        conditions.set("Ready", False, "HostTaken", f"{host} is already in use; choose another spec.host")
+        return opkit.success(requeue_after=HOST_RETRY_DELAY)  # nothing triggers a run when the host becomes free
     was_ready, message = conditions.is_true("Ready"), f"{ready} of {wanted} replicas are ready"
     if not opkit.is_ready(deployment):
         conditions.set("Ready", False, "ReplicasMissing" if ready < wanted else "RollingOut", message)
@@ -68,11 +69,18 @@ def reconcile(
 
 
 @opkit.finalizer(WEBAPPS)
-def drop_dns_records(spec: dict[str, Any], status: dict[str, Any]) -> None:
-    """Delete the DNS records. The WebApp stays until this succeeds, because it is the only reference to them."""
-    for host in {spec.get("host"), status.get("host")}:
-        if host is not None:
-            drop_dns(host)
+def drop_dns_records(webapp: Body) -> None:
+    """Delete the DNS records. The WebApp stays until this succeeds, because nothing else would delete them."""
+    drop_hosts(webapp)
+
+
+def drop_hosts(webapp: Body, keep: str = "") -> None:
+    """Delete a WebApp's own DNS records, except that of the host `keep`."""
+    address = children.address(webapp)
+    # The status can miss a record after a crash, and a provider's search can miss a new one.
+    hosts = {canonical(webapp.status.get("host", "")), *find_hosts(address)}
+    for host in sorted(hosts - {"", keep}):
+        drop_dns(host, address)
 
 
 @opkit.delete(WEBAPPS)

@@ -124,7 +124,7 @@ def test_a_former_host_is_dropped(op, shop, dns):
     _, drop_dns = dns
     op.modify(shop, {"spec": {"host": "store.example.com"}})
     op.drain()
-    drop_dns.assert_called_once_with("shop.example.com")
+    drop_dns.assert_called_once_with("shop.example.com", "shop.default.svc")
 
 
 def test_deletion_waits_until_the_dns_record_is_dropped(op, shop, dns):
@@ -155,7 +155,7 @@ def test_a_restart_in_the_middle_of_a_cleanup(op, shop, dns):
         op.restart(kill=True)
     op.settle()
     assert not op.exists(shop)
-    drop_dns.assert_called_once_with("shop.example.com")
+    drop_dns.assert_called_once_with("shop.example.com", "shop.default.svc")
 
 
 def test_a_conflict_is_retried_without_backoff(op, shop):
@@ -182,6 +182,55 @@ def test_concurrent_objects_converge_in_any_order(op, dns):
         op.add("webapps", f"shop-{number}", spec={"replicas": 0})
     op.settle()
     assert len(op.list("deployments")) == len(op.list("services")) == 10
+
+
+@pytest.fixture
+def records(op, mocker):
+    """Return the records of the simulated name server."""
+    return mocker.patch("nameserver._records", {})
+
+
+def add_shop(op, namespace, host="shop.example.com", **fields):
+    web = op.add("webapps", "shop", namespace, spec={"replicas": 0, "host": host}, **fields)
+    op.advance(MINUTE)
+    return web
+
+
+@pytest.mark.parametrize("host", ["shop.example.com", "Shop.Example.com."])
+def test_a_copy_neither_takes_nor_deletes_the_record(op, records, host):
+    add_shop(op, "red")
+    copy = add_shop(op, "blue", host, status={"host": host})
+    assert "HostTaken" in {condition["reason"] for condition in op.get(copy).status["conditions"]}
+    assert "host" not in op.get(copy).status
+    op.delete(copy)
+    op.settle()
+    assert records == {"shop.example.com": "shop.red.svc"}
+
+
+def test_waits_until_a_taken_host_is_free(op, records):
+    red = add_shop(op, "red")
+    blue = add_shop(op, "blue", "store.example.com")
+    op.modify(blue, {"spec": {"host": "shop.example.com"}})
+    op.advance(MINUTE)
+    assert records == {"shop.example.com": "shop.red.svc"}
+    op.delete(red)
+    op.settle()
+    assert records == {"shop.example.com": "shop.blue.svc"}
+
+
+def test_a_restored_webapp_finds_its_records_without_a_status(op, records):
+    records.update({"shop.example.com": "shop.red.svc", "old.example.com": "shop.red.svc"})
+    assert op.get(add_shop(op, "red")).status["host"] == "shop.example.com"
+    assert records == {"shop.example.com": "shop.red.svc"}
+
+
+@pytest.mark.opkit_interleavings(3)
+def test_only_one_team_wins_a_race_for_a_host(op, records):
+    for namespace in ("red", "blue"):
+        op.add("webapps", "shop", namespace, spec={"replicas": 0, "host": "shop.example.com"})
+    op.advance(MINUTE)
+    winners = [f"shop.{web.namespace}.svc" for web in op.list("webapps") if "host" in web.status]
+    assert winners == [records["shop.example.com"]]
 
 
 def test_schema(op, dns):

@@ -37,12 +37,19 @@ def claim(
         existing = core.create_namespaced_persistent_volume_claim(namespace, claim_for(disk))
         logger.info("Claimed %s.", spec["size"])
 
+    # This compares names, because a restore changes the Disk's UID.
+    owners = [(owner.api_version, owner.kind, owner.name) for owner in existing.metadata.owner_references or ()]
+    if (disk["apiVersion"], disk["kind"], name) not in owners:
+        raise opkit.TemporaryError(f"the claim {name} is not this Disk's; use another name, or add an owner reference")
+
     claimed = existing.spec.resources.requests["storage"]
     if parse_quantity(spec["size"]) < parse_quantity(claimed):
         # Retrying can't help until the spec changes.
         raise opkit.PermanentError(f"a disk can't shrink from {claimed} to {spec['size']}")
     if parse_quantity(spec["size"]) > parse_quantity(claimed):
-        larger = {"spec": {"resources": {"requests": {"storage": spec["size"]}}}}
+        # The patch fails if the claim has been changed or replaced since it was read.
+        precondition = {"resourceVersion": existing.metadata.resource_version}
+        larger = {"metadata": precondition, "spec": {"resources": {"requests": {"storage": spec["size"]}}}}
         core.patch_namespaced_persistent_volume_claim(name, namespace, larger)
         logger.info("Requested %s instead of %s.", spec["size"], claimed)
 

@@ -20,7 +20,9 @@ def op(event_injector, mocker, core):
 
 
 def claim(size, phase="Bound"):
+    owner = kubernetes.client.V1OwnerReference(api_version="example.com/v1", kind="Disk", name="data", uid="1")
     return kubernetes.client.V1PersistentVolumeClaim(
+        metadata=kubernetes.client.V1ObjectMeta(owner_references=[owner]),
         spec=kubernetes.client.V1PersistentVolumeClaimSpec(
             resources=kubernetes.client.V1VolumeResourceRequirements(requests={"storage": size})
         ),
@@ -70,6 +72,16 @@ def test_claims_again_when_the_claim_is_deleted(op, core):
     op.delete(created)
     op.drain()
     core.create_namespaced_persistent_volume_claim.assert_called_once()
+
+
+def test_leaves_a_foreign_claim_alone(op, core):
+    theirs = claim("1Gi")
+    theirs.metadata.owner_references = None
+    core.read_namespaced_persistent_volume_claim.return_value = theirs
+    op.add("disks", "data", spec={"size": "2Gi"})
+    op.drain()
+    assert "not this Disk's" in str(op.calls("claim")[-1].error)
+    core.patch_namespaced_persistent_volume_claim.assert_not_called()
 
 
 def test_schema(event_injector):

@@ -10,6 +10,7 @@ metadata:
   name: cart
   namespace: shop
   labels: {proxy: edge}
+  annotations: {example.com/proxy-namespaces: default}
 spec: {service: cart, port: 8080, timeoutSeconds: 5}
 ---
 apiVersion: example.com/v1

@@ -16,13 +16,13 @@ REFUSALS = {"billing.example.com": TAKEN, "forum.example.com": FULL, "wiki.examp
 SILENT = "search.example.com"
 
 
-def create_dns(host: str, target: str) -> None:
+def create_dns(host: str, target: str) -> bool:
     """Hang or fail for the faulty names, and call the sample's client for the others."""
     if host == SILENT:
         time.sleep(60 * MINUTE)
     if host in REFUSALS:
         raise OSError(REFUSALS[host])
-    nameserver.create_dns(host, target)
+    return nameserver.create_dns(host, target)
 
 
 handlers.create_dns = create_dns
