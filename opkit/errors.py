@@ -32,6 +32,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from opkit._aliases.modules import export_legacy_names
+from opkit._redaction.text import summary_line
 
 
 class OpkitError(Exception):
@@ -615,13 +616,13 @@ def joined_lines(text: str) -> str:
 
 
 def describe(error: BaseException) -> str:
-    """Return an error's type and first line, truncated if needed."""
+    """Return an error's type and first line, redacted and truncated if needed."""
     kind = type(error).__name__
     try:
-        text = str(error).strip().splitlines()
+        text = summary_line(str(error), error)
     except Exception as failure:  # a user-defined `__str__` must not crash the runtime
         return f"{kind} (str() raised {type(failure).__name__})"
-    return shortened(f"{kind}: {text[0]}") if text else kind
+    return shortened(f"{kind}: {text}") if text else kind
 
 
 export_legacy_names(__name__)

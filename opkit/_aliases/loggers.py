@@ -30,8 +30,8 @@ class _RenamedLogger(logging.Logger):
         return level > self.manager.disable and level >= self.getEffectiveLevel()
 
     def filter(self, record: logging.LogRecord) -> bool | logging.LogRecord:  # type: ignore[override, unused-ignore]
-        for logger in (self._old, self._new):
-            if not (result := logger.filter(record)):
+        for apply_filters in (super().filter, self._old.filter, self._new.filter):
+            if not (result := apply_filters(record)):
                 return False
             record = result if isinstance(result, logging.LogRecord) else record
         return record

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 import click
 
 from opkit._cli.output import echo
+from opkit._redaction.text import redact
 from opkit._registry.loader import LoadError
 from opkit._registry.plan.printing import short_path
 from opkit.errors import OpkitError, Problem, RegistrationError
@@ -37,9 +38,9 @@ def report_errors(*, debug: bool = False) -> Iterator[None]:
         yield
     except OpkitError as error:
         if debug:
-            echo("".join(traceback.format_exception(error)).rstrip(), err=True)
+            echo(redact("".join(traceback.format_exception(error))).rstrip(), err=True)
         failure = UsageFailure if isinstance(error, LoadError) and error.is_usage else Failure
-        raise failure(_message(error)) from error
+        raise failure(redact(_message(error))) from error
 
 
 def with_relative_paths(problem: Problem) -> Problem:

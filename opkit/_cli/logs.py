@@ -22,6 +22,8 @@ from typing import Any
 from opkit import _tracing
 from opkit._aliases.names import LOGGERS
 from opkit._core.safe_text import escape_controls
+from opkit._redaction.records import redact_field, redact_message
+from opkit._redaction.text import redact
 from opkit._runtime.handlers.run import current_run
 
 _OPKIT = os.path.join(Path(__file__).parent.parent, "")
@@ -35,6 +37,9 @@ class UserTracebackFormatter(logging.Formatter):
     """Whether tracebacks show all frames, including opkit's own."""
 
     def format(self, record: logging.LogRecord) -> str:
+        if record.exc_info and record.exc_text:  # that text has all frames, and is not indented
+            record = copy.copy(record)
+            record.exc_text = None
         return escape_controls(super().format(record))
 
     def formatMessage(self, record: logging.LogRecord) -> str:
@@ -45,7 +50,8 @@ class UserTracebackFormatter(logging.Formatter):
         if not self.shows_all_frames:
             shorten_traceback(shown)
         # Only the separators between chained exceptions start with a line break.
-        return "".join(part if part.startswith("\n") else _indented(part) for part in shown.format()).rstrip("\n")
+        text = "".join(part if part.startswith("\n") else _indented(part) for part in shown.format())
+        return redact(text, ei[1]).rstrip("\n")
 
 
 def _indented(text: str) -> str:
@@ -145,6 +151,7 @@ def configure(
         root.removeHandler(old)
     handler = _Handler(sys.stderr)
     handler.addFilter(RunFilter())
+    handler.addFilter(redact_message)
     formatter = _formatter(log_format, prefix, reference_key or "object", process)
     formatter.shows_all_frames = debug
     handler.setFormatter(formatter)
@@ -225,6 +232,7 @@ def _json_formatter(prefix: bool, reference_key: str, process: int | None) -> Us
             if "k8s_skip" in log_data:  # kopf adds these for its own use
                 del log_data["k8s_skip"]
                 log_data.pop("settings", None)
+            log_data.update(redact_field(log_data))
             log_data["severity"] = _severity(record.levelno)
             if process is not None:
                 log_data["process"] = process

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from opkit._core.reconcile.report import Call, Outcome
 from opkit._endpoints.status.formatting import one_line, table
+from opkit._redaction.text import redact
 from opkit._runtime.observers.observer import Observer
 
 
@@ -45,7 +46,9 @@ class Summary(Observer):
     def _rows(self) -> Iterator[tuple[str, str, str, str, str, str]]:
         for (controller, where, handler), calls in sorted(self._calls.items()):
             last = calls[-1]
-            message = str(last.error or "") or (last.result.message if last.result is not None else "")
+            message = redact(str(last.error or ""), last.error) or (
+                last.result.message if last.result is not None else ""
+            )
             if last.outcome is Outcome.SUCCESS and last.result is not None and last.result.requeue_after is not None:
                 message = f"requeue in {last.result.requeue_after:g} s"
             yield controller, where, handler, str(len(calls)), str(last.outcome or "running"), one_line(message)

@@ -7,6 +7,7 @@ import contextlib
 import dataclasses
 import datetime
 import json
+import traceback
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -18,6 +19,7 @@ from opkit._core.api.secret_errors import SecretText
 from opkit._crd import kubernetes_models
 from opkit._crd.library_objects import is_typed_model, old_model_problem
 from opkit._crd.type_caches import cached_by_type
+from opkit._redaction.inputs import inputs_in, with_inputs
 from opkit.errors import describe
 
 SECRETS = (pydantic.SecretStr, pydantic.SecretBytes, pydantic.Secret)
@@ -135,7 +137,8 @@ def _read_with(validator: Callable[[Any, Any], Any], type_: Any, value: Any, pat
         raise ModelValidationError(tuple((_path(path, one["loc"]), one["msg"]) for one in found)) from None
     except Exception as error:
         # A user's validator may raise anything, which must not count as an internal error.
-        raise ModelValidationError(((path, describe(error)),)) from error
+        repeated = inputs_in("".join(traceback.format_exception_only(error)), value)
+        raise ModelValidationError(((path, describe(error)),)) from with_inputs(error, repeated)
 
 
 def validate(type_: Any, value: Any) -> Any:

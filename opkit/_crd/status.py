@@ -11,6 +11,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.health import NOT_OBSERVED, OBSERVED_GENERATION
 from opkit._core.reconcile.report import object_reference
 from opkit._crd.health_status import HEALTH_FIELDS, validate_status
+from opkit._redaction.inputs import repeated_inputs, with_inputs
 from opkit.errors import InvalidObject
 
 logger = logging.getLogger("opkit.objects")
@@ -52,7 +53,7 @@ def read_status(type_: Any, raw: Raw, *, has_health: bool = False) -> Any:
         found = salvage.salvage(type_, stored, HEALTH_FIELDS if has_health else {"conditions"})
     except salvage.Unreadable:
         _warn(raw, paths, "It can't be read. Correct or remove the stored status")
-        raise InvalidObject(invalid.errors) from invalid.__cause__
+        raise with_inputs(InvalidObject(invalid.errors), repeated_inputs(invalid)) from invalid.__cause__
     if not (is_new and found.is_unwritten):
         advice = "Its valid fields are kept, but the next write may remove the others unless the model accepts them"
         _warn(raw, paths, advice)

@@ -29,6 +29,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import Clock, LoopClock, SuspendAwareClock, moment, time_of
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._leaderelection.leadership import Leadership
+from opkit._redaction.records import redact_loggers
 from opkit._registry.declarations.binding import protect_bound
 from opkit._registry.plan.crd_ownership import unreconciled_crds
 from opkit._registry.plan.plan import Plan
@@ -297,6 +298,7 @@ class Operator:
         reconciles, if any are left when another replica may take over. Without it, `Operator.run` raises
         `LeadershipLost`.
         """
+        redact_loggers()
         if namespaces and clusterwide:
             raise TypeError("pass either namespaces or clusterwide, not both")
         if isinstance(namespaces, str):

@@ -37,6 +37,7 @@ from opkit._client.transport.kopf_watch_session import Send, WatchSession
 from opkit._core.api.protocol import Batch, WatchEvent, WatchScope
 from opkit._core.api.resource import ResourceSelector, path_segment
 from opkit._core.timing.clock import time_of_day
+from opkit._redaction.text import redact
 from opkit.errors import ApiError, CredentialsError, Unreachable
 
 logger = logging.getLogger("opkit.cluster")
@@ -371,6 +372,9 @@ async def _recorded_attempt(**options: Any) -> Any:
         outcome = await _execute_handler_once(**options)
         attempt.error = attempt.error or outcome.exception
         attempt.delay = None if outcome.final else outcome.delay or 0
+    text = str(outcome.exception or "")  # kopf stores this in the object
+    if (redacted := redact(text, attempt.error)) != text:
+        return dataclasses.replace(outcome, exception=RuntimeError(redacted))
     return outcome
 
 

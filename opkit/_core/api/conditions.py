@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from opkit._core.api.names import DOMAIN, KEY
+from opkit._redaction.text import redact
 
 _TYPE = re.compile(f"({DOMAIN}/)?{KEY}")
 _REASON = re.compile(r"[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?")
@@ -90,7 +91,7 @@ class Conditions:
         word = _STATUSES.get(status, "") if status is None or isinstance(status, bool) else status
         _check(type, word, reason, message)
         # The server replaces lone surrogates (common in file names), so the message would always appear changed.
-        message = message.encode("utf-8", "replace").decode()
+        message = redact(message)[:_LONGEST_MESSAGE].encode("utf-8", "replace").decode()
         since = self._now().strftime("%Y-%m-%dT%H:%M:%SZ")
         return self._change(type, Condition(type, word, reason, message, since, self._generation))
 

@@ -6,6 +6,8 @@ import dataclasses
 import datetime
 import math
 
+from opkit._redaction.text import redact
+
 # Ten years: longer than any process runs, but small enough not to overflow a timer.
 LONGEST_DELAY = 10 * 365 * 24 * 3600.0
 
@@ -80,4 +82,5 @@ def failure(
             return opkit.failure("the database has no endpoint yet", requeue_after=10)
     ```
     """
-    return Result(ok=False, requeue_after=seconds(requeue_after, "requeue_after"), message=str(message), error=error)
+    message = redact(str(message), error)
+    return Result(ok=False, requeue_after=seconds(requeue_after, "requeue_after"), message=message, error=error)

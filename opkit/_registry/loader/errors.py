@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from opkit._crd.library_objects import old_model_problem
+from opkit._redaction.text import redact
 from opkit._registry.plan.printing import short_path
 from opkit.errors import OpkitError, Problem
 
@@ -64,6 +65,7 @@ def problem_of(error: BaseException, imported: str) -> Problem:
         what += "; to load a module of a package, name it with -m, as in `-m package.handlers`"
     if isinstance(error, SystemExit):
         what = f"calls sys.exit({'' if error.code is None else repr(error.code)}) while it is imported"
+    what = redact(what, error)
     if not frames:
         return Problem("", 0, f"{short_path(imported)} can't be imported: {what}")
     file, line = frames[-1]

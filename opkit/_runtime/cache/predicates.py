@@ -21,6 +21,7 @@ from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
 from opkit._core.api.watch import cached_metadata
 from opkit._core.config.defaults import DefaultsInEffect
 from opkit._core.config.settings import ReconcileStrategy
+from opkit._redaction.records import redact_record
 from opkit._registry.plan.parts import Filters, Finalizer
 from opkit._registry.predicates.defaults import advances_deletion, default_filter
 from opkit._registry.predicates.expressions import Filter
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     from opkit._registry.predicates.kopf_state import KopfState
 
 logger = renamed_logger("opkit.filters")
+logger.addFilter(redact_record)
 
 # Minimum seconds between two log lines about the same failing filter.
 _ERROR_LOG_INTERVAL = 60.0

@@ -7,6 +7,7 @@ import json
 import re
 
 from opkit._core.api.secret_errors import redact_error
+from opkit._redaction.text import summary_line
 from opkit.errors import ApiError, Throttled, describe, joined_lines, shortened
 
 # A validation error names its kind, and so is known to quote no Secret.
@@ -23,7 +24,8 @@ def describe_failure(error: BaseException) -> str:
             text = text.replace(cause.message, joined_lines(cause.message))
         elif cause is not None and (found := _library_error(cause)) is not None:
             text = text.replace(str(cause).strip(), str(found))
-        return shortened(f"{type(error).__name__}: {text.strip().splitlines()[0]}")
+        if line := summary_line(text, error):
+            return shortened(f"{type(error).__name__}: {line}")
     return describe(error)
 
 

@@ -25,6 +25,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable
 from typing import Any, TypeVar, cast
 
 from opkit._core.api.body import reference
+from opkit._redaction.text import redact
 from opkit._registry.declarations.binding import PreservedArguments, preserved_arguments
 from opkit._registry.declarations.signature import wraps_async
 from opkit._registry.plan.parts import Handler
@@ -54,7 +55,7 @@ def _status(error: BaseException | None) -> int:
     if error is None:
         return 0
     if not isinstance(error, SystemExit):
-        traceback.print_exception(error)
+        sys.stderr.write(redact("".join(traceback.format_exception(error)), error))
         return 1
     if error.code is None or isinstance(error.code, int):
         return (error.code or 0) & 0xFF

@@ -14,7 +14,7 @@ import datetime
 import inspect
 import logging
 from collections.abc import Callable, Coroutine, Iterable, Mapping, MutableMapping, Sequence
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, NoReturn, Protocol, TypeVar
 
 from opkit._aliases.names import HANDLER_ARGUMENTS
 from opkit._core.api.body import Body, Meta, Raw, clone, metadata
@@ -27,6 +27,7 @@ from opkit._core.reconcile.report import Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._crd.objects import Object, is_foreign, read_object, read_part
 from opkit._crd.write_back.readings import Readings
+from opkit._redaction.inputs import repeated_inputs, with_inputs
 from opkit._registry.declarations.arguments import NEED_CONTENT, ArgumentGroup, names
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.plan.parts import Handler
@@ -197,8 +198,7 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
     Raises `InvalidObject` if a required one fails validation.
     """
     values: dict[str, Any] = {}
-    errors: dict[tuple[str, str], None] = {}
-    cause: BaseException | None = None
+    errors: list[InvalidObject] = []
     made: dict[type[Object], Object] = {}
     note_foreign_kind(handler, source)
     for one in handler.typed:
@@ -209,10 +209,9 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
         except InvalidObject as error:
             values[one.parameter] = None
             if not one.is_none_if_invalid:
-                errors |= dict.fromkeys(error.errors)
-                cause = error.__cause__ or cause
+                errors.append(error)
     if errors:
-        raise InvalidObject(errors) from cause
+        _raise_combined(errors)
     if isinstance(source, Run):
         statuses = [typed.__dict__.get("status") for typed in made.values()]
         statuses += [values[argument.parameter] for argument in handler.typed if argument.part == "status"]
@@ -220,6 +219,13 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
         statuses += [getattr(model, "status", None) for model in objects]
         source.status_snapshots = [(status, status_snapshot(status)) for status in statuses if status is not None]
     return values
+
+
+def _raise_combined(errors: list[InvalidObject]) -> NoReturn:
+    """Raise one `InvalidObject` with the distinct problems of several."""
+    problems = dict.fromkeys(problem for error in errors for problem in error.errors)
+    cause = next((error.__cause__ for error in reversed(errors) if error.__cause__), None)
+    raise with_inputs(InvalidObject(problems), repeated_inputs(*errors)) from cause
 
 
 def status_snapshot(status: Any) -> bytes:
@@ -250,8 +256,7 @@ def _validate_all_parts(found: Object, *, needs_status: bool) -> Object:
 
     Without `needs_status`, a status that can't be read is `None`, so that the handler still gets the other parts.
     """
-    errors: list[tuple[str, str]] = []
-    cause: BaseException | None = None
+    errors: list[InvalidObject] = []
     for name in found.__opkit_parts__:
         try:
             getattr(found, name)
@@ -259,10 +264,9 @@ def _validate_all_parts(found: Object, *, needs_status: bool) -> Object:
             if name == "status" and not needs_status:
                 found.__dict__[name] = None
             else:
-                errors += error.errors
-                cause = error.__cause__ or cause
+                errors.append(error)
     if errors:
-        raise InvalidObject(errors) from cause
+        _raise_combined(errors)
     return found
 
 

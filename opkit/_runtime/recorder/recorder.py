@@ -32,6 +32,7 @@ from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import reporting_component
 from opkit._core.timing.backoff import TokenBucket
 from opkit._core.timing.clock import Clock
+from opkit._redaction.text import redact
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import AlreadyExists, ApiError, Forbidden, NotFound, is_not_leading
 
@@ -95,7 +96,7 @@ def event(
         type,
         reason,
         action,
-        cut(str(message)),
+        cut(redact(str(message))),
         reference_to(related) if related is not None else None,
         is_ours,
         on_loss,

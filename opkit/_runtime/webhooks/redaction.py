@@ -2,37 +2,39 @@
 
 from __future__ import annotations
 
+import base64
+import builtins
+import contextlib
 import re
 import traceback
 from collections.abc import Iterable, Iterator
-from typing import Any
 
 from opkit._core.api.body import Raw, metadata
+from opkit._redaction.inputs import schema_messages
+from opkit._redaction.text import redact
+from opkit._redaction.values import REDACTED, leaves, without_values
 
-_REDACTED = "<redacted>"
-
-# Shorter values would match parts of ordinary words.
-_MIN_LENGTH = 4
+_CALLER = "opkit._runtime.handlers.invoker"
 _MAX_MESSAGE = 1000
 
 # Quoted text and printed containers: the forms in which libraries repeat a value, often shortened or escaped.
-_QUOTED = re.compile(r"""(?<!\w)b?(['"]).*?(?<!\\)\1(?!\w)|\{.*\}|(?<=input_value=).*(?=, input_type=)""")
+_QUOTED = re.compile(r"""(?<!\w)b?(['"])(.*?)(?:(?<!\\)\1(?!\w)|$)|\{.*\}""", re.MULTILINE)
+# The parts of a URL, a connection string or a configuration file.
+_PART = re.compile(r"""[^\s:/@=&?;,'"{}]+""")
+_JSON_KEY = re.compile(r'"\w+":')
+_TYPE_NAMES = frozenset({"NoneType", *(name for name, value in vars(builtins).items() if isinstance(value, type))})
 
 
 def redacted_message(error: BaseException, objects: Iterable[Raw | None]) -> str:
     """Return an exception's type and message, without the values of `objects` other than their identity."""
-    values = {text for raw in objects if raw is not None for text in _values(raw)}
-
-    def unless_identifier(found: re.Match[str]) -> str:
-        # Keep the names of keys and attributes, as in `KeyError: 'image'`.
-        inner = found[0][1:-1]
-        is_name = found[1] and inner.replace("_", "").isalpha() and not any(inner in value for value in values)
-        return found[0] if is_name else _REDACTED
-
-    text = "".join(traceback.format_exception_only(error)).rstrip()
-    for value in sorted((one for one in values if len(one) >= _MIN_LENGTH and one in text), key=len, reverse=True):
-        text = text.replace(value, _REDACTED)
-    return _QUOTED.sub(unless_identifier, text[: 10 * _MAX_MESSAGE])[:_MAX_MESSAGE]
+    text = redact("".join(traceback.format_exception_only(error)), error).rstrip()[: 10 * _MAX_MESSAGE]
+    names = _names_in_code(error)
+    values = {value for raw in objects if raw is not None for value in _values(raw)}
+    # kubectl's last applied configuration would otherwise hide the name of every field.
+    parts = {part for value in values for part in _PART.findall(_JSON_KEY.sub(" ", value))}
+    repeated_parts = parts.intersection(_PART.findall(text) + re.findall(r"\w+", text))
+    text = without_values(text, values | (repeated_parts - names))
+    return _QUOTED.sub(lambda found: found[0] if found[2] in names else REDACTED, text)[:_MAX_MESSAGE]
 
 
 def redacted_traceback(error: BaseException, objects: Iterable[Raw | None]) -> str:
@@ -43,20 +45,22 @@ def redacted_traceback(error: BaseException, objects: Iterable[Raw | None]) -> s
     return f"Traceback (most recent call last):\n{''.join(lines)}{redacted_message(error, objects)}"
 
 
-_CALLER = "opkit._runtime.handlers.invoker"
+def _names_in_code(error: BaseException) -> set[str]:
+    """Return the names that a message may quote, as in `KeyError: 'image'`, because they come from the program."""
+    names = {found[2] for message in schema_messages(error) for found in _QUOTED.finditer(message) if found[2]}
+    if isinstance(error, AttributeError):
+        names.add(type(error.obj).__name__)
+    if isinstance(error, KeyError | AttributeError | NameError | TypeError | ImportError):
+        for frame, _ in traceback.walk_tb(error.__traceback__):
+            names.update(frame.f_code.co_names, frame.f_code.co_varnames, leaves(frame.f_code.co_consts))
+    return names | _TYPE_NAMES
 
 
 def _values(raw: Raw) -> Iterator[str]:
+    """Yield an object's values, and the decoded form of those that are base64."""
     meta = metadata(raw)
-    yield from _leaves([meta.get("labels"), meta.get("annotations")])
-    yield from _leaves([value for key, value in raw.items() if key not in ("apiVersion", "kind", "metadata")])
-
-
-def _leaves(root: Any) -> Iterator[str]:
-    pending = [root]
-    while pending:
-        node = pending.pop()
-        if isinstance(node, dict | list):
-            pending += node.values() if isinstance(node, dict) else node
-        elif node is not None and not isinstance(node, bool):
-            yield str(node)
+    fields = [value for key, value in raw.items() if key not in ("apiVersion", "kind", "metadata")]
+    for value in leaves([meta.get("labels"), meta.get("annotations"), fields]):
+        yield value
+        with contextlib.suppress(ValueError):
+            yield base64.b64decode(value, validate=True).decode()

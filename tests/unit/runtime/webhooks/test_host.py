@@ -144,6 +144,31 @@ def test_unexpected_failure_follows_the_policy_and_hides_the_object(respond, cap
         assert response["status"]["message"].removeprefix("internal error ") in caplog.text
 
 
+@pytest.mark.rule("21.1")
+@pytest.mark.parametrize("template", ["bad {}.", "bad {!r}"])
+@pytest.mark.parametrize("stored", ["swordfish", "swordfish\n", "postgres://app:swordfish@db", '{"key":"swordfish"}'])
+def test_failure_hides_a_decoded_password_of_letters(respond, caplog, template, stored):
+    opkit.validate(*WEBAPPS, name="a.b.c")(lambda: throw(ValueError(template.format(password))))
+    password = "swordfish"
+    respond(admission(object={**OBJECT, "data": {"login": base64.b64encode(stored.encode()).decode()}}))
+    assert "ValueError: bad <redacted>" in caplog.text
+    assert password not in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("handler", "message"),
+    [
+        (lambda spec: spec["image2"], "KeyError: 'image2'"),
+        (lambda spec: spec.get("image").tag, "'NoneType' object has no attribute 'tag'"),
+        (lambda spec: spec[spec["password"][:6].upper()], "KeyError: <redacted>"),
+    ],
+)
+def test_failure_quotes_only_names_from_the_code(respond, caplog, handler, message):
+    opkit.validate(*WEBAPPS, name="a.b.c")(handler)
+    respond(admission())
+    assert message in caplog.text
+
+
 @pytest.mark.rule("23.7")
 def test_webhook_cannot_write(respond, caplog):
     @opkit.validate(*WEBAPPS)

@@ -1,0 +1,1 @@
+"""Remove input values from the text of errors. The exceptions themselves keep them."""

@@ -1,0 +1,84 @@
+"""Find the input values that the messages of validation errors repeat, without importing pydantic."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import traceback
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, TypeVar
+
+from opkit._redaction.values import leaves, values_in
+
+_Error = TypeVar("_Error", bound=BaseException)
+
+_MARK = "_opkit_repeated_inputs"
+_QUOTED = re.compile(r"""(?<=['"`])[^'"`\n]+(?=['"`])""")
+_WORD = re.compile(r"\w+")
+# pydantic's own messages describe only the schema, unless their context has one of these keys.
+_INPUT_CONTEXT = frozenset({"error", "tag", "attribute"})
+
+
+def repeated_inputs(*errors: BaseException | None) -> set[str] | None:
+    """Return the input values in the messages of these and all chained validation errors, or `None` without any."""
+    found = []
+    for error in _chained(errors):
+        with contextlib.suppress(Exception):  # an input's own methods may raise
+            if (values := _inputs_of(error)) is not None:
+                found.append(values)
+    return set().union(*found) if found else None
+
+
+def with_inputs(error: _Error, values: set[str] | None) -> _Error:
+    """Record the input values that an error repeats, if it is not chained to the error that has them."""
+    vars(error)[_MARK] = values
+    return error
+
+
+def inputs_in(message: str, given: Any) -> set[str]:
+    """Return the values of an input that a message repeats, and the parts of them that it quotes."""
+    values = set(leaves(given))
+    words = {word for value in values for word in _WORD.findall(value)}
+    parts = {part for part in _QUOTED.findall(message) if words.issuperset(_WORD.findall(part) or [""])}
+    return values_in(message, values) | parts
+
+
+def schema_messages(error: BaseException) -> list[str]:
+    """Return the messages of a pydantic error that describe only the schema."""
+    return [detail["msg"] for detail in _details(error) if not _may_repeat_input(detail)]
+
+
+def _chained(errors: Iterable[object]) -> Iterator[BaseException]:
+    pending = list(errors)
+    visited: set[int] = set()
+    while pending:
+        error = pending.pop()
+        if isinstance(error, BaseException) and id(error) not in visited:
+            visited.add(id(error))
+            yield error
+            # A context that `from None` suppresses may still be quoted.
+            pending += (error.__cause__, error.__context__)
+            pending += error.args if isinstance(error.args, tuple) else ()
+            pending += error.exceptions if isinstance(error, BaseExceptionGroup) else ()
+
+
+def _inputs_of(error: BaseException) -> set[str] | None:
+    if details := _details(error):
+        messages = "\n".join(detail["msg"] for detail in details if _may_repeat_input(detail))
+        return inputs_in(messages, [detail["input"] for detail in details if _may_repeat_input(detail)])
+    if type(error).__module__ == "pydantic.v1.error_wrappers":
+        # This version keeps the input only in the frame that raises the error.
+        *_, (frame, _) = traceback.walk_tb(error.__traceback__)
+        messages = "\n".join(line for line in str(error).splitlines() if line.startswith(" "))
+        return inputs_in(messages, [frame.f_locals.get(name) for name in ("data", "input_data", "value", "obj", "b")])
+    return vars(error).get(_MARK)
+
+
+def _details(error: Any) -> list[Mapping[str, Any]]:
+    is_pydantic = type(error).__name__ == "ValidationError" and type(error).__module__.startswith("pydantic_core")
+    return list(error.errors()) if is_pydantic else []
+
+
+def _may_repeat_input(detail: Mapping[str, Any]) -> bool:
+    is_custom = "url" not in detail
+    return is_custom or not _INPUT_CONTEXT.isdisjoint(detail.get("ctx", ()))

@@ -1,0 +1,190 @@
+"""Test that validation errors are reported without their input values."""
+
+import functools
+import time
+from typing import Literal
+
+import pydantic
+import pytest
+
+import opkit
+from tests.unit.runtime.conftest import WEBAPPS
+
+pytestmark = pytest.mark.rule("21.1")
+
+PASSWORD = "swordfish"
+
+
+class Basic(pydantic.BaseModel):
+    kind: Literal["basic"]
+
+
+class Token(pydantic.BaseModel):
+    kind: Literal["token"]
+
+
+class Login(pydantic.BaseModel):
+    port: int = 0
+    password: str = ""
+    address: str = ""
+    account: str = ""
+    auth: Basic | Token | None = pydantic.Field(None, discriminator="kind")
+
+    @pydantic.field_validator("password")
+    @classmethod
+    def check_password(cls, value):
+        raise ValueError(f"too weak: {value}")
+
+    @pydantic.field_validator("address")
+    @classmethod
+    def check_address(cls, value):
+        return int(value.partition(":")[2])
+
+    @pydantic.field_validator("account")
+    @classmethod
+    def check_account(cls, value):
+        return {}[value]
+
+
+# Each invalid input, with a part of its reason.
+INPUTS = {
+    "bytes": ({"port": PASSWORD.encode()}, "valid integer"),
+    "dict": ({"port": {"a": PASSWORD, "'}, \"": [PASSWORD] * 20}}, "valid integer"),
+    "validator": ({"password": PASSWORD}, "too weak"),
+    "long": ({"password": f"{PASSWORD}'\"\\é\n" * 20 + PASSWORD * 20}, "too weak"),
+    "part": ({"address": f"app:{PASSWORD}"}, "invalid literal"),
+    "tag": ({"auth": {"kind": PASSWORD}}, "expected tags"),
+}
+
+
+def throw(error):
+    raise error
+
+
+def noted(error):
+    wrapper = RuntimeError("bad")
+    wrapper.add_note(str(error))
+    return wrapper
+
+
+REPORTS = {
+    "raise": throw,
+    "context": lambda error: throw(RuntimeError("bad")),
+    "group": lambda error: throw(ExceptionGroup("bad", [error])),
+    "note": lambda error: throw(noted(error)),
+    "str": lambda error: throw(opkit.PermanentError(f"bad: {error}")),
+    "errors": lambda error: throw(opkit.PermanentError(error.errors())),
+    "json": lambda error: throw(RuntimeError(error.json(indent=2))),
+    "nested": lambda error: throw(RuntimeError(repr(ValueError(str(error.errors()))))),
+    "result": lambda error: opkit.failure(repr(error)),
+}
+
+
+@pytest.fixture
+def reconcile(registry):
+    return functools.partial(opkit.reconcile, *WEBAPPS, registry=registry, health=True)
+
+
+@pytest.fixture
+def output(event_injector, registry, caplog):
+    """Return a function that reconciles one object, and returns the log, the Events and the status."""
+
+    def output(**spec):
+        op = event_injector(registry)
+        web = op.add("webapps", "shop", spec=spec)
+        op.advance(0.5)
+        return f"{caplog.text} {op.list('events')} {op.get(web).status}"
+
+    return output
+
+
+@pytest.mark.full(keep=12)
+@pytest.mark.parametrize("report", REPORTS)
+@pytest.mark.parametrize("case", INPUTS)
+def test_a_handlers_error_keeps_only_the_field_and_the_reason(reconcile, output, case, report):
+    fields, reason = INPUTS[case]
+    caught = []
+
+    @reconcile()
+    async def handle():
+        try:
+            Login(**fields)
+        except pydantic.ValidationError as error:
+            caught.append(error)
+            return REPORTS[report](error)
+
+    text = output()
+    assert "swordf" not in text and "fish" not in text
+    assert reason in text and next(iter(fields)) in text
+    assert PASSWORD in str(caught[0]) and PASSWORD in caught[0].json()
+
+
+@pytest.mark.parametrize("case", INPUTS)
+def test_a_handler_can_report_the_error_itself(reconcile, output, case):
+    fields, reason = INPUTS[case]
+
+    @reconcile()
+    def handle(logger, event, conditions):
+        try:
+            Login(**fields)
+        except pydantic.ValidationError as error:
+            saved = error
+            logger.exception(f"bad: {error}")
+            event("Invalid", str(error))
+            conditions.set("Ready", False, "Invalid", str(error))
+        logger.error("%s", saved)
+        logger.error(f"later: {saved}")
+        logger.error(f"later: {saved.errors()}")
+
+    text = output()
+    assert reason in text and PASSWORD not in text
+
+
+@pytest.mark.parametrize("field", ["port", "password", "account"])
+def test_an_invalid_typed_spec_is_not_quoted(registry, output, field):
+    @opkit.reconcile(*WEBAPPS, registry=registry)
+    def handle(spec: Login):
+        pass
+
+    text = output(**{field: PASSWORD})
+    assert field in text and PASSWORD not in text
+
+
+@pytest.mark.parametrize("role", ["when", "on_add", "references", "poll"])
+def test_other_functions_do_not_reveal_the_input(registry, reconcile, output, role):
+    def fail(body):
+        Login(password=PASSWORD)
+
+    options = {role: fail} if role in ("when", "on_add") else {}
+    reconcile(**options)(lambda secondary: secondary("secrets") if role == "references" else None)
+    if role == "references":
+        opkit.references("secrets", of=WEBAPPS, registry=registry)(fail)
+    if role == "poll":
+        opkit.poll(of=WEBAPPS, interval=5, each=True, registry=registry)(fail)
+    text = output()
+    assert "too weak" in text and PASSWORD not in text
+
+
+@pytest.mark.filterwarnings("ignore:Core Pydantic V1")
+def test_a_validator_of_pydantic_v1_does_not_reveal_the_input(reconcile, output):
+    v1 = pytest.importorskip("pydantic.v1")
+
+    class Old(v1.BaseModel):
+        password: str = ""
+
+        @v1.validator("password", allow_reuse=True)
+        def check(cls, value):
+            raise ValueError(f"too weak: {value}")
+
+    reconcile()(lambda: Old(password=PASSWORD))
+    text = output()
+    assert "too weak: <redacted>" in text and PASSWORD not in text
+
+
+@pytest.mark.full
+def test_many_errors_do_not_block_the_operator(reconcile, output):
+    logins = [{"password": f"{PASSWORD}{number}"} for number in range(5000)]
+    reconcile()(lambda: pydantic.TypeAdapter(list[Login]).validate_python(logins))
+    began = time.process_time()
+    assert PASSWORD not in output()
+    assert time.process_time() - began < 10
