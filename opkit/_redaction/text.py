@@ -16,7 +16,7 @@ _INVALID_CHOICE = re.compile(r"(Invalid value for `\w+` \()(?:.*?(?=\), must be 
 _LOCATION_KEY = re.compile(r"""['"]loc\\*['"]:""")
 _INPUT_KEY = re.compile(r"""(['"])input(\\*)\1: ?""")
 _TOKEN = re.compile(r"""'(?:[^'\\]|\\.)*+'?|"(?:[^"\\]|\\.)*+"?|[][(){},]""", re.DOTALL)
-_FREE_MESSAGE = re.compile(r"(Value error, |Assertion failed, |Input tag ).*?(?= \[type=|$)", re.MULTILINE)
+_FREE_MESSAGE = re.compile(r"(Value error, |Assertion failed, |Input tag ).*?(?= \[type=|$)", re.DOTALL)
 _HEADING = re.compile(r"\d validation errors? for ")
 
 

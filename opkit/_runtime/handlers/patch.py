@@ -304,7 +304,7 @@ class Patch(dict[str, Any]):
             self[part] = value
             return
         if not is_model(type(value)):
-            raise TypeError(f"patch.{part} takes a dict or a model, not {value!r}")
+            raise TypeError(f"patch.{part} takes a dict or a model, not {safe_repr(value)}")
         self._check_stored(part)
         self.pop(part, None)
         changed = self._changes(part, value)
