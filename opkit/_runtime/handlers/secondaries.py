@@ -78,6 +78,10 @@ class ObjectReader(Protocol):
 
     async def children(self, primary: Raw, labels: str, *, is_refreshed: bool) -> list[Raw]: ...
 
+    def names(self, primary: Raw) -> Collection[tuple[str | None, str]]: ...
+
+    def is_invalid_referrer(self, primary: Raw) -> bool: ...
+
     def referenced(self, primary: Raw) -> Collection[tuple[str | None, str]]: ...
 
     def omission(self, primary: Raw) -> NotSynced | None: ...
@@ -333,10 +337,29 @@ class Secondaries:
         # A list of an object's own Secrets must not also have the credentials of what it refers to.
         direct = [reader for reader in readers if reader.via is None]
         chained = [reader for reader in readers if reader.via is not None]
-        found = self._read_from(direct or chained, primary, handler, child, namespace)
-        if not found and direct and chained and child is not _ALL:
+        if child is _ALL or not (direct and chained):
+            return self._read_from(direct or chained, primary, handler, child, namespace)
+        if found := self._read_from(direct, primary, handler, child, namespace):
+            return found
+        if namespace is not None or not self._named_in(direct, primary, handler, child):
             return self._read_from(chained, primary, handler, child, namespace)
-        return found
+        # Nor may those credentials stand in for a missing object whose name a user has chosen.
+        own = metadata(primary).get("namespace")
+        return self._read_from(chained, primary, handler, child, own) if own else []
+
+    def _named_in(
+        self, readers: list[ObjectReader], primary: Raw, handler: Handler, name: str | None
+    ) -> set[str | None]:
+        """Return the namespaces in which a primary object refers to a name, whether or not such an object exists."""
+        namespaces = {namespace for reader in readers for namespace, named in reader.names(primary) if named == name}
+        # An invalid object may name anything. Its cleanup must still work, and so goes by the last known names.
+        if (
+            not namespaces
+            and handler is self._plan.reconcile
+            and any(reader.is_invalid_referrer(primary) for reader in readers)
+        ):
+            namespaces.add(metadata(primary).get("namespace"))
+        return namespaces
 
     def _readers_for(self, resource: Any, primary: Raw, handler: Handler) -> list[ObjectReader]:
         """Return the readers of the resource that a handler names. Raises `LookupError` or `NotSynced`."""
@@ -360,6 +383,9 @@ class Secondaries:
     def _read_from(
         self, readers: list[ObjectReader], primary: Raw, handler: Handler, child: str | None, namespace: str | None
     ) -> list[Body]:
+        own = metadata(primary).get("namespace")
+        if namespace is None and child is not _ALL and own in self._named_in(readers, primary, handler, child):
+            namespace = own
         ranked = self._read_all(readers, primary, namespace)
         if len(readers) > 1:
             # If several watches have an object, prefer a whole body, and then the newest.

@@ -132,9 +132,9 @@ class Secondary(Protocol):
     Read the handled object's secondary objects from the cache: those that it owns, refers to or is mapped to.
 
     Without `name`, return a list of copies. With `name`, return one copy or `None`; `namespace` is needed only if that
-    name occurs in several namespaces other than the handled object's. Given an `opkit.Object` subclass or a model
-    class such as `V1Pod`, return instances of it. The result includes the operator's own writes. Raises `NotSynced`
-    until the resource is listed.
+    name occurs in several namespaces. A name that the handled object refers to in its own namespace always means that
+    one. Given an `opkit.Object` subclass or a model class such as `V1Pod`, return instances of it. The result includes
+    the operator's own writes. Raises `NotSynced` until the resource is listed.
 
     `source` limits the result to the objects of one `@opkit.references` or `@opkit.secondary` function.
 

@@ -111,7 +111,15 @@ class SecondaryReader:
     def referenced(self, primary: Raw) -> tuple[tuple[str | None, str], ...]:
         """Return the names that a references function gives. Raises `NotSynced` or `PermanentError`."""
         self._dependents.check(primary)
+        return self.names(primary)
+
+    def names(self, primary: Raw) -> tuple[tuple[str | None, str], ...]:
+        """Return the last known names from a references function."""
         return self._dependents.names(primary) or ()
+
+    def is_invalid_referrer(self, primary: Raw) -> bool:
+        """Return whether a primary object's own references function fails for it, or can't be called."""
+        return self._dependents.is_invalid_referrer(primary)
 
     def omission(self, primary: Raw) -> NotSynced | None:
         """Return an error if `read` leaves out forbidden namespaces that might have secondary objects."""

@@ -44,6 +44,9 @@ class Referenced(Dependents):
     def names(self, primary: Raw) -> tuple[Name, ...]:
         return names_among(self._references.targets(primary))
 
+    def is_invalid_referrer(self, primary: Raw) -> bool:
+        return isinstance(self._references, ReferenceIndex) and not self._references.is_readable(primary)
+
     def selectors(self, primary: Raw) -> list[ResolvedSelector]:
         return [
             ResolvedSelector(target.objects, self._selected_namespaces(primary, target))

@@ -37,7 +37,7 @@ class ReferenceIndex:
         self._uids: dict[Target, dict[str, None]] = {}
         self._last: tuple[Raw, tuple[Target, ...], str | None] | None = None
         """The last body passed to the function, its targets and any error. One reconcile needs them several times."""
-        self._is_last_known = False
+        self._is_last_readable = False
 
     def update(self, uid: str) -> None:
         """Index the newest cached body of a primary object, or remove the object if it is no longer cached."""
@@ -73,17 +73,21 @@ class ReferenceIndex:
 
     def is_known(self, primary: Raw) -> bool:
         """Return whether the function succeeds for a primary object, or has returned targets for it earlier."""
+        return self.is_readable(primary) or bool(self.targets(primary))
+
+    def is_readable(self, primary: Raw) -> bool:
+        """Return whether the function succeeds for a primary object."""
         self._evaluate(primary)
-        return self._is_last_known
+        return self._is_last_readable
 
     def _evaluate(self, primary: Raw) -> tuple[tuple[Target, ...], str | None]:
         if self._last is None or self._last[0] is not primary:
             targets = self._targets.get(identity(primary), ())
             problem = None
-            self._is_last_known = bool(targets)
+            self._is_last_readable = False
             try:
                 targets = tuple(dict.fromkeys(self._targets_in(primary)))
-                self._is_last_known = True
+                self._is_last_readable = True
             except InvalidObject:
                 pass  # the object's reconcile reports this
             except Exception as error:

@@ -286,6 +286,10 @@ class Dependents:
             logger.exception("The mapper of %s failed on %s.", self.resource, reference(raw))
             return before
 
+    def is_invalid_referrer(self, primary: Raw) -> bool:
+        """Return whether a primary object's own references function fails for it, or can't be called."""
+        return False
+
     def names(self, primary: Raw) -> tuple[Name, ...] | None:
         """Return the names of a primary object's secondary objects, or `None` if only the objects can tell."""
         return None
