@@ -29,6 +29,8 @@ OWNS_PREFIX = "opkit/owns-"
 """The object's own UID, with which an administrator gives it the right to delete its external resource."""
 CLEANUPS_ANNOTATION = "opkit/cleanups"
 """The cleanups that have succeeded while kopf's finalizer holds an object."""
+USED_FROM_ANNOTATION = "opkit/used-from"
+"""The other namespaces in which a protected object has had a referrer."""
 
 HOLDER_ANNOTATION = "opkit/holder"
 """The Pod UID and container name of a Lease's holder."""
@@ -101,6 +103,7 @@ MARKS = (
     Mark("annotations", EXTERNAL_PREFIX, is_compared=False),
     Mark("annotations", OWNS_PREFIX),
     Mark("annotations", CLEANUPS_ANNOTATION),
+    Mark("annotations", USED_FROM_ANNOTATION, InManifest.NEVER, is_compared=False),  # depends on past referrers
     Mark("annotations", HOLDER_ANNOTATION),
     Mark("annotations", UNREADY_ANNOTATION),
     Mark("annotations", SUCCESSOR_ANNOTATION),

@@ -62,12 +62,14 @@ class EventOccurrence:
     A callback for when this Event is lost to a rate limit, an outage or lost leadership, so that it can be posted
     again.
     """
+    is_state: bool = False
+    """Whether the message describes a current state, and so replaces the previous one with the same reason."""
 
     @property
     def identity(self) -> tuple[str, ...]:
         """Return the key that identical occurrences share, by which they are counted in one Event object."""
         related = identity({"kind": self.related["kind"], "metadata": self.related}) if self.related else ""
-        return (self.uid, self.type, self.reason, self.action, self.message, related)
+        return (self.uid, self.type, self.reason, self.action, "" if self.is_state else self.message, related)
 
     @property
     def namespace(self) -> str:
@@ -208,7 +210,7 @@ class SeriesIndex:
         Return `None` if a new Event would exceed the object's rate limit.
         """
         key, is_combined = event.identity, False
-        if not self._is_posted_separately(event, now):
+        if not (event.is_state or self._is_posted_separately(event, now)):
             event = dataclasses.replace(event, message=cut(_COMBINED + event.message))
             key, is_combined = (*event.identity[:4], _COMBINED, event.identity[5]), True
         series = self._unwritten.get(key) or self._written.pop(key, None)
@@ -388,6 +390,7 @@ _EVENTS = Resource(group="", version="v1", plural="events", kind="Event", namesp
 
 # Minimum seconds between two count updates of one Event.
 _PAUSE = 60.0
+_STATE_PAUSE = 1.0
 
 # The delay in seconds (with 25% jitter) and the number of retries after a transient error.
 _RETRY, _TRIES = 10.0, 12
@@ -463,7 +466,7 @@ class EventRecorder:
             self.outcomes["merged"] += 1
             # With a higher count, a write is already scheduled or in progress, and will pick this one up.
             if series.count == series.written + 1:
-                self._pending.add_count(series, max(now, series.written_at + _PAUSE))
+                self._pending.add_count(series, max(now, series.written_at + _pause_of(series)))
                 self._wake()
 
     def hurry(self) -> None:
@@ -502,12 +505,12 @@ class EventRecorder:
                 return
             self._log_failure(series, error)
             self._give_up(series, "dropped" if _is_pointless(error) else "failed")
-            if (_is_transient(error) or is_not_leading(error)) and not series.written:
+            if (_is_transient(error) or is_not_leading(error)) and (series.event.is_state or not series.written):
                 _lose(series.event)
         else:
             series.failed_writes, series.written_at = 0, now
             if series.count > series.written:
-                self._pending.add_count(series, now + _PAUSE)
+                self._pending.add_count(series, now + _pause_of(series))
             else:
                 self._index.settle(series)
         self._pending.finish(series, now)
@@ -544,7 +547,7 @@ class EventRecorder:
     async def _count(self, series: Series) -> None:
         count = series.count
         change: Raw = {"count": count, "lastTimestamp": _seconds(series.last), **self._series(series)}
-        if series.is_combined:
+        if series.is_combined or series.event.is_state:
             change["message"] = series.event.message
         await self._patch(series, change)
         series.written = count
@@ -617,6 +620,10 @@ class EventRecorder:
 
 
 _RANDOM = random.Random()
+
+
+def _pause_of(series: Series) -> float:
+    return _STATE_PAUSE if series.event.is_state else _PAUSE
 
 
 def _lose(event: EventOccurrence) -> None:

@@ -51,7 +51,7 @@ class ObjectUsage:
         for protector in self._protectors_of(target):
             for user in protector.cached_users(target.raw):
                 if not waiting_lineage(user, target, self._find):
-                    return Use(f"{user} refers to it", ends_with_event=bool(held_by))
+                    return Use(user.describe_use(), ends_with_event=bool(held_by))
         if users := await self._list_users(target):
             return await self._find_outside_use(target, users)
         return Use(f"it still has the finalizer {held_by[0]}", ends_with_event=True) if held_by else None
@@ -62,7 +62,7 @@ class ObjectUsage:
         pending = [(user, "it") for user in users]
         for user, used in pending:
             if self._foreign_finalizers(user) or not await self._is_deleted_after(user, target, listed):
-                return Use(f"{user} refers to {used}")
+                return Use(user.describe_use(used))
             for indirect in await self._list_users(user):
                 if indirect.uid not in listed:
                     listed[indirect.uid] = indirect

@@ -12,6 +12,7 @@ import collections
 import contextlib
 import dataclasses
 import functools
+import itertools
 import logging
 import math
 import random
@@ -26,11 +27,12 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.progress import Scope, version_number
 from opkit._runtime.resource.lost_role import LostRoles
+from opkit._runtime.sources import in_use_marks
+from opkit._runtime.sources.listed_usage import ListedUsage, waits_only_for_dependents
 from opkit._runtime.sources.references import ReferenceIndex
 from opkit._runtime.sources.secondary import Name, name_of
 from opkit._runtime.sources.usage_graph import Node
 from opkit._runtime.sources.wait_reports import WaitReports
-from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.concurrency import map_concurrently
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.coordinator import ControllerQueue, Coordinator
@@ -49,6 +51,9 @@ _URGENT_RECHECK, _RECHECK = 10.0, 300.0
 # After a list, the next one waits for this many times its duration, so that a mass deletion needs only a few.
 _LIST_SPACING = 5
 
+# Seconds until a wait is reported again after a referrer has left, so that a mass deletion needs few checks.
+_REPORT_DELAY = 1.0
+
 _FINALIZER = frozenset({Trigger.FINALIZER})
 
 
@@ -60,19 +65,6 @@ class Referrers:
     informer: Informer
     index: ReferenceIndex
     protects: bool
-
-
-@dataclasses.dataclass(slots=True)
-class _Usage:
-    """Hold the result of listing the referrers in one scope."""
-
-    users: dict[Name, list[Node]] = dataclasses.field(default_factory=dict)
-    """The referrers of each name that is in use."""
-    doubt: str | None = None
-    """The reason why any other name may be in use too."""
-    error: ApiError | None = None
-    is_role_gone: bool = False
-    """Whether the error is a 403 that has lasted."""
 
 
 class Protector:
@@ -115,7 +107,9 @@ class Protector:
         """The number of cached referrers of each name, by their namespace."""
         self._due: dict[Name, None] = {}
         self._kept: dict[Name, list[Node]] = {}
-        """The uncached referrers for which each name's finalizers stay, so that no event will release them."""
+        """The names that are checked periodically, each with its uncached referrers, whose end no event reports."""
+        self._recorded: dict[str, set[str]] = {}
+        """By UID: the namespaces that this process has tried to add to an object's annotation."""
         self._terminating: dict[str, Name] = {}
         self._unused: dict[Scope, tuple[float, set[str]]] = {}
         """When each scope's last list began, and the UIDs that were terminating by then and had no referrer."""
@@ -149,13 +143,26 @@ class Protector:
 
     async def protect(self, raw: Raw, namespaces: Iterable[str | None]) -> bool:
         """Add the finalizers for referrers in these namespaces. Return whether any was missing."""
-        wanted = sorted({self._finalizer_of(namespace) for namespace in namespaces})
-
-        def missing(body: Raw) -> list[str]:
-            return [name for name in wanted if name not in finalizers(body)]
-
-        if is_deleting(raw) or not (missing(raw) or (wanted and identity(raw) in self._releasing)):
+        namespaces = set(namespaces)
+        wanted = {self._finalizer_of(namespace) for namespace in namespaces}
+        if is_deleting(raw) or not (wanted - set(finalizers(raw)) or (wanted and identity(raw) in self._releasing)):
             return False
+        await self._add_marks(raw, sorted(wanted), self._unrecorded(raw, namespaces))
+        return True
+
+    def _unrecorded(self, raw: Raw, namespaces: Iterable[str | None]) -> set[str]:
+        """Return the namespaces of referrers that neither a finalizer nor the annotation of an object would name."""
+        scope_of = self._referrers[0].informer.progress.scope_of
+        return in_use_marks.unrecorded(raw, (namespace for namespace in namespaces if scope_of(namespace) is None))
+
+    async def _record_namespaces(self, raw: Raw) -> None:
+        """Record the namespaces of an object's referrers, each only once, because another client may undo that."""
+        tried = self._recorded.get(identity(raw), set())
+        if new := self._unrecorded(raw, self._users.get(name_of(raw), ())) - tried:
+            await self._add_marks(raw, (), new)
+            self._recorded[identity(raw)] = tried | new
+
+    async def _add_marks(self, raw: Raw, wanted: Collection[str], namespaces: Collection[str]) -> None:
         # Many runs may want the same finalizer at once, and only one of their patches could succeed.
         async with self._locks.setdefault(uid := identity(raw), asyncio.Lock()):
             with contextlib.suppress(ObjectGone):
@@ -163,9 +170,10 @@ class Protector:
                 if uid in self._releasing:
                     known.append(await self._writer.refresh(self._resource.current, raw))
                 newest = max(known, key=lambda one: version_number(one) or 0)
-                await finalizer_list.append(self._writer, self._resource.current, newest, missing, self._settings.name)
+                await in_use_marks.add(
+                    self._writer, self._resource.current, newest, wanted, namespaces, self._settings.name
+                )
             self._releasing.discard(uid)
-        return True
 
     def cached_users(self, raw: Raw) -> Iterator[Node]:
         """Yield the cached objects that protect an object."""
@@ -181,7 +189,7 @@ class Protector:
 
     async def list_users(self, raw: Raw) -> list[Node]:
         """Return the objects that protect an object, according to the API server. Raises `ApiError`."""
-        held = {self._scope_of(finalizer) for finalizer in self.present(raw)}
+        held = self._held_by(raw)
         watched = [referrers.informer.progress.scopes for referrers in self._referrers if referrers.protects]
         # In a mass deletion, one list serves all objects that were terminating when it began.
         async with self._listing:
@@ -193,15 +201,16 @@ class Protector:
             is_optional = usage.is_role_gone and scope not in {None, name_of(raw)[0], *held}
             if usage.error is not None and not is_optional:
                 raise usage.error
-            if usage.doubt and scope in held:
-                raise ApiError(usage.doubt, status=422, reason="Invalid")
-            users += usage.users.get(name_of(raw), ())
+            users += usage.users_of(raw, has_finalizer=scope in held)
         return users
 
     def _was_unused(self, raw: Raw, scope: Scope) -> bool:
         """Return whether a recent list of a scope has shown no referrer of a terminating object."""
         began, unused = self._unused.get(scope, (0.0, set()))
         return identity(raw) in unused and self._now() < began + _URGENT_RECHECK
+
+    def _held_by(self, raw: Raw) -> set[Scope]:
+        return {self._scope_of(finalizer) for finalizer in self.present(raw)}
 
     def _scope_of(self, finalizer: str) -> Scope:
         return None if (end := finalizer.removeprefix(self._prefix)) == _ALL_NAMESPACES else end
@@ -231,10 +240,12 @@ class Protector:
                     self._check_soon(name)
                 if step < 0 and used is not None:
                     self._wake(used)
+                    if is_deleting(used):
+                        self._check_soon(name, _REPORT_DELAY)
 
     def _names_in(self, referrers: Referrers, raw: Raw) -> tuple[Name, ...]:
         """Return the names that an object protects. Its deletion must not wait for one that waits for it."""
-        if is_deleting(raw) and list(finalizers(raw)) == ["foregroundDeletion"]:
+        if waits_only_for_dependents(raw):
             return ()
         is_same_kind = referrers.resource.current.kind_key == self._resource.current.kind_key
         return tuple(name for name in referrers.index.names(raw) if not (is_same_kind and name == name_of(raw)))
@@ -244,7 +255,9 @@ class Protector:
             self._terminating[uid] = name_of(raw)
         else:
             self._terminating.pop(uid, None)
-        if raw is not None and (name_of(raw) in self._users or self.present(raw)):
+        if raw is None:
+            self._recorded.pop(uid, None)
+        elif name_of(raw) in self._users or self.present(raw):
             self._check_soon(name_of(raw))
 
     def present(self, raw: Raw) -> list[str]:
@@ -257,12 +270,18 @@ class Protector:
     def _find(self, name: Name) -> Raw | None:
         return next(iter(self._writer.cached(self._resource.current, name[1], name[0])), None)
 
-    def _check_soon(self, name: Name) -> None:
+    def _check_soon(self, name: Name, delay: float = 0.0) -> None:
         assert self._coordinator is not None
-        raw = self._find(name)
-        if raw is not None and (is_deleting(raw) or self._wanted(name) != set(self.present(raw))):
+        if (raw := self._find(name)) is None:
+            return
+        namespaces = self._users.get(name, ())
+        if is_deleting(raw) or self._wanted(name) != set(self.present(raw)) or self._unrecorded(raw, namespaces):
             self._due[name] = None
-            self._coordinator.add(self._queue, Request(self._key, self._now(), _FINALIZER, reset_backoff=True))
+            self._coordinator.add(self._queue, Request(self._key, self._now() + delay, _FINALIZER, reset_backoff=True))
+
+    def _check_again(self, name: Name, uncached_users: list[Node], delay: float) -> None:
+        self._kept.setdefault(name, []).extend(uncached_users)
+        self._next_recheck = min(self._next_recheck, self._now() + delay)
 
     async def _serve(self, request: Request) -> Request | None:
         """Check the objects that are due, and return the request for the next check."""
@@ -270,7 +289,7 @@ class Protector:
             self._due |= dict.fromkeys(sorted(self._kept, key=str))
             self._next_recheck = math.inf
         names, self._due = list(self._due), {}
-        usages: dict[Scope, _Usage] = {}
+        usages: dict[Scope, ListedUsage] = {}
         may_list, failures = self._now() >= self._next_list, list[tuple[Name, ApiError]]()
         try:
             while names:
@@ -299,16 +318,19 @@ class Protector:
             return Request(self._key, max(self._now(), self._next_list), _FINALIZER)
         return Request(self._key, self._next_recheck, RESYNC_ONLY) if self._kept else None
 
-    async def _check(self, name: Name, usages: dict[Scope, _Usage], may_list: bool) -> bool:
+    async def _check(self, name: Name, usages: dict[Scope, ListedUsage], may_list: bool) -> bool:
         """Add and remove one object's finalizers. Return `False` if that must wait for the next list."""
         self._kept.pop(name, None)
         if (raw := self._find(name)) is None:
             return True
         await self.protect(raw, self._users.get(name, ()))
+        await self._record_namespaces(raw)
         for finalizer in self.present(raw):
             scope = self._scope_of(finalizer)
             if finalizer in self._wanted(name):
-                self._report(raw, finalizer)
+                if is_deleting(raw):
+                    self._check_again(name, [], _RECHECK)  # before its Event expires
+                    self._report(raw, finalizer, f"{next(self.cached_users(raw), 'another object')} refers to it")
             elif is_deleting(raw) or self._is_responsible(scope):
                 if scope not in usages and not may_list:
                     return False
@@ -317,12 +339,9 @@ class Protector:
                 if (error := usages[scope].error) is not None:
                     self._report(raw, finalizer, f"the objects that may refer to it can't be listed: {error}")
                     raise error
-                users = usages[scope].users.get(name, [])
-                if reason := f"{users[0]} refers to it" if users else usages[scope].doubt:
-                    self._kept.setdefault(name, []).extend(users)
-                    delay = _URGENT_RECHECK if is_deleting(raw) else _RECHECK
-                    self._next_recheck = min(self._next_recheck, self._now() + delay)
-                    self._report(raw, finalizer, reason)
+                if users := usages[scope].users_of(raw, has_finalizer=True):
+                    self._check_again(name, users, _URGENT_RECHECK if is_deleting(raw) else _RECHECK)
+                    self._report(raw, finalizer, users[0].describe_use())
                 else:
                     await self._release(raw, finalizer)
         return True
@@ -333,9 +352,10 @@ class Protector:
         is_watched = not progress.scopes or progress.scope_of(scope) in progress.scopes
         return is_watched and any(one.protects for one in self._referrers)
 
-    async def _list(self, scope: Scope) -> _Usage:
+    async def _list(self, scope: Scope) -> ListedUsage:
         """Return the names that objects in a scope refer to, according to the API server."""
-        usage, began = _Usage(), self._now()
+        usage = ListedUsage(scope)
+        began = self._now()
         terminating = dict(self._terminating)
         relevant = [one for one in self._referrers if one.protects] or self._referrers
         for tracked in dict.fromkeys(one.resource for one in relevant):
@@ -349,21 +369,18 @@ class Protector:
                     is_lasting = self._writer.forbidden_lists.is_lasting(resource, scope)
                     usage.is_role_gone = isinstance(error, Forbidden) and is_lasting
                 continue
-            self._note_uses(usage, [one for one in relevant if one.resource is tracked], found)
+            indexes = [referrers.index for referrers in relevant if referrers.resource is tracked]
+            for raw, index in itertools.product(found, indexes):
+                usage.add(resource, raw, index)
         if usage.error is None:
-            self._unused[scope] = (began, {uid for uid, name in terminating.items() if name not in usage.users})
+            unused = {
+                uid
+                for uid, name in terminating.items()
+                if (used := self._find(name)) and not usage.users_of(used, has_finalizer=scope in self._held_by(used))
+            }
+            self._unused[scope] = (began, unused)
         self._next_list = self._now() + _LIST_SPACING * (self._now() - began)
         return usage
-
-    def _note_uses(self, usage: _Usage, functions: Collection[Referrers], found: Iterable[Raw]) -> None:
-        for raw in found:
-            for one in functions:
-                user = Node(one.resource.current, raw)
-                for name in self._names_in(one, raw):
-                    usage.users.setdefault(name, []).append(user)
-                # An object without finalizers has no cleanup that could need what it refers to.
-                if finalizers(raw) and not one.index.is_known(raw):
-                    usage.doubt = f"the references of {user} can't be read"
 
     async def _release(self, raw: Raw, finalizer: str) -> None:
         async with self._locks.setdefault(uid := identity(raw), asyncio.Lock()):
@@ -371,14 +388,12 @@ class Protector:
                 return
             self._releasing.add(uid)
             with contextlib.suppress(ObjectGone):
-                await finalizer_list.remove(
-                    self._writer, self._resource.current, raw, finalizer, self._settings.name, lambda raw, name: None
-                )
+                await in_use_marks.remove(self._writer, self._resource.current, raw, finalizer, self._settings.name)
             self._releasing.discard(uid)
+            self._recorded.pop(uid, None)
         self._wake(raw)  # the filters drop the event of an own write
 
-    def _report(self, raw: Raw, finalizer: str, reason: str | None = None) -> None:
-        """Report why an object's deletion waits. The default reason is a cached referrer."""
+    def _report(self, raw: Raw, finalizer: str, reason: str) -> None:
+        """Report why an object's deletion waits."""
         if is_deleting(raw):
-            reason = reason or f"{next(self.cached_users(raw), 'another object')} refers to it"
             self._reports.report(Node(self._resource.current, raw), reason, finalizer)

@@ -20,10 +20,17 @@ class Node:
 
     resource: Resource
     raw: Raw
+    has_unknown_references: bool = False
 
     @property
     def uid(self) -> str:
         return identity(self.raw)
+
+    def describe_use(self, used: str = "it") -> str:
+        """Return why this object holds another one."""
+        if self.has_unknown_references:
+            return f"the references of {self} can't be read, and may include {used}"
+        return f"{self} refers to {used}"
 
     def __str__(self) -> str:
         return f"{self.resource.kind} {reference(self.raw)}"

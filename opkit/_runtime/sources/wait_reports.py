@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import logging
+import math
 from collections.abc import Callable
 
 from opkit._core.api.body import finalizers, is_deleting, metadata
 from opkit._core.config.defaults import DefaultsInEffect
-from opkit._runtime.recorder.recorder import EventRecorder
+from opkit._runtime.recorder.recorder import EventRecorder, event
 from opkit._runtime.resource.foreign_finalizers import edit_command
 from opkit._runtime.sources.usage_graph import Node, in_use_finalizers
 
@@ -18,6 +19,9 @@ logger = logging.getLogger("opkit.finalizers")
 _LONG_WAIT = 1800.0
 _LONG_COLLECTION = 300.0
 
+# Seconds after which an unchanged Event is posted again. By default, the API server keeps it for an hour.
+_RENEWAL = 1800.0
+
 # A worker does not see deletions, so the oldest waits are forgotten instead.
 _REMEMBERED = 10_000
 
@@ -25,14 +29,21 @@ _REMEMBERED = 10_000
 @dataclasses.dataclass(slots=True)
 class _Wait:
     since: float
-    is_announced: bool = False
+    message: str | None = None
+    finalizer: str | None = None
+    """The in-use finalizer that the message is about."""
+    next_post: float = -math.inf
     collector_since: float | None = None
     is_collector_ignored: bool = False
     warning: str | None = None
 
+    def post_again(self) -> None:
+        """Make the next report post the Event."""
+        self.next_post = -math.inf
+
 
 class WaitReports:
-    """Report each wait once, and warn of those that may never end."""
+    """Report the current reason of each wait, and warn of those that may never end."""
 
     def __init__(
         self,
@@ -51,17 +62,27 @@ class WaitReports:
         """Report why an object waits. `finalizer` is the in-use finalizer that holds it, if any."""
         wait = self._wait_of(node)
         what = f"The {'deletion' if is_deleting(node.raw) else 'cleanup'} of {node}"
-        if not wait.is_announced:
-            wait.is_announced = True
-            message = f"{what} waits, because {reason}."
-            self._events.post(node.raw, "InUse", message, action="Protect", is_ours=True)
-            remedy = "Delete the referrer, or remove its reference."
-            if finalizer is not None:
-                command = edit_command(node.raw, node.resource)
-                remedy += f" To give up the protection, remove the finalizer {finalizer} with: {command}"
-            logger.info("%s %s", message, remedy)
+        # With several in-use finalizers, the Event stays with one until that is removed.
+        if wait.finalizer == finalizer or wait.finalizer not in finalizers(node.raw):
+            wait.finalizer = finalizer
+            self._announce(node, wait, f"{what} waits, because {reason}.")
         if cycle := self._describe_cycle(node):
             self._warn(node, "ReferenceCycle", f"{what} can't finish, because {cycle}")
+
+    def _announce(self, node: Node, wait: _Wait, message: str) -> None:
+        """Log a new reason, and keep the object's `InUse` Event up to date."""
+        if message != wait.message:
+            wait.message = message
+            wait.post_again()
+            remedy = "Delete the referrer, or remove its reference."
+            if wait.finalizer is not None:
+                command = edit_command(node.raw, node.resource)
+                remedy += f" To give up the protection, remove the finalizer {wait.finalizer} with: {command}"
+            logger.info("%s %s", message, remedy)
+        if self._now() >= wait.next_post:
+            wait.next_post = self._now() + _RENEWAL
+            occurrence = event(node.raw, "InUse", message, action="Protect", is_ours=True, on_loss=wait.post_again)
+            self._events.take(dataclasses.replace(occurrence, is_state=True))
 
     def report_finalizers(self, node: Node, reason: str) -> None:
         """Report why an object's own finalizers wait."""

@@ -34,24 +34,24 @@ async def append(
 
     Raises `ObjectGone` if the object no longer exists, or another `ApiError` if the patch keeps failing.
     """
-    return await _change(writer, resource, raw, lambda body: _appending(body, names_for(body)), manager)
+    return await change(writer, resource, raw, lambda body: appending(body, names_for(body)), manager)
 
 
 async def remove(writer: Writer, resource: Resource, raw: Raw, name: str, manager: str, record: CleanupRecord) -> Raw:
     """Remove one finalizer, and store the cleanup record in the same patch. Raises the same errors as `append`."""
 
     def patch_of(body: Raw) -> list[Raw] | None:
-        removal, cleanups = _removing(body, name), record(body, name)
+        removal, cleanups = removing(body, name), record(body, name)
         return removal if cleanups is None else recording(body, cleanups) + (removal or [])
 
     try:
-        return await _change(writer, resource, raw, patch_of, manager)
+        return await change(writer, resource, raw, patch_of, manager)
     except ApiError as error:
         if error.status not in (400, 403, 422) or name not in finalizers(raw) or record(raw, name) is None:
             raise
         # An admission policy that rejects the annotation must not block the deletion.
         logger.debug("Failed to record the cleanup of %s: %s", reference(raw), error)
-        return await _change(writer, resource, raw, lambda body: _removing(body, name), manager)
+        return await change(writer, resource, raw, lambda body: removing(body, name), manager)
 
 
 async def remove_if_unchanged(writer: Writer, resource: Resource, live: Raw, name: str, manager: str) -> None:
@@ -59,14 +59,14 @@ async def remove_if_unchanged(writer: Writer, resource: Resource, live: Raw, nam
     version = metadata(live)["resourceVersion"]
 
     def patch_of(body: Raw) -> list[Raw] | None:
-        if (removal := _removing(body, name)) is None:
+        if (removal := removing(body, name)) is None:
             return None
         if metadata(body)["resourceVersion"] != version:
             raise Conflict(f"{reference(live)} has changed, and may need the finalizer again")
         return [{"op": "test", "path": "/metadata/resourceVersion", "value": version}, *removal]
 
     try:
-        await _change(writer, resource, live, patch_of, manager)
+        await change(writer, resource, live, patch_of, manager)
     finally:
         if name in finalizers(writer.newest(resource, live)):
             writer.require_read(resource, live)  # the response may have been lost
@@ -85,10 +85,10 @@ async def take_over(
             {"op": "replace", "path": "/metadata/managedFields", "value": with_finalizers_moved(body, names, manager)},
         ]
 
-    return await _change(writer, resource, live, patch_of, manager)
+    return await change(writer, resource, live, patch_of, manager)
 
 
-async def _change(
+async def change(
     writer: Writer, resource: Resource, raw: Raw, patch_of: Callable[[Raw], list[Raw] | None], manager: str
 ) -> Raw:
     """
@@ -120,7 +120,7 @@ async def _change(
     return raw
 
 
-def _appending(raw: Raw, names: Collection[str]) -> list[Raw] | None:
+def appending(raw: Raw, names: Collection[str]) -> list[Raw] | None:
     """Return the JSON patch that appends finalizers, or `None` if there is nothing to append."""
     if not names or is_deleting(raw):
         return None
@@ -132,7 +132,7 @@ def _appending(raw: Raw, names: Collection[str]) -> list[Raw] | None:
     return guard + [{"op": "add", "path": "/metadata/finalizers/-", "value": name} for name in names]
 
 
-def _removing(raw: Raw, name: str) -> list[Raw] | None:
+def removing(raw: Raw, name: str) -> list[Raw] | None:
     """Return the JSON patch that removes one finalizer from this exact object, or `None` if it is absent."""
     present = finalizers(raw)
     if name not in present:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.marks import CLEANUPS_ANNOTATION
+from opkit._runtime.writer.annotation_patch import annotating
 
 KOPF_FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
 """The default name of kopf's finalizer."""
@@ -37,11 +38,4 @@ def is_cleaned_up(raw: Raw) -> bool:
 
 def recording(raw: Raw, record: Mapping[str, bool]) -> list[Raw]:
     """Return the JSON patch that stores a record in this version of an object."""
-    meta, text = metadata(raw), json.dumps(record, separators=(",", ":"), sort_keys=True)
-    guard: Raw = {"op": "test", "path": "/metadata/resourceVersion", "value": meta.get("resourceVersion")}
-    if not meta.get("annotations"):
-        return [guard, {"op": "add", "path": "/metadata/annotations", "value": {CLEANUPS_ANNOTATION: text}}]
-    return [
-        guard,
-        {"op": "add", "path": f"/metadata/annotations/{CLEANUPS_ANNOTATION.replace('/', '~1')}", "value": text},
-    ]
+    return annotating(raw, CLEANUPS_ANNOTATION, json.dumps(record, separators=(",", ":"), sort_keys=True))

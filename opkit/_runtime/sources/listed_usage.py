@@ -1,0 +1,55 @@
+"""Decide from a list of the referring objects which of them hold a protected object (rules 13.25 and 13.33)."""
+
+from __future__ import annotations
+
+import dataclasses
+
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata
+from opkit._core.api.resource import Resource
+from opkit._runtime.cache.progress import Scope
+from opkit._runtime.sources.in_use_marks import is_usable_from
+from opkit._runtime.sources.references import ReferenceIndex
+from opkit._runtime.sources.secondary import Name, name_of
+from opkit._runtime.sources.usage_graph import Node
+from opkit.errors import ApiError
+
+
+@dataclasses.dataclass(slots=True)
+class ListedUsage:
+    """Hold the result of listing the referrers in one scope."""
+
+    scope: Scope
+    error: ApiError | None = None
+    is_role_gone: bool = False
+    """Whether the error is a 403 that has lasted."""
+    _users: dict[Name, list[Node]] = dataclasses.field(default_factory=dict)
+    _unreadable: dict[str | None, list[Node]] = dataclasses.field(default_factory=dict)
+    """The objects with unknown references, by their namespace."""
+
+    def add(self, resource: Resource, raw: Raw, index: ReferenceIndex) -> None:
+        """Record what one references function returns for a listed object."""
+        if waits_only_for_dependents(raw):
+            return
+        for name in index.names(raw):
+            self._users.setdefault(name, []).append(Node(resource, raw))
+        if not index.is_known(raw) and _may_have_references(raw):
+            self._unreadable.setdefault(name_of(raw)[0], []).append(Node(resource, raw, has_unknown_references=True))
+
+    def users_of(self, raw: Raw, *, has_finalizer: bool) -> list[Node]:
+        """Return the objects that refer to an object and, if it has the scope's finalizer, those that may do so."""
+        users = list(self._users.get(name_of(raw), ()))
+        for namespace, unreadable in self._unreadable.items() if has_finalizer else ():
+            # The finalizer of a single namespace shows by itself that the object has had a referrer there.
+            if self.scope is not None or is_usable_from(raw, namespace):
+                users += unreadable
+        return [user for user in users if user.uid != identity(raw)]
+
+
+def waits_only_for_dependents(raw: Raw) -> bool:
+    """Return whether only its dependents keep a terminating object, so that it must not hold one of them in turn."""
+    return is_deleting(raw) and list(finalizers(raw)) == ["foregroundDeletion"]
+
+
+def _may_have_references(raw: Raw) -> bool:
+    """Return whether an unreadable object has a cleanup that could need something, or has had another spec."""
+    return bool(finalizers(raw)) or metadata(raw).get("generation", 1) > 1
