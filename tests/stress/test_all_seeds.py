@@ -10,6 +10,7 @@ from tests.unit.runtime.invariants import test_features as features
 from tests.unit.runtime.invariants import test_invariants as invariants
 from tests.unit.runtime.invariants import test_restores as restores
 from tests.unit.runtime.invariants import test_second_client as second_client
+from tests.unit.runtime.invariants import test_two_teams as two_teams
 from tests.unit.runtime.invariants.world import DEFAULTS
 from tests.unit.testing import test_invariants as runtime
 from tests.unit.testing import test_random_faults as one_replica
@@ -94,3 +95,9 @@ def test_restored_buckets(seed, defaults, caplog):
 @pytest.mark.parametrize("defaults", DEFAULTS)
 def test_second_client(seed, defaults, caplog):
     second_client.test_no_write_undoes_another_clients_change(seed, defaults, caplog)
+
+
+@pytest.mark.parametrize("seed", range(150))
+@pytest.mark.parametrize("defaults", DEFAULTS)
+def test_two_teams(event_injector, seed, defaults, caplog):
+    two_teams.test_a_neighbor_changes_nothing_for_a_team(event_injector, seed, defaults, caplog)
