@@ -41,11 +41,6 @@ class HelmValue:
         """Return the top-level key."""
         return self.path.partition(".")[0]
 
-    @property
-    def expression(self) -> str:
-        """Return the template code for the value, which is nil if older values lack its section."""
-        return f"($.Values.{self.section}){self.path.removeprefix(self.section)}"
-
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Option:
@@ -74,6 +69,14 @@ class Option:
     needs_election: bool = False
     """Whether that argument is omitted without leader election."""
     helm: HelmValue | None = None
+    when_dropped: str | None = None
+    """What follows "the operator now" in the warning that the previous manifests had the option."""
+
+    @property
+    def expression(self) -> str:
+        """Return the template code for the option's Helm value, which is nil if older values lack its section."""
+        assert self.helm is not None
+        return f"($.Values.{self.helm.section}){self.helm.path.removeprefix(self.helm.section)}"
 
     @property
     def run_name(self) -> str:

@@ -7,6 +7,7 @@ operator's settings, without any other code.
 
 from __future__ import annotations
 
+import ipaddress
 import re
 
 import click
@@ -21,6 +22,9 @@ _ISSUERS = ["auto", "cert-manager"]
 _GLOB = r"[-a-z0-9*?!\[\]]"
 # `a,b` would count as one name.
 _WATCHED = rf"{LABEL}|{_GLOB}*[*?!\[]{_GLOB}*|({_GLOB}+,)*!{_GLOB}+(,{_GLOB}+)*"
+_ROLE_MODES = ["none", "auto", "always"]
+_SOURCE = rf"{LABEL}|[0-9a-fA-F:.]+/[0-9]{{1,3}}"
+_SOURCES = {"type": "array", "items": matching(_SOURCE)}
 
 
 def _label_problem(name: str) -> str | None:
@@ -30,6 +34,21 @@ def _label_problem(name: str) -> str | None:
 
 def _lease_problem(name: str) -> str | None:
     return None if lease_name(name) == name else "is not a valid name: use lowercase letters, digits, - and ."
+
+
+def _source_problem(source: str) -> str | None:
+    if not re.fullmatch(_SOURCE, source):
+        return "is neither the name of a namespace nor a CIDR; write it as in monitoring or 10.0.0.1/32"
+    if "/" in source:
+        try:
+            ipaddress.ip_network(source)
+        except ValueError as error:
+            return f"is not a valid CIDR ({error}); write it as in 10.0.0.0/24"
+    return None
+
+
+def _split_at_commas(_context: click.Context, _option: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(item.strip() for value in values for item in value.split(",")))
 
 
 NAME = Option(
@@ -204,5 +223,80 @@ METRICS_TLS = Option(
     ),
 )
 NO_CREATE_NAMESPACE = Option("no-create-namespace", bool, "Omit the Namespace, because it already exists.")
+USER_ROLES = Option(
+    "user-roles",
+    str,
+    "Add viewer and editor ClusterRoles for the operator's own kinds. With auto, they are applied separately if "
+    "--watch-namespace has only names.  [default: none]",
+    click_arguments={"type": click.Choice(_ROLE_MODES)},
+    helm=HelmValue(
+        "userRoles.mode",
+        {"enum": ["", *_ROLE_MODES]},
+        "",
+        "Create viewer and editor ClusterRoles for the operator's own kinds: none, always, or auto, which omits them\n"
+        "if watchNamespaces has only names. Empty for none, unless they are aggregated.",
+    ),
+    when_dropped="has no viewer and editor roles",
+)
+AGGREGATE_ROLES = Option(
+    "aggregate-roles",
+    bool,
+    "Include the user roles, and aggregate those of namespaced kinds into the built-in roles view, edit and admin.",
+    helm=HelmValue(
+        "userRoles.aggregate",
+        BOOLEAN,
+        False,
+        "Create them unless the mode is none, and aggregate those of namespaced kinds into view, edit and admin.",
+    ),
+    when_dropped="adds nothing to the roles view, edit and admin",
+)
+OWN_CRD = Option(
+    "own-crd",
+    list,
+    "A CRD that you write yourself, and whose kind gets user roles. May be repeated.",
+    click_arguments={"metavar": "PLURAL.GROUP", "callback": _split_at_commas},
+)
+NETWORK_POLICY = Option(
+    "network-policy",
+    bool,
+    "Include a NetworkPolicy that admits only probes, metrics requests, webhook calls and other replicas.",
+    click_arguments={"default": None},
+    helm=HelmValue(
+        "networkPolicy.enabled",
+        BOOLEAN,
+        False,
+        "Admit only probes, metrics requests, webhook calls and other replicas. Egress is not restricted.",
+    ),
+    when_dropped="has no NetworkPolicy",
+)
+METRICS_FROM = Option(
+    "metrics-from",
+    list,
+    "A source that the NetworkPolicy admits to the metrics, besides the operator's namespace. May be repeated.",
+    click_arguments={"metavar": "NS|CIDR", "callback": _split_at_commas},
+    check=_source_problem,
+    helm=HelmValue(
+        "networkPolicy.metricsFrom",
+        _SOURCES,
+        [],
+        "Namespaces and CIDRs that can read the metrics, besides the release's namespace.",
+    ),
+    when_dropped="has no list of sources for its metrics port",
+)
+WEBHOOK_FROM = Option(
+    "webhook-from",
+    list,
+    "A source of the API server's calls, to which the NetworkPolicy limits the webhook port. May be repeated.  "
+    "[default: any]",
+    click_arguments={"metavar": "NS|CIDR", "callback": _split_at_commas},
+    check=_source_problem,
+    helm=HelmValue(
+        "networkPolicy.webhookFrom",
+        _SOURCES,
+        [],
+        "Namespaces and CIDRs from which the API server calls the webhooks. Empty leaves that port open to all.",
+    ),
+    when_dropped="accepts webhook calls from any source",
+)
 
 OPTIONS = [record for record in list(globals().values()) if isinstance(record, Option)]

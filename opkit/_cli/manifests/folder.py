@@ -14,7 +14,17 @@ from pathlib import Path
 from typing import Any
 
 from opkit._cli.manifests.breaking import breaking_changes
-from opkit._cli.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, MARK, NAMESPACE, WEBHOOKS, Part
+from opkit._cli.manifests.manifests import (
+    DEFINITIONS,
+    DISRUPTION_BUDGET,
+    KUSTOMIZATION,
+    MARK,
+    NAMESPACE,
+    NETWORK_POLICY,
+    USER_ROLES,
+    WEBHOOKS,
+    Part,
+)
 from opkit._core.api.body import Raw
 from opkit._files import reader
 from opkit.errors import OpkitError
@@ -129,6 +139,10 @@ def stale_files(folder: Path, files: Container[str], part: Part) -> list[Path]:
     there = sorted((folder / DEFINITIONS).glob("*.yaml")) if part.includes(Part.CRD) else []
     if part.includes(Part.OPERATOR):
         there += [folder / NAMESPACE, folder / WEBHOOKS, folder / DISRUPTION_BUDGET]
+    # Only `all` rewrites the kustomization, which must not list a missing file.
+    listed = "" if part is Part.ALL else read(folder / KUSTOMIZATION) or ""
+    optional = {USER_ROLES: Part.RBAC, NETWORK_POLICY: Part.OPERATOR}
+    there += [folder / name for name, its_part in optional.items() if part.includes(its_part) and name not in listed]
     gone = (path for path in there if path.relative_to(folder).as_posix() not in files)
     return [path for path in gone if _is_generated(path)]
 
@@ -139,4 +153,4 @@ def _is_generated(path: Path) -> bool:
     if path.is_symlink() or not text.startswith(MARK):
         return False
     names = [name.strip('"') for _, name in _OBJECT.findall(text)]
-    return path.name in (NAMESPACE, WEBHOOKS, DISRUPTION_BUDGET) or names == [path.stem]
+    return path.name in (NAMESPACE, WEBHOOKS, DISRUPTION_BUDGET, USER_ROLES, NETWORK_POLICY) or names == [path.stem]

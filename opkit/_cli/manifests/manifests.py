@@ -6,7 +6,8 @@ import dataclasses
 import enum
 from collections.abc import Iterable, Sequence
 
-from opkit._cli.manifests import crd_sizes, webhooks
+from opkit._cli.deployment_options import table
+from opkit._cli.manifests import crd_sizes, network_policy, user_roles, webhooks
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._cli.manifests.kopf_needs import watched_kinds
@@ -25,6 +26,8 @@ MARK = "# Made by opkit generate: change the handlers or its options, and run it
 DEFINITIONS, RBAC, OPERATOR, MONITORING = "crds", "rbac.yaml", "operator.yaml", "monitoring.yaml"
 NAMESPACE, WEBHOOKS, KUSTOMIZATION = "namespace.yaml", "webhooks.yaml", "kustomization.yaml"
 DISRUPTION_BUDGET = "disruption-budget.yaml"
+USER_ROLES = "user-roles.yaml"
+NETWORK_POLICY = "network-policy.yaml"
 
 # Apply order: a Namespace precedes its contents, and a ServiceAccount precedes its pods.
 _ORDER = (
@@ -80,7 +83,10 @@ class Manifests:
         self._namespace = _not_pruned(home) if (home := namespace(installation)) else None
         self._rules = rules
         # No form of a PodDisruptionBudget is valid on all supported versions of Kubernetes.
-        self._optional = () if installation.disruption_budget else (DISRUPTION_BUDGET,)
+        self._optional = [] if installation.disruption_budget else [DISRUPTION_BUDGET]
+        self.user_roles = list(user_roles.cluster_roles(plan, installation, kinds))
+        if user_roles.are_separate(installation):
+            self._optional.append(USER_ROLES)
 
     def objects(self, part: Part, *, monitored: bool) -> dict[str, list[Raw]]:
         """Return the manifests of `part` (CRDs, RBAC, etc.) by file name. `all` includes monitoring if `monitored`."""
@@ -95,8 +101,12 @@ class Manifests:
             found[OPERATOR] = [one for one in objects if one is not None]
             if budget := disruption_budget(installation):
                 found[DISRUPTION_BUDGET] = [budget]
+            if installation.value(table.NETWORK_POLICY):
+                found[NETWORK_POLICY] = [network_policy.policy(installation)]
         if part.includes(Part.RBAC):
             found[RBAC] = [account(installation), *roles(installation, self._rules)]
+            if self.user_roles:
+                found[USER_ROLES] = self.user_roles
         if part is Part.MONITORING or (part is Part.ALL and monitored):
             found[MONITORING] = list(monitoring(installation))
         if part.includes(Part.OPERATOR) and self.configurations:

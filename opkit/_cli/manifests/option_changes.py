@@ -9,7 +9,8 @@ from pathlib import Path
 
 from opkit._aliases.commands import in_legacy_form
 from opkit._cli.deployment_options.record import Option
-from opkit._cli.deployment_options.table import OPTIONS
+from opkit._cli.deployment_options.table import OPTIONS, USER_ROLES
+from opkit._cli.manifests import user_roles
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.manifests import OPERATOR
 from opkit._cli.manifests.webhook_changes import MALFORMED
@@ -50,11 +51,18 @@ def dropped(before: Installation, after: Installation) -> Iterator[str]:
         changes[f"--operator-namespace {before.namespace}"] = f"runs in {after.namespace}"
     if after.has_default_image and not before.has_default_image:
         changes[f"--image {before.image}"] = f"has the image {after.image}"
+    for record in OPTIONS:
+        if record.when_dropped and before.value(record) and _is_on(before, record) and not _is_on(after, record):
+            changes[" ".join(record.arguments(before.value(record)))] = record.when_dropped
     for option, effect in changes.items():
         yield (
             f"the operator now {effect}; if that is not intended, generate again with {option}, as before, or keep "
             "that option in [tool.opkit] of pyproject.toml"
         )
+
+
+def _is_on(installation: Installation, option: Option) -> bool:
+    return user_roles.are_generated(installation) if option is USER_ROLES else bool(installation.value(option))
 
 
 def changed_election(before: Installation, after: Installation) -> Iterator[str]:

@@ -36,7 +36,15 @@ def append(path, text):
 def test_a_chart_is_written_once_and_checked(generate, folder):
     assert generate("--check").exit_code == 1 and files(folder) == ["handlers.py"]
     assert generate().exit_code == 0
-    templates = ("crds/shops.example.com", "disruption-budget", "monitoring", "operator", "rbac")
+    templates = (
+        "crds/shops.example.com",
+        "disruption-budget",
+        "monitoring",
+        "network-policy",
+        "operator",
+        "rbac",
+        "user-roles",
+    )
     expected = ["Chart.yaml", "templates/_helpers.tpl", *(f"templates/{name}.yaml" for name in templates)]
     expected += ["values.schema.json", "values.yaml"]
     assert files(folder / "chart") == expected

@@ -14,13 +14,14 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from opkit._cli.manifests import folder
+from opkit._cli.deployment_options.table import OPTIONS
+from opkit._cli.manifests import folder, user_roles
 from opkit._cli.manifests.helm import merging, values
 from opkit._cli.manifests.helm.connections import KEEP
 from opkit._cli.manifests.helm.templates import RulesOf, election_modes, templates
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds
-from opkit._cli.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, WEBHOOKS
+from opkit._cli.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, NETWORK_POLICY, USER_ROLES, WEBHOOKS
 from opkit._cli.manifests.serialization import as_yaml
 from opkit._cli.manifests.webhook_changes import MALFORMED
 from opkit._core.api.body import Raw
@@ -41,6 +42,10 @@ _EDITABLE = f"# {_MARK}, which keeps this file once you edit it.\n"
 
 _HOLDS_OBJECTS = re.compile(r"""^kind:\s*["']?(CustomResourceDefinition|Namespace)\b""", re.MULTILINE)
 _HAS_BUDGET = re.compile(r"""^kind:\s*["']?PodDisruptionBudget\b""", re.MULTILINE)
+_USER_ROLE = re.compile(r"\$roleName \}\}:([-.\w]+)")
+
+# The sections of the values, with their templates, that a chart from an earlier release may have from its user.
+_OPTIONAL = {"userRoles": f"{_TEMPLATES}/{USER_ROLES}", "networkPolicy": f"{_TEMPLATES}/{NETWORK_POLICY}"}
 
 
 class Chart:
@@ -53,19 +58,22 @@ class Chart:
         own = {name: _read_map(target / name) for name in (_METADATA, _VALUES) if self._is_users(name)}
         self._values = own.get(_VALUES)
         self.has_users_values = self._values is not None
-        self.defaults = values.applied_to(installation, self._values or {})
+        dependencies = list(_dependencies(own.get(_METADATA, {})))
+        self._omitted = [section for section in _OPTIONAL if section in dependencies or self._is_taken(section)]
+        self._unused = [option for option in OPTIONS if option.helm and option.helm.section in self._omitted]
+        self.defaults = self._with_values(self._values or {})
         """The installation that the chart's default values describe."""
         self.previous_defaults: Installation | None = None
         """The same for the chart that is in the directory now, if there is one."""
         if (target / _VALUES).exists():
-            self.previous_defaults = values.applied_to(installation, _read_map(target / _VALUES))
+            self.previous_defaults = self._with_values(_read_map(target / _VALUES))
         modes = [mode.word for mode in election_modes(plan, installation)]
-        schema = values.schema(modes, needs_election=not installation.has_only_webhooks)
-        values.allow(schema, dict.fromkeys(_dependencies(own.get(_METADATA, {}))))
+        schema = values.schema(modes, self._omitted, needs_election=not installation.has_only_webhooks)
+        values.allow(schema, dict.fromkeys(dependencies))
         self._added_values = values.allow(schema, self._values)
         texts = {
             _METADATA: _EDITABLE + as_yaml([_metadata(installation)]),
-            _VALUES: f"{_EDITABLE}\n{values.values_file(installation)}",
+            _VALUES: f"{_EDITABLE}\n{values.values_file(installation, self._omitted)}",
             _SCHEMA: json.dumps({"$comment": _FIXED, **schema}, indent=2) + "\n",
         }
         # The user's templates call the named ones by the chart's name, which may be the user's too.
@@ -77,6 +85,8 @@ class Chart:
             budget = f"{_TEMPLATES}/{DISRUPTION_BUDGET}"
             if not (self._is_users(budget) and _CHECKSUM.search(self._text(budget))):
                 texts.pop(budget, None)
+        for section in self._omitted:
+            texts.pop(_OPTIONAL[section], None)
         self.files = {name: _with_checksum(name, text) for name, text in texts.items() if name not in own}
         """The text of each file to write, by its path in the chart."""
 
@@ -120,6 +130,16 @@ class Chart:
             return configurations
         return []
 
+    def removed_roles(self) -> Iterator[str]:
+        """Yield a line if the chart in the directory has user roles that the new one lacks."""
+        name = _OPTIONAL["userRoles"]
+        removed = set(_USER_ROLE.findall(self._text(name))) - set(_USER_ROLE.findall(self.files.get(name, "")))
+        if removed and user_roles.are_generated(self.defaults):
+            yield (
+                f"the chart no longer has the roles {', '.join(sorted(removed))}, so an upgrade deletes them; if that "
+                "is not intended, check --own-crd"
+            )
+
     def version_reminder(self) -> str | None:
         """Return the line to print if the chart in the directory changes, or `None` if there is none yet."""
         if not is_generated(self.target):
@@ -144,6 +164,12 @@ class Chart:
         installation = self._installation
         if installation.is_namespace_named:
             yield f"a chart follows the namespace of its release, so pass --namespace {installation.namespace} to helm"
+        for option in self._unused:
+            if option.helm and installation.value(option):
+                yield (
+                    f"--{option.key} has no effect, because the values {option.helm.section} or the file "
+                    f"{_OPTIONAL[option.helm.section]} are your own; rename or remove them, and generate again"
+                )
         if self._values is not None and (ignored := list(values.ignored_options(installation, self._values))):
             yield f"{self.target / _VALUES} is kept, because you have edited it; set there: {', '.join(ignored)}"
         image = (self._values or {}).get("image")
@@ -169,6 +195,24 @@ class Chart:
                     f"`helm uninstall` would delete the {kind[1]} in {self.target / name}, and users' objects with "
                     f"it; add the annotation {key}: {value}"
                 )
+
+    def _with_values(self, found: Raw) -> Installation:
+        return values.applied_to(self._installation, found).with_options(dict.fromkeys(self._unused))
+
+    def _is_taken(self, section: str) -> bool:
+        """Return whether the user had an optional section, or its template's name, before opkit did."""
+        if (self.target / _OPTIONAL[section]).exists():
+            return not _CHECKSUM.search(self._text(_OPTIONAL[section]))
+        if section in (self._values or {}) and self._previous_sections().get(section) == {}:  # from `values.allow`
+            return True
+        reference = re.compile(rf'[."]{section}\b')
+        return any(self._is_users(name) and reference.search(self._text(name)) for name in self._templates())
+
+    def _previous_sections(self) -> Raw:
+        """Return the schema of each top-level value of the chart in the directory."""
+        with contextlib.suppress(*MALFORMED):
+            return dict(json.loads(self._text(_SCHEMA))["properties"])
+        return {}
 
     def _templates(self) -> list[str]:
         found = (path for path in (self.target / _TEMPLATES).rglob("*") if path.is_file())

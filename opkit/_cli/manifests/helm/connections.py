@@ -7,7 +7,9 @@ from collections.abc import Iterator
 from opkit._aliases.names import OPTIONS, VARIABLES
 from opkit._cli.deployment_options import table
 from opkit._cli.deployment_options.record import Option
+from opkit._cli.manifests import network_policy
 from opkit._cli.manifests.helm.merging import Block, Code, variable
+from opkit._cli.manifests.user_roles import AGGREGATE_TO
 from opkit._core.api.body import Raw
 
 KEEP = {"helm.sh/resource-policy": "keep"}
@@ -24,22 +26,27 @@ _COMMON_ANNOTATIONS = "($.Values.commonAnnotations | default dict)"
 _SET_BY_VALUES = {option.key: option.helm.path for option in table.OPTIONS if option.helm and option.affects_rbac}
 _SET_BY_VALUES["webhook-service"] = _SET_BY_VALUES[table.WEBHOOK_CERTS.key]
 
-PLAIN_ARGUMENTS = {
-    option: option.helm.expression
+PLAIN_ARGUMENTS = [
+    option
     for option in table.OPTIONS
     if option.is_argument and option.helm and not (option.field or option.helm.variable)
-}
-"""The options that only become an argument, and so need no variant of the manifests, with their values' code."""
+]
+"""The options that only become an argument, and so need no variant of the manifests."""
 
 
 def with_values(manifest: Raw) -> Raw:
     """Return a manifest with Helm's labels, and with template code for the fields that the chart's values set."""
     kind = manifest["kind"]
     metadata = dict(manifest["metadata"])
+    aggregation = {key: value for key, value in metadata.get("labels", {}).items() if key.startswith(AGGREGATE_TO)}
     if "labels" in metadata:
         metadata["labels"] = {"": Code(f'{{{{- include "{CHART}.labels" $ | nindent @ }}}}')}
     if kind in ("ServiceMonitor", "PrometheusRule"):
         metadata["labels"]["more"] = _more("$.Values.monitoring.labels")
+    elif aggregation:
+        metadata["labels"]["more"] = Block(f"if {table.AGGREGATE_ROLES.expression}", aggregation)
+    elif kind == "NetworkPolicy":
+        _connect_sources(manifest)
     elif kind == "Deployment":
         _connect_deployment(manifest["spec"])
     for webhook in manifest.get("webhooks", ()):
@@ -59,6 +66,16 @@ def _annotations(kind: str, own: Raw) -> Raw:
         return _optional("annotations", "$.Values.commonAnnotations")
     keys = " ".join(f'"{key}"' for key in own)
     return {"annotations": {**own, "": _more(f"omit {_COMMON_ANNOTATIONS} {keys}")}}
+
+
+def _connect_sources(policy: Raw) -> None:
+    peer = [
+        Block('if contains "/" $source', [network_policy.address_peer(variable("source"))]),
+        Block('if not (contains "/" $source)', [network_policy.namespace_peer(variable("source"))]),
+    ]
+    for option, rule in network_policy.configurable_rules(policy):
+        peers = [*rule.get("from", ()), Block(f"range $source := {option.expression}", peer)]
+        rule["from"] = peers if "from" in rule else Block(f"if {option.expression}", {"from": peers})
 
 
 def _connect_deployment(spec: Raw) -> None:
@@ -122,7 +139,7 @@ def _connect_argument(argument: str) -> Iterator[str | Block]:
 
 def _plain_argument(option: Option) -> Block:
     """Return the template of an argument that is omitted if its value is empty. The number 0 is not."""
-    value = PLAIN_ARGUMENTS[option]
+    value = option.expression
     if option.value_type is bool:
         return Block(f"if {value}", option.arguments(True))
     if option.value_type is int:

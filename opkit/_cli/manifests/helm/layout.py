@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 from opkit._cli.deployment_options import table
 from opkit._cli.deployment_options.record import BOOLEAN, COUNT, LABEL, SUBDOMAIN, HelmValue, matching
@@ -122,11 +122,11 @@ _PARAGRAPHS: list[list[HelmValue | None]] = [
 ]
 
 
-def paragraphs() -> list[list[HelmValue]]:
+def paragraphs(omitted: Container[str]) -> list[list[HelmValue]]:
     """Return the paragraphs of values.yaml. An option that is not placed above joins its section, or comes last."""
     placed = [list(filter(None, paragraph)) for paragraph in _PARAGRAPHS]
     by_section = {paragraph[0].section: paragraph for paragraph in placed}
     for value in (option.helm for option in table.OPTIONS if option.helm):
         if value not in by_section.setdefault(value.section, []):
             by_section[value.section].append(value)
-    return list(by_section.values())
+    return [paragraph for section, paragraph in by_section.items() if section not in omitted]

@@ -9,13 +9,23 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from opkit._cli.deployment_options.table import NO_CREATE_NAMESPACE, OPTIONS
+from opkit._cli.deployment_options import table
+from opkit._cli.deployment_options.record import Option
 from opkit._cli.manifests.helm import merging
 from opkit._cli.manifests.helm.connections import CHART, EACH_WATCHED, PLAIN_ARGUMENTS, WATCHED, field, with_values
 from opkit._cli.manifests.helm.merging import Block, Case, variable
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.kinds import Kinds
-from opkit._cli.manifests.manifests import DEFINITIONS, DISRUPTION_BUDGET, MONITORING, RBAC, Manifests, Part
+from opkit._cli.manifests.manifests import (
+    DEFINITIONS,
+    DISRUPTION_BUDGET,
+    MONITORING,
+    NETWORK_POLICY,
+    RBAC,
+    USER_ROLES,
+    Manifests,
+    Part,
+)
 from opkit._cli.manifests.roles import account, policy_rules, roles
 from opkit._cli.manifests.rules import RoleScope, Rule
 from opkit._core.api.body import Raw
@@ -24,9 +34,20 @@ from opkit._registry.plan.plan import Plan
 
 RulesOf = Callable[[Installation], dict[RoleScope, list[Rule]]]
 
-_VARIED = {option: option.helm for option in OPTIONS if option.helm and option.helm.variable}
+_VARIED = {option: option.helm for option in table.OPTIONS if option.helm and option.helm.variable}
+
+# Every variant has these options. `with_values` and `_switchable` make their results depend on the values.
+_FIXED: dict[Option, Any] = {
+    **dict.fromkeys([*PLAIN_ARGUMENTS, table.AGGREGATE_ROLES, table.NETWORK_POLICY], True),
+    table.USER_ROLES: "always",
+    table.METRICS_FROM: (),
+    table.WEBHOOK_FROM: (),
+    # `helm uninstall` would delete it with its contents. `helm install --create-namespace` creates it.
+    table.NO_CREATE_NAMESPACE: True,
+}
 
 _VARIABLES = {
+    "userRoles": f'{table.USER_ROLES.expression} | default ""',
     "name": f'include "{CHART}.fullname" $',
     "namespace": "$.Release.Namespace",
     "roleName": f'include "{CHART}.roleName" $',
@@ -106,7 +127,7 @@ def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _R
     }
     for values in itertools.product(*choices.values()):
         scope, election, *are_set, certificates, has_tls, has_system_namespace = values
-        options = {**installation.options, **dict.fromkeys(PLAIN_ARGUMENTS, True)}  # `with_values` adds their values
+        options = {**installation.options, **_FIXED}
         for (option, value), is_set in zip(_VARIED.items(), are_set, strict=True):
             options[option] = variable(str(value.variable)) if is_set else None
         release = _Release(
@@ -120,8 +141,7 @@ def _releases(plan: Plan, installation: Installation) -> Iterator[tuple[Case, _R
             election=LeaderElectionMode(election),
             lease=variable("lease"),
             metrics_tls=(installation.metrics_tls or "/etc/metrics-tls") if has_tls else None,
-            # `helm uninstall` would delete it with its contents. `helm install --create-namespace` creates it.
-            options=options | {NO_CREATE_NAMESPACE: True},
+            options=options,
             webhook_certs=certificates,
             has_only_webhooks=installation.has_only_webhooks,
             has_legacy_image=installation.has_legacy_image,
@@ -139,6 +159,9 @@ def _switchable(name: str, text: str) -> str:
         DEFINITIONS: "$.Values.crds.enabled",
         MONITORING: "$.Values.monitoring.enabled",
         DISRUPTION_BUDGET: f'include "{CHART}.hasDisruptionBudget" $',
+        NETWORK_POLICY: table.NETWORK_POLICY.expression,
+        USER_ROLES: 'or (eq $userRoles "always") (and (eq $userRoles "auto") (ne $watchScope "names")) '
+        f'(and (ne $userRoles "none") {table.AGGREGATE_ROLES.expression})',
     }
     condition = conditions.get(name.partition("/")[0])
     return f"{{{{- if {condition} }}}}\n{text}{{{{- end }}}}\n" if condition else text

@@ -7,7 +7,7 @@ import copy
 import dataclasses
 import json
 import textwrap
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from typing import Any
 
 from opkit._cli.deployment_options.record import BOOLEAN, HelmValue
@@ -49,15 +49,15 @@ def from_options(installation: Installation) -> Raw:
     return values
 
 
-def values_file(installation: Installation) -> str:
-    """Return the text of values.yaml, with which the chart renders the installation's manifests."""
+def values_file(installation: Installation, omitted: Container[str]) -> str:
+    """Return the text of values.yaml for an installation, without the `omitted` sections."""
     pod = deployment(installation)["spec"]["template"]["spec"]
     values = from_options(installation) | {
         "podSecurityContext": pod["securityContext"],
         "terminationGracePeriodSeconds": pod["terminationGracePeriodSeconds"],
         **{key: pod["containers"][0][key] for key in ("securityContext", "resources")},
     }
-    return "\n".join(_paragraph(entries, values) for entries in paragraphs())
+    return "\n".join(_paragraph(entries, values) for entries in paragraphs(omitted))
 
 
 def _paragraph(entries: list[HelmValue], values: Raw) -> str:
@@ -71,12 +71,13 @@ def _paragraph(entries: list[HelmValue], values: Raw) -> str:
 
 
 def applied_to(installation: Installation, values: Raw) -> Installation:
-    """Return an installation with the image, the namespaces and the leader election mode of a chart's values."""
+    """Return an installation with those of a chart's values that the notes depend on."""
     with contextlib.suppress(KeyError, TypeError, ValueError):  # Helm reports invalid values
         served = tuple(map(str, values.get("watchNamespaces") or ()))
         election = LeaderElectionMode(values["leaderElection"]["mode"])
         image = f"{values['image']['repository']}:{values['image']['tag']}".replace(":@", "@").removesuffix(":")
-        return dataclasses.replace(installation, image=image, served=served, election=election)
+        others = {option: _at(values, option.helm.path) for option in OPTIONS if option.helm and option.when_dropped}
+        return dataclasses.replace(installation.with_options(others), image=image, served=served, election=election)
     return installation
 
 
@@ -87,18 +88,21 @@ def ignored_options(installation: Installation, values: Raw) -> Iterator[str]:
     default_replicas = dataclasses.replace(installation, replica_count=None).replicas
     defaults = from_options(plain) | {"replicaCount": default_replicas}
     for path, wanted in from_options(installation).items():
-        found: Any = values
-        for key in path.split("."):
-            found = found.get(key) if isinstance(found, dict) else None
-        if wanted not in (defaults[path], found):
+        if wanted not in (defaults[path], _at(values, path)):
             yield f"{path}: {json.dumps(wanted)}"
 
 
-def schema(modes: list[str], *, needs_election: bool) -> Raw:
+def _at(values: Any, path: str) -> Any:
+    for key in path.split("."):
+        values = values.get(key) if isinstance(values, dict) else None
+    return values
+
+
+def schema(modes: list[str], omitted: Container[str], *, needs_election: bool) -> Raw:
     """Return the JSON schema of the values, which accepts no unknown key."""
     found = closed_object(_REQUIRED)
     properties = found["properties"]
-    for entry in (entry for entries in paragraphs() for entry in entries):
+    for entry in (entry for entries in paragraphs(omitted) for entry in entries):
         section, _, key = entry.path.rpartition(".")
         parent = properties.setdefault(section, closed_object(_REQUIRED.get(section, ()))) if section else found
         own = copy.deepcopy(entry.schema)  # `allow` changes it

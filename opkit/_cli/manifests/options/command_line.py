@@ -99,6 +99,9 @@ def _installation(plan: Plan, source: BuildContext, given: dict[Option, Any]) ->
         option.validate(value)
     if plan.has_webhooks and not name[0].isalpha():
         raise click.UsageError(f"--name {name!r} must start with a letter, because it names a Service")
+    for option in (table.METRICS_FROM, table.WEBHOOK_FROM):
+        if given.get(option) and given[table.NETWORK_POLICY] is None:
+            raise click.UsageError(f"--{option.key} only works with --network-policy")
     replicas = values.pop(table.REPLICAS, None)
     installation = Installation(
         name=name,

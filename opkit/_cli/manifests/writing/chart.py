@@ -9,7 +9,17 @@ from pathlib import Path
 import click
 
 from opkit._cli.failure import Failure
-from opkit._cli.manifests import crd_sizes, folder, option_changes, replica_notes, retention, webhook_changes, webhooks
+from opkit._cli.manifests import (
+    crd_sizes,
+    folder,
+    network_policy,
+    option_changes,
+    replica_notes,
+    retention,
+    user_roles,
+    webhook_changes,
+    webhooks,
+)
 from opkit._cli.manifests.generation import Generation, WriteOptions
 from opkit._cli.manifests.helm.chart import CRDS, Chart, read_crd
 from opkit._cli.manifests.image import missing_extra_notes
@@ -58,6 +68,9 @@ def write_chart(generation: Generation, target: Path, options: WriteOptions) -> 
         return write_lines(folder.differences(target, chart.files, chart.stale_files()), err=False) or is_broken
     if is_broken:
         raise Failure(folder.BREAKING)
+    write_lines(user_roles.notes(generation.plan, chart.defaults, generation.kinds))
+    write_lines(network_policy.notes(generation.plan, chart.defaults))
+    write_lines(chart.removed_roles())
     _write(chart)
     return False
 

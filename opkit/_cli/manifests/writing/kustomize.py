@@ -9,7 +9,17 @@ from pathlib import Path
 import click
 
 from opkit._cli.failure import Failure
-from opkit._cli.manifests import crd_sizes, folder, option_changes, replica_notes, retention, webhook_changes
+from opkit._cli.manifests import (
+    access_changes,
+    crd_sizes,
+    folder,
+    network_policy,
+    option_changes,
+    replica_notes,
+    retention,
+    user_roles,
+    webhook_changes,
+)
 from opkit._cli.manifests.generation import Generation, WriteOptions
 from opkit._cli.manifests.helm.chart import is_generated
 from opkit._cli.manifests.image import Image, missing_extra_notes
@@ -34,6 +44,9 @@ def print_manifests(generation: Generation, form: str) -> None:
         write_lines(f"# {note}" for note in notes)
     if part.includes(Part.CRD):
         write_lines(f"# {note}" for note in crd_sizes.server_side_notes(manifests.definitions, "-f -"))
+    write_lines(f"# {note}" for note in _access_notes(generation))
+    if part.includes(Part.RBAC) and manifests.user_roles and user_roles.are_separate(generation.installation):
+        write("# the viewer and editor roles need cluster-wide rights; --user-roles always includes them", err=True)
     objects = manifests.in_order(part, monitored=generation.monitored)
     if form == "json":
         write(as_json(objects), nl=False)
@@ -69,6 +82,8 @@ def write_manifests(generation: Generation, target: Path, options: WriteOptions,
         check_wheel(generation.source, image, generation.source.folder, force=options.force)
     changed = [name for name, text in files.items() if folder.read(target / name) != text]
     write_lines(_deployment_notes(generation, target, files, changed))
+    write_lines(_access_notes(generation))
+    write_lines(access_changes.notes(target, files, stale, generation.installation))
     write_lines(folder.write(target, files, stale), err=False)
     changed_crds = [crd for crd in manifests.definitions if file_of(crd) in changed]
     source = f"-k {target}" if included.crds else f"-f {target / DEFINITIONS}"
@@ -77,6 +92,13 @@ def write_manifests(generation: Generation, target: Path, options: WriteOptions,
         write_lines(retention.notes(target, included, changed, crd_sizes.apply_command(manifests.definitions)))
         _write_image(generation, image, opkit, force=options.force)
     return False
+
+
+def _access_notes(generation: Generation) -> Iterator[str]:
+    if generation.part.includes(Part.RBAC):
+        yield from user_roles.notes(generation.plan, generation.installation, generation.kinds)
+    if generation.part.includes(Part.OPERATOR):
+        yield from network_policy.notes(generation.plan, generation.installation)
 
 
 def _webhook_changes(generation: Generation, manifests: Manifests, target: Path) -> Iterator[str]:

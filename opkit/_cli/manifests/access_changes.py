@@ -1,0 +1,63 @@
+"""Compare the user roles and the NetworkPolicy with those that were generated in a directory before."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from opkit._cli.deployment_options import table
+from opkit._cli.deployment_options.record import Option
+from opkit._cli.manifests import folder, network_policy, option_changes
+from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.manifests import KUSTOMIZATION, MARK, NETWORK_POLICY, USER_ROLES
+from opkit._cli.manifests.user_roles import AGGREGATE_TO
+from opkit._cli.manifests.webhook_changes import MALFORMED
+from opkit._core.api.body import Raw
+from opkit._files import reader
+
+
+def notes(target: Path, files: Mapping[str, str], stale: list[Path], installation: Installation) -> Iterator[str]:
+    """Yield the notes on dropped options, on objects that stay in the cluster, and on files to apply separately."""
+    listed_before = folder.read(target / KUSTOMIZATION) or ""
+    listed = files.get(KUSTOMIZATION, listed_before)
+    for name in (USER_ROLES, NETWORK_POLICY):
+        if name not in files and target / name not in stale:
+            continue
+        text = folder.read(target / name) or ""
+        if name in files and listed and name not in listed and (files[name] != text or name in listed_before):
+            yield f"{KUSTOMIZATION} does not list {name}, so apply it separately: kubectl apply -f {target / name}"
+        if not text.startswith(MARK):
+            continue
+        with contextlib.suppress(*MALFORMED):
+            previous = _objects(text, name)
+            yield from option_changes.dropped(installation.with_options(_options_of(previous)), installation)
+            kept = set(map(_for_kubectl, _objects(files.get(name, ""), name)))
+            for gone in sorted(set(map(_for_kubectl, previous)) - kept):
+                yield f"an object has left {name}, but stays in effect until you run: kubectl delete {gone}"
+
+
+def _objects(text: str, name: str) -> list[Raw]:
+    return list(filter(None, reader.parse_documents(text, name)))
+
+
+def _options_of(objects: Iterable[Raw]) -> dict[Option, Any]:
+    """Return the options that generate these objects."""
+    values: dict[Option, Any] = {}
+    for manifest in objects:
+        if manifest["kind"] == "NetworkPolicy":
+            values[table.NETWORK_POLICY] = True
+            rules = network_policy.configurable_rules(manifest)
+            values |= {option: network_policy.sources_of(rule) for option, rule in rules}
+        else:
+            values[table.USER_ROLES] = "auto"
+            if any(label.startswith(AGGREGATE_TO) for label in manifest["metadata"]["labels"]):
+                values[table.AGGREGATE_ROLES] = True
+    return values
+
+
+def _for_kubectl(manifest: Raw) -> str:
+    metadata = manifest["metadata"]
+    place = f" -n {metadata['namespace']}" if "namespace" in metadata else ""
+    return f"{manifest['kind'].lower()} {metadata['name']}{place}"
