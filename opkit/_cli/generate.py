@@ -23,7 +23,7 @@ from opkit._cli.manifests.options.command_line import installation_options, know
 from opkit._cli.manifests.options.project import is_from_project, with_project_defaults
 from opkit._cli.manifests.usage import Usage
 from opkit._cli.manifests.writing.chart import chart_directory, write_chart
-from opkit._cli.manifests.writing.image import for_image, make_image
+from opkit._cli.manifests.writing.image import for_image, make_image, review_image
 from opkit._cli.manifests.writing.kustomize import print_manifests, write_manifests
 from opkit._cli.output import write_lines
 from opkit._registry.plan.plan import Plan
@@ -115,14 +115,16 @@ def generate(
         part=Part.ALL if part is Part.HELM else part,  # a chart has all manifests, and needs the same notes
         monitored=installation.value(MONITORING),
     )
+    options = WriteOptions(check=check, force=force, allow_breaking=allow_breaking)
+    has_failed = False
     if target is None:
         print_manifests(generation, form)
-        return 0
-    options = WriteOptions(check=check, force=force, allow_breaking=allow_breaking)
-    if part is Part.HELM:
+    elif part is Part.HELM:
         has_failed = write_chart(generation, target, options)
     else:
         has_failed = write_manifests(generation, target, options, opkit_source)
+    if generation.part is Part.ALL and (source.folder / "Dockerfile").is_file():
+        review_image(source)
     return int(has_failed or (check and bool(generation.undeclared_requests())))
 
 

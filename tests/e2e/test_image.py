@@ -88,7 +88,7 @@ def test_image_of_an_existing_project_uses_the_vendored_wheel(tmp_path, capfd, f
 
 
 @pytest.mark.parametrize("wheel", [f"_vendor/{wheel_name()}", f"../{wheel_name()}"], ids=["inside", "outside"])
-def test_image_of_a_uv_project_has_its_local_packages(tmp_path, capfd, wheel):
+def test_image_of_a_uv_project_has_its_local_packages_and_needs_a_current_lock(tmp_path, capfd, wheel):
     """opkit is locked as a wheel inside the project, or as one that the image build can't reach."""
     project = tmp_path / "project"
     system = '[build-system]\nrequires = ["setuptools"]\nbuild-backend = "setuptools.build_meta"\n'
@@ -108,6 +108,10 @@ def test_image_of_a_uv_project_has_its_local_packages(tmp_path, capfd, wheel):
     run(project, sys.executable, "-m", "uv", "lock")
     run(project, "env", "PYTHONPATH=library", sys.executable, "-m", "opkit", "generate", "dockerfile")
     assert check_image(project, tmp_path / "image", capfd, MINIMAL / "manifests").endswith(wheel_name())
+
+    (project / "pyproject.toml").write_text(files["pyproject.toml"].replace('["lib",', '["iniconfig", "lib",'))
+    with pytest.raises(subprocess.CalledProcessError, match="--check"):
+        build(project, tmp_path / "outdated")
 
 
 OLD_KOPF = "kopf==1.37.2"

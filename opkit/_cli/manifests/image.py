@@ -7,8 +7,8 @@ installed from a wheel or URL (`OpkitSource`), unless that file already says whe
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
-import fnmatch
 import json
 import os
 import re
@@ -17,18 +17,20 @@ from pathlib import Path
 
 from opkit import _kopf_version as kopf_version
 from opkit._aliases.commands import names_legacy_release
+from opkit._cli.manifests.ignore_rules import IgnoreRules
 from opkit._cli.manifests.installation import Certificates, Installation
 from opkit._cli.manifests.opkit_source import OpkitSource
+from opkit._cli.manifests.python_version import DEFAULT, PythonRequirements
 from opkit._cli.manifests.requirements import (
     DEPENDENCY_FILES,
     LOCK,
     PROJECT,
-    PYTHON,
     REQUIREMENTS,
     dependency_file,
     has_hashes,
     has_static_dependencies,
     kopf_conflict,
+    locked_sources,
     needed_paths,
 )
 from opkit._cli.manifests.wheel import DISTRIBUTION
@@ -62,14 +64,6 @@ USER 65532:65532
 # As PID 1, dumb-init reaps orphaned processes. It forwards signals only to opkit, so that handlers can finish.
 ENTRYPOINT ["/venv/bin/dumb-init", "--single-child", "--", "/venv/bin/opkit"]
 CMD {command}
-"""
-
-_IGNORED = """\
-# Created by opkit generate. You can edit this file; only --force overwrites it.
-.*
-**/__pycache__
-**/.venv
-**/venv
 """
 
 _PIP = ("/venv/bin/pip", "install", "--no-cache-dir")
@@ -122,7 +116,7 @@ class BuildContext:
 
 
 class Image:
-    """Generate the Dockerfile and .dockerignore for an operator's container image."""
+    """Generate the Dockerfile for an operator's container image."""
 
     def __init__(self, source: BuildContext, plan: Plan, installation: Installation, opkit: OpkitSource | None) -> None:
         """Read the project's dependencies. `opkit` is the `--opkit-source` value, if given. Raises `OpkitError`."""
@@ -143,31 +137,16 @@ class Image:
         self.opkit = None if is_listed else opkit or OpkitSource()
         """Where the Dockerfile installs opkit from; `None` if the project's dependencies include it."""
 
-    def files(self) -> dict[str, str]:
-        """Return the contents of the Dockerfile and .dockerignore, by file name."""
-        dockerfile = _DOCKERFILE.format(
-            python=PYTHON,
+    def dockerfile(self) -> str:
+        """Return the contents of the Dockerfile. Raises `OpkitError`."""
+        return _DOCKERFILE.format(
+            python=PythonRequirements(self._source.folder).choose(),
             home=_HOME,
             listing="".join(f"{line}\n" for line in self._list_dependencies()),
             install="\n".join(self._install()),
             project="".join(f"\n{line}" for line in self._install_project()),
             command=json.dumps(["run", *self._source.handlers]),
         )
-        return {"Dockerfile": dockerfile, ".dockerignore": _IGNORED}
-
-    def hides_wheel(self) -> bool:
-        """Return whether the project's `.dockerignore` excludes opkit's wheel from the image build."""
-        file = self._source.folder / ".dockerignore"
-        if self.opkit is None or self.opkit.wheel is None or not file.is_file():
-            return False
-        parts, is_hidden = self.opkit.wheel.split("/"), False
-        for line in _without_comments(file).split():
-            pattern = Path(line.removeprefix("!").lstrip("/")).parts
-            # The wheel is in a top-level directory, so a leading ** stands for that directory or for nothing.
-            for one in (pattern, pattern[1:]) if pattern[:1] == ("**",) else (pattern,):
-                if 0 < len(one) <= len(parts) and all(map(fnmatch.fnmatchcase, parts, one)):
-                    is_hidden = not line.startswith("!")
-        return is_hidden
 
     def _list_dependencies(self) -> Iterator[str]:
         """Yield the stage that writes the dependencies of pyproject.toml into a requirements file."""
@@ -204,6 +183,8 @@ class Image:
         install = ("uv", "pip", "install", "--no-sources", "--python", "/venv")
         yield _run("pip", "install", "--no-cache-dir", "uv")
         yield "ENV UV_PROJECT_ENVIRONMENT=/venv UV_NO_CACHE=1"
+        yield "# The last stage has only the base image's Python."
+        yield "ENV UV_PYTHON=/venv/bin/python UV_PYTHON_DOWNLOADS=never"
         yield f"COPY {PROJECT} {LOCK} {_HOME}/"
         yield _run(*sync, *skipped, "--no-install-local")
         # These come second, because that `uv sync` removes packages that are not in the lock file.
@@ -215,8 +196,23 @@ class Image:
         local = [name for name in _LOCAL_PACKAGE.findall(self._dependencies) if name != DISTRIBUTION]
         selected = [f"--only-install-package={name}" for name in local] if skipped else ["--only-install-local"]
         yield _run(*sync, "--inexact", *(selected or skipped))
+        yield from self._check_lock(*install)
         if self.opkit is not None:
             yield from _check("uv", "pip", "check", "--python", "/venv")
+
+    def _check_lock(self, *install: str) -> Iterator[str]:
+        """Yield the instructions that fail if uv.lock is out of date. They need the whole project."""
+        project = self._source.folder
+        sources = list(locked_sources(project / LOCK))
+        absent = {name for name, _, location in sources if not _is_reachable(project, location)}
+        if not absent:
+            yield _run("uv", "lock", "--check")
+        elif has_static_dependencies(project / PROJECT):  # otherwise, `uv pip check` sees the installed project
+            # uv would resolve these again, and a branch may have moved.
+            unchecked = sorted(absent | {name for name, kind, _ in sources if kind in ("git", "url")})
+            yield f"# If this fails, run `uv lock`. Its own check needs the source of {', '.join(sorted(absent))}."
+            yield _run("python", "-c", f"print(*{unchecked}, sep='\\n', file=open('unchecked.txt', 'w'))")
+            yield _run(*install, "--check", "--excludes", "unchecked.txt", "-r", PROJECT)
 
     def _install_with_pip(self) -> Iterator[str]:
         yield _run(*_PIP, *_RUNTIME)
@@ -259,6 +255,16 @@ class Image:
         if self.opkit is not None:
             yield "# opkit is not on PyPI, so it is installed from a wheel or a URL."
             yield _run(*installer, self.opkit.requirement(self._extras))
+
+
+def _is_reachable(project: Path, location: str) -> bool:
+    """Return whether an image build can read a path or URL of the lock file."""
+    if location == "." or "://" in location:
+        return True
+    if os.path.isabs(location) or not (project / location).resolve().is_relative_to(project.resolve()):
+        return False
+    # The generated .dockerignore, which may not exist yet, omits hidden directories.
+    return not location.startswith(".") and not IgnoreRules.of(project).excludes(location)
 
 
 def _has_path_dependency(project: Path) -> bool:
@@ -325,7 +331,10 @@ def outside_dependency_notes(source: BuildContext) -> Iterator[str]:
 def kopf_pin_notes(source: BuildContext, kept: Path | None) -> Iterator[str]:
     """Yield a line if the project excludes every supported kopf, and one if the Dockerfile `kept` would accept that."""
     file = dependency_file(source.folder)
-    if file is None or (conflict := kopf_conflict(file)) is None:
+    python = DEFAULT
+    with contextlib.suppress(OpkitError):  # an error only if a Dockerfile is generated
+        python = PythonRequirements(source.folder).choose()
+    if file is None or (conflict := kopf_conflict(file, python)) is None:
         return
     needed = kopf_version.REQUIREMENT
     fix = f"run `uv add '{needed}'`" if file.name == LOCK else "change or remove that requirement"

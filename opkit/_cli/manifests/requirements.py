@@ -15,16 +15,7 @@ from opkit._files import reader
 # The first one that exists is used.
 LOCK, REQUIREMENTS, PROJECT = DEPENDENCY_FILES = ("uv.lock", "requirements.txt", "pyproject.toml")
 
-PYTHON = "3.13"
-"""The version of Python in the generated image."""
-
-_IMAGE = {
-    "python_version": PYTHON,
-    "python_full_version": f"{PYTHON}.0",
-    "sys_platform": "linux",
-    "platform_system": "Linux",
-    "os_name": "posix",
-}
+_LINUX = {"sys_platform": "linux", "platform_system": "Linux", "os_name": "posix"}
 
 _INCLUDE = re.compile(r"(?:-[rc]|--requirement|--constraint)[\s=]*(.+)")
 
@@ -46,17 +37,25 @@ def _only_configures_tools(file: Path) -> bool:
     """Return whether a file is a pyproject.toml that has tables such as `[tool.opkit]`, but no package to install."""
     if file.name != PROJECT or any(file.with_name(name).is_file() for name in ("setup.py", "setup.cfg")):
         return False
-    document = _read_toml(file)
+    document = read_toml(file)
     return document.keys() == {"tool"} and "poetry" not in document["tool"]
 
 
 def has_static_dependencies(file: Path) -> bool:
     """Return whether a pyproject.toml lists its dependencies itself, so that no build backend has to compute them."""
-    project = _read_toml(file).get("project")
+    project = read_toml(file).get("project")
     return isinstance(project, dict) and "dependencies" not in project.get("dynamic", ())
 
 
-def _read_toml(file: Path) -> dict[str, Any]:
+def read_optional(file: Path) -> str:
+    """Return the text of a project's file, or an empty string if it is missing or unreadable."""
+    with contextlib.suppress(OSError, reader.FileError):  # the build reports an invalid file
+        return reader.read_text(file)
+    return ""
+
+
+def read_toml(file: Path) -> dict[str, Any]:
+    """Return the tables of a TOML file, or none if it is missing or invalid."""
     with contextlib.suppress(OSError, ValueError):  # the build reports an invalid file
         return tomllib.loads(reader.read_text(file))
     return {}
@@ -75,21 +74,29 @@ def needed_paths(file: Path) -> list[str] | None:
     return names if all(re.fullmatch(r"[\w.+/-]+", name) for name in names) else None
 
 
+def locked_sources(file: Path) -> Iterator[tuple[str, str, str]]:
+    """Yield the name of each package in a uv.lock, the kind of its source, such as `git`, and its path or URL."""
+    with contextlib.suppress(TypeError, KeyError, AttributeError):  # the build reports an invalid file
+        for package in read_toml(file)["package"]:
+            yield from ((package["name"], kind, str(location)) for kind, location in package["source"].items())
+
+
 def has_hashes(file: Path) -> bool:
     """Return whether a requirements file makes pip demand a hash for every package."""
     return any(re.search(r"(^|\s)--(hash|require-hashes)\b", line) for _, line in _lines(file, set()))
 
 
-def kopf_conflict(file: Path) -> str | None:
-    """Describe the requirements of a dependency file that exclude every supported kopf, if there are any."""
+def kopf_conflict(file: Path, python: str) -> str | None:
+    """Describe the requirements of a dependency file that exclude every supported kopf on this Python, if any."""
     # Imported lazily, because `opkit check` does not need it.
     from packaging.requirements import Requirement
 
+    image = {**_LINUX, "python_version": ".".join(python.split(".")[:2]), "python_full_version": python}
     allowed, found = set(kopf_version.VERSIONS), []
     for place, text in _requirements(file):
         with contextlib.suppress(ValueError):  # an option or a path, or a mistake that the build reports
             one = Requirement(text)
-            applies = one.name.lower() == "kopf" and (one.marker is None or one.marker.evaluate(_IMAGE))
+            applies = one.name.lower() == "kopf" and (one.marker is None or one.marker.evaluate(image))
             if applies and (rest := set(one.specifier.filter(allowed))) != allowed:
                 allowed = rest
                 found.append(f"{place.name} requires kopf{one.specifier}")
@@ -107,11 +114,11 @@ def _requirements(file: Path) -> Iterator[tuple[Path, str]]:
         found = [f"kopf=={one['version']}" for one in document.get("package", ()) if one["name"] == "kopf"]
         found += document.get("project", {}).get("dependencies", ())
         if poetry := document.get("tool", {}).get("poetry", {}).get("dependencies", {}).get("kopf"):
-            found.append(f"kopf{_from_poetry(poetry if isinstance(poetry, str) else poetry['version'])}")
+            found.append(f"kopf{from_poetry(poetry if isinstance(poetry, str) else poetry['version'])}")
         yield from ((file, str(one)) for one in found)
 
 
-def _from_poetry(constraint: str) -> str:
+def from_poetry(constraint: str) -> str:
     """Convert a version constraint from Poetry's syntax to pip's."""
     if found := re.fullmatch(r"([\^~])\s*((\d+)(\.\d+)?.*)", constraint):
         minor = found[4] if found[1] == "~" and found[4] else ""

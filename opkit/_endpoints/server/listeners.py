@@ -123,9 +123,10 @@ async def _open(listener: Listener) -> AsyncIterator[Address]:
             context = certificates.context
             await stack.enter_async_context(certificates.reloading())
         runner = await stack.enter_async_context(serving([endpoint.group for endpoint in listener.endpoints]))
-        inherited = [aiohttp.web.SockSite(runner, bound, ssl_context=context) for bound in listener.sockets]
-        for site in inherited or [_site(runner, listener.address, context)]:
-            await site.start()
+        for bound in listener.sockets:
+            await aiohttp.web.SockSite(runner, bound, ssl_context=context).start()
+        if not listener.sockets:
+            await _site(runner, listener.address, context).start()
         address = listener.address._replace(port=runner.addresses[0][1])
         logger.info("Serving %s at %s.", listener.what, address)
         yield address

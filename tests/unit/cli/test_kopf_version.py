@@ -94,7 +94,7 @@ def test_the_image_resolves_opkit_and_the_project_together(write, opkit_command,
 )
 def test_separate_installations_are_checked(write, opkit_command, files):
     write(files)
-    first, second, last = steps(opkit_command("generate", "dockerfile", "--out=-").stdout)
+    first, second, *_, last = steps(opkit_command("generate", "dockerfile", "--out=-").stdout)
     assert ("opkit_k8s" in first) != ("opkit_k8s" in second) and "pip check" in last
 
 

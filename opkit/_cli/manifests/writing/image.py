@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from opkit._cli.failure import Failure
-from opkit._cli.manifests import folder
+from opkit._cli.manifests import dockerignore, folder, ignore_rules, python_version
 from opkit._cli.manifests.image import BuildContext, Image, file_with_legacy_opkit
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.output import write, write_lines
@@ -38,8 +38,11 @@ def refuse_to_replace(paths: Sequence[Path]) -> None:
 
 
 def check_wheel(source: BuildContext, image: Image, target: Path | None, *, force: bool) -> None:
-    """Refuse to replace a user's file with opkit's wheel, which is written only with a new or printed Dockerfile."""
-    if image.opkit is not None and not force and not (target and (target / "Dockerfile").exists()):
+    """Fail before any file is written if a new Dockerfile can't be generated, or its wheel replaces a user's file."""
+    if target and (target / "Dockerfile").exists() and not force:
+        return
+    image.dockerfile()
+    if image.opkit is not None and not force:
         refuse_to_replace(image.opkit.foreign_files(source.folder))
 
 
@@ -48,21 +51,41 @@ def make_image(source: BuildContext, image: Image, out: str | None, *, force: bo
     target = Path(out) if out else source.folder
     check_wheel(source, image, None if out == "-" else target, force=force)
     if out == "-":
-        write(image.files()["Dockerfile"], nl=False)
+        write(image.dockerfile(), nl=False)
         _vendor(source, image, force=force, err=True)
     elif (target / "Dockerfile").exists() and not force:
         raise Failure(f"{target / 'Dockerfile'} already exists; pass --force to replace it")
     else:
         write_image(source, image, target, force=force)
+    review_image(source)
 
 
 def write_image(source: BuildContext, image: Image, target: Path, *, force: bool) -> None:
     """Write the Dockerfile and .dockerignore into `target`, and opkit's wheel into the Docker build context."""
+    files = {}
+    notes = []
+    if force or not (target / "Dockerfile").exists():
+        files["Dockerfile"] = image.dockerfile()
+    if force or not (target / ignore_rules.NAME).exists():
+        files[ignore_rules.NAME] = dockerignore.generated(source.folder)
+        if (target / ignore_rules.NAME).resolve() == ignore_rules.ignore_file(source.folder).resolve():
+            notes = dockerignore.omission_notes(source.folder, files[ignore_rules.NAME])
+    write_lines(folder.write(target, files, replace=force), err=False)
+    write_lines(notes)
     # An existing Dockerfile may get opkit in another way.
-    needs_wheel = force or not (target / "Dockerfile").exists()
-    write_lines(folder.write(target, image.files(), replace=force), err=False)
-    if needs_wheel:
+    if "Dockerfile" in files:
         _vendor(source, image, force=force, err=False)
+
+
+def review_image(source: BuildContext) -> None:
+    """Print the notes on the Dockerfile and the .dockerignore that the project has now."""
+    notes = [
+        *python_version.base_image_notes(source.folder),
+        *dockerignore.exposure_notes(source.folder),
+        *dockerignore.lookalike_notes(source.folder),
+    ]
+    # As comments, because a script may mix this stream with the manifests or the Dockerfile.
+    write_lines(f"# {note}" for note in notes)
 
 
 def _vendor(source: BuildContext, image: Image, *, force: bool, err: bool) -> None:
@@ -77,5 +100,5 @@ def _vendor(source: BuildContext, image: Image, *, force: bool, err: bool) -> No
         ) from error
     if written is not None:
         write(f"wrote {written}", err=err)
-    if image.hides_wheel():
+    if image.opkit.wheel and ignore_rules.IgnoreRules.of(source.folder).excludes(image.opkit.wheel):
         write(f".dockerignore excludes opkit's wheel from the image build; add the line !{image.opkit.wheel}", err=True)
