@@ -44,12 +44,16 @@ async def mirror(body: Body, cluster: Cluster, secondary: opkit.Secondary, event
     if refused := [name for name in wanted_namespaces(body) if name not in targets]:
         message = f"These namespaces must exist, and list {body.namespace} in {ACCEPT_FROM}: {', '.join(refused)}"
         event("NotMirrored", message, type="Warning")
+    kept = []
     for copy in await find_copies(cluster, body):
+        if copy.namespace in refused:  # Pods may depend on it, so it stays as it is
+            if OWNER in copy.labels:
+                kept.append(opkit.create_only(copy_of(copy, copy.namespace)))
         # `sync` rejects a legacy copy, and after a restore it takes back only the copies that are listed.
-        if OWNER not in copy.labels or (copy.labels[OWNER] != body.uid and copy.namespace not in targets):
+        elif OWNER not in copy.labels or (copy.labels[OWNER] != body.uid and copy.namespace not in targets):
             await delete_copy(cluster, copy)
     try:
-        await cluster.sync([copy_of(body, target) for target in sorted(targets)])
+        await cluster.sync([*kept, *(copy_of(body, target) for target in sorted(targets))])
     except (opkit.AlreadyOwned, opkit.NotFound) as error:
         # The other namespaces are done. A freed name triggers no run.
         event("NotMirrored", error.message, type="Warning")

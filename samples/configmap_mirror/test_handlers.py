@@ -82,10 +82,20 @@ def test_writes_nothing_without_consent(op, original, target):
     assert {event["reason"] for event in op.list("events", "green")} == {"NotMirrored"}
 
 
-def test_removes_the_copy_when_a_namespace_withdraws_its_consent(op, original):
+@pytest.mark.parametrize("is_legacy", [False, True])
+def test_a_copy_without_consent_is_neither_deleted_nor_updated(op, original, is_legacy):
     op.modify(("namespaces", "two"), {"metadata": {"annotations": None}})
     op.settle()
-    assert copies(op) == {"one": {"a": "1"}}
+    if is_legacy:
+        op.delete(("configmaps", "cm", "two"))
+        op.settle()
+        op.add("configmaps", "cm", "two", labels={"mirror.example.com/source-namespace": "default"}, data={"a": "1"})
+    op.modify(original, {"data": {"a": "2"}})
+    op.settle()
+    assert copies(op) == {"one": {"a": "2"}, "two": {"a": "1"}}
+    op.modify(("namespaces", "two"), {"metadata": {"annotations": CONSENT}})
+    op.settle()
+    assert copies(op) == {"one": {"a": "2"}, "two": {"a": "2"}}
 
 
 def test_waits_for_a_namespace(op):
