@@ -27,6 +27,7 @@ _PATH = re.compile(r'cannot (?P<verb>\S+) path "(?P<path>[^"]+)"')
 _NO_REASON = re.compile(r"(^|is forbidden:)\s*$")
 
 _OWNER = "cannot set blockOwnerDeletion"
+_DEPENDENT = "cannot set an ownerRef on a resource you can't delete"
 
 # Subresources of a Namespace, whose paths look like those of namespaced resources.
 _NAMESPACE_SUBRESOURCES = ("status", "finalize")
@@ -79,6 +80,8 @@ def with_rbac_hint(
 def _hint(message: str, required: _Permission | None, is_apply: bool, payload: Any) -> str | None:
     if _OWNER in message:
         return _owner_hint(payload)
+    if _DEPENDENT in message and required is not None:
+        return f"changing owner references needs delete: {dataclasses.replace(required, verbs=('delete',)).rule()}"
     if found := _PATH.search(message):
         return f"add to a ClusterRole: {{nonResourceURLs: [{found['path']}], verbs: [{found['verb']}]}}"
     if found := _RESOURCE.search(message):

@@ -123,7 +123,7 @@ def test_a_child_is_adopted_and_released(site, rules, tmp_path):
         (tmp_path / "used.json").write_text(as_file([("", "secrets", "create"), ("", "secrets", "patch")]))
         options += ["--observed", str(tmp_path / "used.json")]
         with Installed(site, tmp_path, *options).at_work(tmp_path):
-            eventually(lambda: "on a resource you can't delete" in (tmp_path / "log").read_text(), 30)
+            eventually(lambda: "changing owner references needs delete" in (tmp_path / "log").read_text(), 30)
         notes = click.testing.CliRunner().invoke(main, ["generate", str(handlers), *options]).stderr
         handlers.write_text(ADOPTING + re.search(r"opkit\.rbac\(.*\)", notes)[0])
     with Installed(site, tmp_path, *options).at_work(tmp_path):
