@@ -21,23 +21,26 @@ from opkit.errors import ApiError, is_not_leading
 
 logger = logging.getLogger("opkit.finalizers")
 
-# Each write reconciles all referrers, so an object that more namespaces use counts as used from any.
+# To bound the writes, an object that more namespaces use counts as used from any.
 _MAX_NAMESPACES = 10
 _ANY_NAMESPACE = "*"
 
 _PatchOf = Callable[[Raw], list[Raw] | None]
 
 
-def is_usable_from(raw: Raw, namespace: str | None) -> bool:
-    """Return whether a protected object may have a referrer in a namespace, or a cluster-scoped one for `None`."""
-    if namespace is None or metadata(raw).get("namespace") in (None, namespace):
-        return True
-    return not _recorded(raw).isdisjoint({namespace, _ANY_NAMESPACE})
+def usable_from(raw: Raw) -> list[str | None] | None:
+    """Return the namespaces that may have a protected object's referrers, or `None` if all may."""
+    own = metadata(raw).get("namespace")
+    recorded = _recorded(raw)
+    if own is None or _ANY_NAMESPACE in recorded:
+        return None
+    return [own, *sorted(recorded - {own}), None]  # a cluster-scoped referrer may use any object
 
 
 def unrecorded(raw: Raw, namespaces: Iterable[str | None]) -> set[str]:
     """Return those namespaces of an object's referrers that its annotation needs, and lacks."""
-    return {namespace for namespace in namespaces if namespace and not is_usable_from(raw, namespace)}
+    usable = usable_from(raw)
+    return set() if usable is None else {namespace for namespace in namespaces if namespace and namespace not in usable}
 
 
 async def add(

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+import itertools
+from collections.abc import Iterator
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata
 from opkit._core.api.resource import Resource
 from opkit._runtime.cache.progress import Scope
-from opkit._runtime.sources.in_use_marks import is_usable_from
+from opkit._runtime.sources.in_use_marks import usable_from
 from opkit._runtime.sources.references import ReferenceIndex
 from opkit._runtime.sources.secondary import Name, name_of
 from opkit._runtime.sources.usage_graph import Node
@@ -35,14 +37,22 @@ class ListedUsage:
         if not index.is_known(raw) and _may_have_references(raw):
             self._unreadable.setdefault(name_of(raw)[0], []).append(Node(resource, raw, has_unknown_references=True))
 
-    def users_of(self, raw: Raw, *, has_finalizer: bool) -> list[Node]:
-        """Return the objects that refer to an object and, if it has the scope's finalizer, those that may do so."""
-        users = list(self._users.get(name_of(raw), ()))
-        for namespace, unreadable in self._unreadable.items() if has_finalizer else ():
-            # The finalizer of a single namespace shows by itself that the object has had a referrer there.
-            if self.scope is not None or is_usable_from(raw, namespace):
-                users += unreadable
-        return [user for user in users if user.uid != identity(raw)]
+    def users_of(self, raw: Raw, *, has_finalizer: bool) -> Iterator[Node]:
+        """Yield the objects that refer to an object and, if it has the scope's finalizer, those that may do so."""
+        possible = self._possible_users(raw) if has_finalizer else ()
+        users = itertools.chain(self._users.get(name_of(raw), ()), possible)
+        return (user for user in users if user.uid != identity(raw))
+
+    def holders_of(self, raw: Raw) -> list[Node]:
+        """Return the referrers of a protected object, or else one possible referrer, because all may be unreadable."""
+        known = list(self.users_of(raw, has_finalizer=False))
+        return known or list(itertools.islice(self.users_of(raw, has_finalizer=True), 1))
+
+    def _possible_users(self, raw: Raw) -> Iterator[Node]:
+        # The finalizer of a single namespace shows by itself that the object has had a referrer there.
+        namespaces = usable_from(raw) if self.scope is None else None
+        for namespace in namespaces or self._unreadable:
+            yield from self._unreadable.get(namespace, ())
 
 
 def waits_only_for_dependents(raw: Raw) -> bool:

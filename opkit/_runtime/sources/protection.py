@@ -339,7 +339,7 @@ class Protector:
                 if (error := usages[scope].error) is not None:
                     self._report(raw, finalizer, f"the objects that may refer to it can't be listed: {error}")
                     raise error
-                if users := usages[scope].users_of(raw, has_finalizer=True):
+                if users := usages[scope].holders_of(raw):
                     self._check_again(name, users, _URGENT_RECHECK if is_deleting(raw) else _RECHECK)
                     self._report(raw, finalizer, users[0].describe_use())
                 else:
@@ -376,7 +376,8 @@ class Protector:
             unused = {
                 uid
                 for uid, name in terminating.items()
-                if (used := self._find(name)) and not usage.users_of(used, has_finalizer=scope in self._held_by(used))
+                if (used := self._find(name))
+                and not any(usage.users_of(used, has_finalizer=scope in self._held_by(used)))
             }
             self._unused[scope] = (began, unused)
         self._next_list = self._now() + _LIST_SPACING * (self._now() - began)

@@ -1,5 +1,7 @@
 """Test what an object holds while its references can't be computed, and what the `InUse` Event says."""
 
+import time
+
 import pydantic
 import pytest
 
@@ -205,3 +207,18 @@ def test_an_expired_event_is_posted_again(event_injector, registry):
     op.delete(("events", expired.name))
     op.advance(3000)
     assert in_use_messages(op) == [expired["message"]]
+
+
+@pytest.mark.full
+def test_many_broken_referrers_do_not_block_the_operator(event_injector, registry):
+    op = event_injector(declare(registry, typed, has_cleanup=False))
+    names = [f"login-{number}" for number in range(800)]
+    for name in names:
+        op.add("buckets", name, spec={}, finalizers=["example.com/other"])
+    for name in names:
+        op.delete(op.add("secrets", name, finalizers=["opkit.in-use.buckets.example.com/all.namespaces"]))
+    op.advance(1)
+    began = time.process_time()
+    op.advance(30)
+    assert time.process_time() - began < 3
+    assert len(op.list("secrets")) == len(names)
