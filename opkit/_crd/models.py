@@ -137,7 +137,7 @@ def _read_with(validator: Callable[[Any, Any], Any], type_: Any, value: Any, pat
         raise ModelValidationError(tuple((_path(path, one["loc"]), one["msg"]) for one in found)) from None
     except Exception as error:
         # A user's validator may raise anything, which must not count as an internal error.
-        repeated = inputs_in("".join(traceback.format_exception_only(error)), value)
+        repeated = inputs_in("".join(traceback.format_exception_only(error)), value, [error])
         raise ModelValidationError(((path, describe(error)),)) from with_inputs(error, repeated)
 
 

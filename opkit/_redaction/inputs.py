@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 import traceback
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, TypeVar
 
 from opkit._redaction.values import leaves, values_in
@@ -14,6 +14,7 @@ _Error = TypeVar("_Error", bound=BaseException)
 
 _MARK = "_opkit_repeated_inputs"
 _QUOTED = re.compile(r"""(?<=['"`])[^'"`\n]+(?=['"`])""")
+_SEPARATOR = re.compile(r"[:/@=&?;,]")
 _WORD = re.compile(r"\w+")
 # pydantic's own messages describe only the schema, unless their context has one of these keys.
 _INPUT_CONTEXT = frozenset({"error", "tag", "attribute"})
@@ -35,12 +36,31 @@ def with_inputs(error: _Error, values: set[str] | None) -> _Error:
     return error
 
 
-def inputs_in(message: str, given: Any) -> set[str]:
-    """Return the values of an input that a message repeats, and the parts of them that it quotes."""
+def inputs_in(message: str, given: Any, causes: Iterable[object] = ()) -> set[str]:
+    """Return the values of an input that a message repeats, and their parts. `causes` are the validators' errors."""
     values = set(leaves(given))
     words = {word for value in values for word in _WORD.findall(value)}
-    parts = {part for part in _QUOTED.findall(message) if words.issuperset(_WORD.findall(part) or [""])}
-    return values_in(message, values) | parts
+    found = {part for part in _QUOTED.findall(message) if words.issuperset(_WORD.findall(part) or [""])}
+    # Unless the validator's own words are known, an unquoted part of a value may be one of them.
+    if phrases := phrases_in_code(message, causes, values):
+        values |= {part for value in values for part in _SEPARATOR.split(value)}
+    return inserted_in(message, found | values_in(message, values), phrases)
+
+
+def phrases_in_code(message: str, errors: Iterable[object], values: Collection[str]) -> set[str]:
+    """Return the phrases of a message that are literals in the code that raised it, and not part of any value."""
+    tracebacks = [error.__traceback__ for error in errors if isinstance(error, BaseException)]
+    functions = {frame.f_code for frames in tracebacks for frame, _ in traceback.walk_tb(frames)}
+    literals = set(leaves([function.co_consts for function in functions]))
+    phrases = {literal for literal in literals if " " in literal and literal in message}
+    return {phrase for phrase in phrases if not any(phrase in value for value in values)}
+
+
+def inserted_in(message: str, found: set[str], phrases: Collection[str]) -> set[str]:
+    """Return the values found in a message, except for those that occur only within its literal phrases."""
+    for phrase in sorted(phrases, key=len, reverse=True):
+        message = message.replace(phrase, "\n")
+    return {value for value in found if not any(value in phrase for phrase in phrases) or value in message}
 
 
 def schema_messages(error: BaseException) -> list[str]:
@@ -63,9 +83,12 @@ def _chained(errors: Iterable[object]) -> Iterator[BaseException]:
 
 
 def _inputs_of(error: BaseException) -> set[str] | None:
-    if details := _details(error):
-        messages = "\n".join(detail["msg"] for detail in details if _may_repeat_input(detail))
-        return inputs_in(messages, [detail["input"] for detail in details if _may_repeat_input(detail)])
+    # The result is stored, because a handler may log a line for each of many details.
+    if _MARK not in vars(error) and (details := _details(error)):
+        suspects = list(filter(_may_repeat_input, details))
+        messages = "\n".join(detail["msg"] for detail in suspects)
+        causes = [detail.get("ctx", {}).get("error") for detail in suspects]
+        with_inputs(error, inputs_in(messages, [detail["input"] for detail in suspects], causes))
     if type(error).__module__ == "pydantic.v1.error_wrappers":
         # This version keeps the input only in the frame that raises the error.
         *_, (frame, _) = traceback.walk_tb(error.__traceback__)

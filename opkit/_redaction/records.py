@@ -50,7 +50,8 @@ def redact_field(value: Any) -> Any:
     if isinstance(value, str):
         return redact(value)
     if isinstance(value, dict):
-        return {key: REDACTED if key == "input" and "loc" in value else redact_field(value[key]) for key in value}
+        is_detail = isinstance(value.get("loc"), list | tuple)
+        return {key: REDACTED if key == "input" and is_detail else redact_field(value[key]) for key in value}
     if isinstance(value, list | tuple):
         return [redact_field(item) for item in value]
     if isinstance(value, BaseException):

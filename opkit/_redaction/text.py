@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
+import contextvars
 import re
 import sys
+from collections.abc import Iterator
 
 from opkit._redaction.inputs import repeated_inputs
 from opkit._redaction.values import REDACTED, without_values
@@ -13,11 +16,22 @@ _INPUT_VALUE = re.compile(r"(\[type=[^\n,]{1,100}, input_value=)(?:(?s:.{0,400}?
 # The models of older Kubernetes clients.
 _INVALID_CHOICE = re.compile(r"(Invalid value for `\w+` \()(?:.*?(?=\), must be )|.*)")
 # An item of `error.errors()` or `error.json()`. Its quotes are escaped if it is within another string.
-_LOCATION_KEY = re.compile(r"""['"]loc\\*['"]:""")
+_LOCATION_KEY = re.compile(r"""['"]loc\\*['"]: ?[(\[]""")
 _INPUT_KEY = re.compile(r"""(['"])input(\\*)\1: ?""")
 _TOKEN = re.compile(r"""'(?:[^'\\]|\\.)*+'?|"(?:[^"\\]|\\.)*+"?|[][(){},]""", re.DOTALL)
 _FREE_MESSAGE = re.compile(r"(Value error, |Assertion failed, |Input tag ).*?(?= \[type=|$)", re.DOTALL)
-_HEADING = re.compile(r"\d validation errors? for ")
+
+_handled: contextvars.ContextVar[BaseException | None] = contextvars.ContextVar("handled error", default=None)
+
+
+@contextlib.contextmanager
+def handling(error: BaseException) -> Iterator[None]:
+    """Redact an error's inputs also in the threads and tasks of a block, which don't see its `except` clause."""
+    token = _handled.set(error)
+    try:
+        yield
+    finally:
+        _handled.reset(token)
 
 
 def redact(text: str, *errors: BaseException | None) -> str:
@@ -33,22 +47,16 @@ def redact(text: str, *errors: BaseException | None) -> str:
         redacted = _INVALID_CHOICE.sub(rf"\1{REDACTED}", redacted)
     if "input" in text and _LOCATION_KEY.search(text):
         redacted = _without_input_items(redacted)
-    handled = sys.exception()
-    if (errors or handled is not None) and (values := repeated_inputs(*errors, handled)) is not None:
+    known = [error for error in (*errors, sys.exception(), _handled.get()) if error is not None]
+    if known and (values := repeated_inputs(*known)) is not None:
         return without_values(redacted, values)
     # Without the error, any part of a validator's message may be the input.
     return text if redacted == text else _FREE_MESSAGE.sub(rf"\1{REDACTED}", redacted)
 
 
 def summary_line(text: str, error: BaseException) -> str:
-    """Return the redacted first line of an error's text. For a validation error, add the fields and reasons."""
-    first, *others = redact(text, error).strip().splitlines() or [""]
-    if not _HEADING.search(first):
-        return first
-    details = [line for line in others if line.strip() and "https://errors.pydantic.dev/" not in line]
-    return first + "".join(
-        f"{':' if line[0] == ' ' else ';'} {line.partition(' [type=')[0].strip()}" for line in details
-    )
+    """Return the redacted first line of an error's text."""
+    return next(iter(redact(text, error).strip().splitlines()), "")
 
 
 def _without_input_items(text: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -47,16 +48,16 @@ def _members(node: Any) -> Iterable[Any]:
 
 def values_in(text: str, values: Iterable[str]) -> set[str]:
     """Return the values that a text repeats."""
-    pieces = {value: _pieces(value) for value in set(values)}
-    found = {text[start:end] for start, end in _matches(text, set().union(*pieces.values()))}
-    return {value for value in pieces if not found.isdisjoint(pieces[value])}
+    distinct = frozenset(values)
+    found = {text[start:end] for start, end in _matches(text, distinct)}
+    return {value for value in distinct if found and not found.isdisjoint(_pieces(value))}
 
 
 def without_values(text: str, values: Iterable[str]) -> str:
     """Replace values in a text, also if they are escaped or truncated."""
     parts: list[str] = []
     position = 0
-    for start, end in _matches(text, set().union(*map(_pieces, values))):
+    for start, end in _matches(text, frozenset(values)):
         if start > position or not parts:
             parts += (text[position:start], REDACTED)
         # A truncated value ends within its next piece.
@@ -78,11 +79,19 @@ def _pieces(value: str) -> set[str]:
     }
 
 
-def _matches(text: str, pieces: set[str]) -> Iterator[tuple[int, int]]:
-    """Yield the start and end of each occurrence of a piece, from left to right."""
+@functools.lru_cache(maxsize=4)
+def _index(values: frozenset[str]) -> tuple[set[str], dict[str, set[int]]]:
+    """Return the pieces of some values, and their lengths by their first characters."""
+    pieces = {piece for value in values for piece in _pieces(value)}
     lengths: dict[str, set[int]] = {}
     for piece in pieces:
         lengths.setdefault(piece[:_SHORTEST], set()).add(len(piece))
+    return pieces, lengths
+
+
+def _matches(text: str, values: frozenset[str]) -> Iterator[tuple[int, int]]:
+    """Yield the start and end of each occurrence of a value's piece, from left to right."""
+    pieces, lengths = _index(values)
     for start in range(len(text) if pieces else 0):
         for length in lengths.get(text[start : start + _SHORTEST], ()):
             end = start + length

@@ -18,7 +18,7 @@ from opkit._core.reconcile.results import LONGEST_DELAY, Result, success
 from opkit._core.reconcile.triggers import DeleteReason
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
-from opkit._redaction.text import redact
+from opkit._redaction.text import handling, redact
 from opkit._registry.declarations.declarations import FromSettings
 from opkit._registry.plan.parts import ControllerPlan, Handler
 from opkit._runtime.cache.predicates import FilterEvaluator
@@ -184,7 +184,8 @@ class HandlerCalls:
         except InvalidObject as error:
             if self._plan.on_invalid is not None:
                 run.errors = error.errors
-                report = await self._call(self._plan.on_invalid, run, uid)
+                with handling(error):
+                    report = await self._call(self._plan.on_invalid, run, uid)
                 report.validation_error = redact(str(error))
                 return report
             report = _failed(error, redact(str(error)))

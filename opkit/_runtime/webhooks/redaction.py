@@ -10,7 +10,7 @@ import traceback
 from collections.abc import Iterable, Iterator
 
 from opkit._core.api.body import Raw, metadata
-from opkit._redaction.inputs import schema_messages
+from opkit._redaction.inputs import inserted_in, phrases_in_code, schema_messages
 from opkit._redaction.text import redact
 from opkit._redaction.values import REDACTED, leaves, without_values
 
@@ -28,12 +28,14 @@ _TYPE_NAMES = frozenset({"NoneType", *(name for name, value in vars(builtins).it
 def redacted_message(error: BaseException, objects: Iterable[Raw | None]) -> str:
     """Return an exception's type and message, without the values of `objects` other than their identity."""
     text = redact("".join(traceback.format_exception_only(error)), error).rstrip()[: 10 * _MAX_MESSAGE]
-    names = _names_in_code(error)
     values = {value for raw in objects if raw is not None for value in _values(raw)}
+    phrases = phrases_in_code(text, [error], values)
+    names = _names_in_code(error)
     # kubectl's last applied configuration would otherwise hide the name of every field.
     parts = {part for value in values for part in _PART.findall(_JSON_KEY.sub(" ", value))}
     repeated_parts = parts.intersection(_PART.findall(text) + re.findall(r"\w+", text))
-    text = without_values(text, values | (repeated_parts - names))
+    text = without_values(text, values | inserted_in(text, repeated_parts - names, phrases))
+    names |= _quoted_in(phrases)
     return _QUOTED.sub(lambda found: found[0] if found[2] in names else REDACTED, text)[:_MAX_MESSAGE]
 
 
@@ -47,13 +49,17 @@ def redacted_traceback(error: BaseException, objects: Iterable[Raw | None]) -> s
 
 def _names_in_code(error: BaseException) -> set[str]:
     """Return the names that a message may quote, as in `KeyError: 'image'`, because they come from the program."""
-    names = {found[2] for message in schema_messages(error) for found in _QUOTED.finditer(message) if found[2]}
+    names = _quoted_in(schema_messages(error))
     if isinstance(error, AttributeError):
         names.add(type(error.obj).__name__)
     if isinstance(error, KeyError | AttributeError | NameError | TypeError | ImportError):
         for frame, _ in traceback.walk_tb(error.__traceback__):
             names.update(frame.f_code.co_names, frame.f_code.co_varnames, leaves(frame.f_code.co_consts))
     return names | _TYPE_NAMES
+
+
+def _quoted_in(messages: Iterable[str]) -> set[str]:
+    return {found[2] for message in messages for found in _QUOTED.finditer(message) if found[2]}
 
 
 def _values(raw: Raw) -> Iterator[str]:

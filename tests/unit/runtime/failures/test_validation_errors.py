@@ -3,6 +3,7 @@
 import functools
 import time
 from typing import Literal
+from urllib.parse import urlsplit
 
 import pydantic
 import pytest
@@ -115,7 +116,8 @@ def test_a_handlers_error_keeps_only_the_field_and_the_reason(reconcile, output,
 
     text = output()
     assert "swordf" not in text and "fish" not in text
-    assert reason in text and next(iter(fields)) in text
+    if report != "str":  # only the first line of a PermanentError is reported
+        assert reason in text and next(iter(fields)) in text
     assert PASSWORD in str(caught[0]) and PASSWORD in caught[0].json()
 
 
@@ -188,3 +190,99 @@ def test_many_errors_do_not_block_the_operator(reconcile, output):
     began = time.process_time()
     assert PASSWORD not in output()
     assert time.process_time() - began < 10
+
+
+@pytest.mark.full
+def test_logging_each_of_many_errors_does_not_block_the_operator(reconcile, output):
+    @reconcile(retry=opkit.Retry(attempts=1))
+    async def handle(logger):
+        try:
+            pydantic.TypeAdapter(list[Login]).validate_python([{"password": f"{PASSWORD}{n}"} for n in range(600)])
+        except pydantic.ValidationError as error:
+            for detail in error.errors():
+                logger.warning(detail["msg"])
+
+    began = time.process_time()
+    assert PASSWORD not in output()
+    assert time.process_time() - began < 3
+
+
+class Database(pydantic.BaseModel):
+    mode: str = ""
+    replicas: int = 1
+    url: str = ""
+
+    @pydantic.model_validator(mode="after")
+    def check(self):
+        if self.url:
+            raise ValueError(f"the postgres password {urlsplit(self.url).password} is weak")
+        if self.mode == "cluster":
+            raise ValueError("cluster mode needs 3 replicas")
+        if self.mode == "open sesame":
+            raise ValueError(f"{self.mode} is well known")
+        raise ValueError(f"mode 'single' can't have {self.replicas} replicas")
+
+
+@pytest.mark.parametrize(
+    ("spec", "message"),
+    [
+        ({"mode": "cluster"}, "cluster mode needs 3 replicas"),
+        ({"mode": "single", "replicas": 2}, "mode 'single' can't have 2 replicas"),
+        ({"mode": "open sesame"}, "<redacted> is well known"),
+        ({"url": f"postgres://app:{PASSWORD}@db"}, "the postgres password <redacted> is weak"),
+    ],
+)
+def test_a_validators_own_words_stay(reconcile, output, spec, message):
+    @reconcile()
+    def handle(spec: Database):
+        pass
+
+    assert f"Value error, {message}" in output(**spec)
+
+
+def test_the_condition_has_only_the_first_line(event_injector, registry, reconcile):
+    reconcile()(lambda: Login(password="abc"))
+    op = event_injector(registry)
+    web = op.add("webapps", "shop")
+    op.advance(0.5)
+    messages = [condition["message"] for condition in op.get(web).status["conditions"]]
+    assert any(message.endswith("ValidationError: 1 validation error for Login") for message in messages)
+
+
+def test_an_ordinary_dict_with_similar_keys_stays(reconcile, output):
+    job = {"loc": "eu", "input": "s3://photos"}
+    reconcile()(lambda logger: logger.warning("starting %s", str(job)))
+    assert str(job) in output()
+
+
+@pytest.mark.parametrize("field", ["port", "password", "account"])
+@pytest.mark.parametrize("role", ["secondary", "get", "on_invalid"])
+def test_other_typed_reads_do_not_reveal_the_input(event_injector, registry, reconcile, caplog, role, field):
+    @opkit.resource(*WEBAPPS, kind="WebApp", crd=False, registry=registry)
+    class App(opkit.Object):
+        spec: Login
+
+    def typed(spec: Login):
+        pass
+
+    async def handle(secondary, cluster):
+        return (secondary(App, "shop") if role == "secondary" else await cluster.get(App, "shop", "default")).spec
+
+    def tell(errors, conditions, logger):
+        logger.warning("invalid: %s", errors)
+        conditions.set("Valid", False, "Invalid", str(errors))
+
+    if role == "on_invalid":
+        reconcile(on_invalid=tell)(typed)
+    else:
+        opkit.finalizer(*WEBAPPS, name="example.com/cleanup", registry=registry)(handle)
+        opkit.references(App, of=WEBAPPS, registry=registry)(lambda: "shop")
+        reconcile()(handle)
+    op = event_injector(registry)
+    web = op.add("webapps", "shop", spec={field: PASSWORD})
+    op.advance(0.5)
+    status = op.get(web).status
+    op.delete(web)
+    op.advance(0.5)
+    text = f"{caplog.text} {op.list('events')} {status}"
+    assert "Invalid" in text and PASSWORD not in text

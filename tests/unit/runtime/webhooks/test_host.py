@@ -169,6 +169,12 @@ def test_failure_quotes_only_names_from_the_code(respond, caplog, handler, messa
     assert message in caplog.text
 
 
+def test_failure_keeps_the_words_of_the_code(respond, caplog):
+    opkit.validate(*WEBAPPS, name="a.b.c")(lambda: throw(RuntimeError("the registry has no field 'digest'")))
+    respond(admission(object={**OBJECT, "spec": {"image": "registry/web:1"}}))
+    assert "RuntimeError: the registry has no field 'digest'" in caplog.text
+
+
 @pytest.mark.rule("23.7")
 def test_webhook_cannot_write(respond, caplog):
     @opkit.validate(*WEBAPPS)
