@@ -20,6 +20,7 @@ from opkit._core.api.watch import EVERYTHING, MetadataBody, Watch, WatchOptions,
 from opkit._core.config.settings import Role
 from opkit._crd.objects import read_object, selector_of
 from opkit._crd.write_back.readings import Readings
+from opkit._redaction.values import leaves
 from opkit._registry.plan import options
 from opkit._registry.plan.parts import ControllerPlan, Handler, Watched
 from opkit._runtime.apply.no_op_applies import OwnedCache
@@ -352,14 +353,11 @@ class Secondaries:
     ) -> set[str | None]:
         """Return the namespaces in which a primary object refers to a name, whether or not such an object exists."""
         namespaces = {namespace for reader in readers for namespace, named in reader.names(primary) if named == name}
-        # An invalid object may name anything. Its cleanup must still work, and so goes by the last known names.
-        if (
-            not namespaces
-            and handler is self._plan.reconcile
-            and any(reader.is_invalid_referrer(primary) for reader in readers)
-        ):
-            namespaces.add(metadata(primary).get("namespace"))
-        return namespaces
+        if namespaces or not any(reader.is_invalid_referrer(primary) for reader in readers):
+            return namespaces
+        # An invalid object may refer to any name. But its cleanup still needs those that come from a provider.
+        may_refer = handler is self._plan.reconcile or name in leaves(primary.get("spec"))
+        return {metadata(primary).get("namespace")} if may_refer else set()
 
     def _readers_for(self, resource: Any, primary: Raw, handler: Handler) -> list[ObjectReader]:
         """Return the readers of the resource that a handler names. Raises `LookupError` or `NotSynced`."""

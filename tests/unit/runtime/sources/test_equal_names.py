@@ -79,3 +79,24 @@ def test_a_chain_within_the_namespace_is_not_replaced_either(event_injector, reg
     assert found(op) == ["platform", "platform"]
     op.add("configs", "own", "team-a")
     assert found(op) == ["none", "platform"]
+
+
+@pytest.mark.parametrize(("named", "expected"), [("login", None), ("other", "platform")])
+def test_the_cleanup_of_an_invalid_object_gets_only_what_the_provider_names(event_injector, registry, named, expected):
+    relate_the_platforms_secret(registry, "chain")
+    namespaces = []
+
+    @opkit.references("secrets", of=BUCKETS, registry=registry)
+    def own(spec: Spec):
+        return spec.secret
+
+    @opkit.finalizer(BUCKETS, name="example.com/cleanup", registry=registry)
+    async def cleanup(secondary):
+        secret = secondary("secrets", "login")
+        namespaces.append(secret and secret.namespace)
+
+    op = run(event_injector, registry, secret=named, size="invalid")
+    op.drain()
+    op.delete(("buckets", "photos", "team-a"))
+    op.drain()
+    assert namespaces == [expected]
