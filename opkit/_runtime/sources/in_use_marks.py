@@ -21,8 +21,8 @@ from opkit.errors import ApiError, is_not_leading
 
 logger = logging.getLogger("opkit.finalizers")
 
-# To bound the writes, an object that more namespaces use counts as used from any.
-_MAX_NAMESPACES = 10
+# To bound the annotation, an object that more namespaces use counts as used from any.
+_MAX_NAMESPACES = 100
 _ANY_NAMESPACE = "*"
 
 _PatchOf = Callable[[Raw], list[Raw] | None]

@@ -108,8 +108,8 @@ class Protector:
         self._due: dict[Name, None] = {}
         self._kept: dict[Name, list[Node]] = {}
         """The names that are checked periodically, each with its uncached referrers, whose end no event reports."""
-        self._recorded: dict[str, set[str]] = {}
-        """By UID: the namespaces that this process has tried to add to an object's annotation."""
+        self._recorded: dict[str, tuple[float, set[str]]] = {}
+        """By UID: when the last write to an object's annotation may be repeated, and the namespaces that it added."""
         self._terminating: dict[str, Name] = {}
         self._unused: dict[Scope, tuple[float, set[str]]] = {}
         """When each scope's last list began, and the UIDs that were terminating by then and had no referrer."""
@@ -155,12 +155,16 @@ class Protector:
         scope_of = self._referrers[0].informer.progress.scope_of
         return in_use_marks.unrecorded(raw, (namespace for namespace in namespaces if scope_of(namespace) is None))
 
-    async def _record_namespaces(self, raw: Raw) -> None:
-        """Record the namespaces of an object's referrers, each only once, because another client may undo that."""
-        tried = self._recorded.get(identity(raw), set())
-        if new := self._unrecorded(raw, self._users.get(name_of(raw), ())) - tried:
-            await self._add_marks(raw, (), new)
-            self._recorded[identity(raw)] = tried | new
+    async def _record_namespaces(self, name: Name) -> None:
+        """Record the namespaces of an object's referrers. Repeat that only rarely, in case another client undoes it."""
+        if (raw := self._find(name)) is None or not (missing := self._unrecorded(raw, self._users.get(name, ()))):
+            return
+        repeat_at, tried = self._recorded.get(identity(raw), (0.0, set()))
+        if missing <= tried and self._now() < repeat_at:
+            self._check_again(name, [], repeat_at - self._now())
+            return
+        await self._add_marks(raw, (), missing)
+        self._recorded[identity(raw)] = (self._now() + _RECHECK, missing)
 
     async def _add_marks(self, raw: Raw, wanted: Collection[str], namespaces: Collection[str]) -> None:
         # Many runs may want the same finalizer at once, and only one of their patches could succeed.
@@ -324,7 +328,7 @@ class Protector:
         if (raw := self._find(name)) is None:
             return True
         await self.protect(raw, self._users.get(name, ()))
-        await self._record_namespaces(raw)
+        await self._record_namespaces(name)
         for finalizer in self.present(raw):
             scope = self._scope_of(finalizer)
             if finalizer in self._wanted(name):

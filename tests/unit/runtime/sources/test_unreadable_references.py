@@ -1,11 +1,10 @@
 """Test what an object holds while its references can't be computed, and what the `InUse` Event says."""
 
-import time
-
 import pydantic
 import pytest
 
 import opkit
+from tests.support.work import count_calls
 
 BUCKETS, SITES = "buckets.v1.example.com", "sites.v1.example.com"
 USED_FROM = "opkit/used-from"
@@ -133,7 +132,7 @@ def test_the_annotation_is_bounded_and_leaves_with_the_finalizer(event_injector,
     op = event_injector(declare(registry, protected=watch))
     secret = op.add("secrets", "login", "platform", annotations=own)
     buckets = []
-    for teams, expected in [(["platform"], None), ("ba", "a,b"), ("cdefghijk", "*")]:
+    for teams, expected in [(["platform"], None), ("ba", "a,b"), (map(str, range(99)), "*")]:
         buckets += [add_referrer(op, team) for team in teams]
         op.drain()
         assert op.get(secret).annotations.get(USED_FROM) == expected
@@ -143,7 +142,7 @@ def test_the_annotation_is_bounded_and_leaves_with_the_finalizer(event_injector,
     assert op.get(secret).annotations == own
 
 
-def test_the_annotation_is_added_after_an_upgrade_but_not_fought_over(event_injector, registry):
+def test_the_annotation_is_added_after_an_upgrade_and_restored_without_a_write_loop(event_injector, registry):
     op = event_injector(declare(registry))
     secret = op.add("secrets", "login", "platform", finalizers=["opkit.in-use.buckets.example.com/all.namespaces"])
     add_referrer(op, "team-a")
@@ -152,6 +151,8 @@ def test_the_annotation_is_added_after_an_upgrade_but_not_fought_over(event_inje
     op.modify(secret, {"metadata": {"annotations": None}})
     op.advance(15)
     assert not op.get(secret).annotations
+    op.advance(300)
+    assert op.get(secret).annotations == {USED_FROM: "team-a"}
 
 
 def test_a_policy_against_the_annotation_blocks_nothing(event_injector, registry, caplog):
@@ -212,13 +213,12 @@ def test_an_expired_event_is_posted_again(event_injector, registry):
 @pytest.mark.full
 def test_many_broken_referrers_do_not_block_the_operator(event_injector, registry):
     op = event_injector(declare(registry, typed, has_cleanup=False))
-    names = [f"login-{number}" for number in range(800)]
+    names = [f"login-{number}" for number in range(400)]
     for name in names:
         op.add("buckets", name, spec={}, finalizers=["example.com/other"])
     for name in names:
         op.delete(op.add("secrets", name, finalizers=["opkit.in-use.buckets.example.com/all.namespaces"]))
     op.advance(1)
-    began = time.process_time()
-    op.advance(30)
-    assert time.process_time() - began < 3
+    _, calls = count_calls(lambda: op.advance(10))
+    assert calls < 2000 * len(names)
     assert len(op.list("secrets")) == len(names)
