@@ -1,7 +1,6 @@
 """Test that validation errors are reported without their input values."""
 
 import functools
-import time
 from typing import Literal
 from urllib.parse import urlsplit
 
@@ -9,6 +8,7 @@ import pydantic
 import pytest
 
 import opkit
+from tests.support.work import count_calls
 from tests.unit.runtime.conftest import WEBAPPS
 
 pytestmark = pytest.mark.rule("21.1")
@@ -187,9 +187,9 @@ def test_a_validator_of_pydantic_v1_does_not_reveal_the_input(reconcile, output)
 def test_many_errors_do_not_block_the_operator(reconcile, output):
     logins = [{"password": f"{PASSWORD}{number}"} for number in range(5000)]
     reconcile()(lambda: pydantic.TypeAdapter(list[Login]).validate_python(logins))
-    began = time.process_time()
-    assert PASSWORD not in output()
-    assert time.process_time() - began < 10
+    text, calls = count_calls(output)
+    assert PASSWORD not in text
+    assert calls < 2000 * len(logins)
 
 
 @pytest.mark.full
@@ -202,9 +202,9 @@ def test_logging_each_of_many_errors_does_not_block_the_operator(reconcile, outp
             for detail in error.errors():
                 logger.warning(detail["msg"])
 
-    began = time.process_time()
-    assert PASSWORD not in output()
-    assert time.process_time() - began < 3
+    text, calls = count_calls(output)
+    assert PASSWORD not in text
+    assert calls < 2000 * 600
 
 
 class Database(pydantic.BaseModel):
