@@ -69,8 +69,8 @@ def owner_reference_notes(unrestricted: RulesByScope, restricted: RulesByScope) 
             needed = verbs & {"delete", "patch"}  # the change itself is a patch
             yield (
                 f"--observed drops delete on {rbac_name(group, resource)}, which clusters with "
-                "OwnerReferencesPermissionEnforcement, such as OpenShift, require to adopt or release a child; "
-                f"to keep it, add {rbac_call(group, resource, needed)}"
+                "OwnerReferencesPermissionEnforcement, such as OpenShift, require to adopt or release a child, and "
+                f"all clusters to prune one; to keep it, add {rbac_call(group, resource, needed)}"
             )
 
 
