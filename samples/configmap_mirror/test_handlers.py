@@ -84,12 +84,12 @@ def test_writes_nothing_without_consent(op, original, target):
 
 @pytest.mark.parametrize("is_legacy", [False, True])
 def test_a_copy_without_consent_is_neither_deleted_nor_updated(op, original, is_legacy):
-    op.modify(("namespaces", "two"), {"metadata": {"annotations": None}})
-    op.settle()
-    if is_legacy:
-        op.delete(("configmaps", "cm", "two"))
-        op.settle()
-        op.add("configmaps", "cm", "two", labels={"mirror.example.com/source-namespace": "default"}, data={"a": "1"})
+    with stopped(op):  # as in an upgrade
+        op.modify(("namespaces", "two"), {"metadata": {"annotations": None}})
+        if is_legacy:
+            labels = {"mirror.example.com/source-namespace": "default"}
+            op.delete(("configmaps", "cm", "two"))
+            op.add("configmaps", "cm", "two", labels=labels, data={"a": "1"})
     op.modify(original, {"data": {"a": "2"}})
     op.settle()
     assert copies(op) == {"one": {"a": "2"}, "two": {"a": "1"}}
