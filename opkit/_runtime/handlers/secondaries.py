@@ -356,7 +356,7 @@ class Secondaries:
         if namespaces or not any(reader.is_invalid_referrer(primary) for reader in readers):
             return namespaces
         # An invalid object may refer to any name. But its cleanup still needs those that come from a provider.
-        may_refer = handler is self._plan.reconcile or name in leaves(primary.get("spec"))
+        may_refer = handler is self._plan.reconcile or name in set(leaves(primary.get("spec")))
         return {metadata(primary).get("namespace")} if may_refer else set()
 
     def _readers_for(self, resource: Any, primary: Raw, handler: Handler) -> list[ObjectReader]:
