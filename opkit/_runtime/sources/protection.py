@@ -160,11 +160,11 @@ class Protector:
         if (raw := self._find(name)) is None or not (missing := self._unrecorded(raw, self._users.get(name, ()))):
             return
         repeat_at, tried = self._recorded.get(identity(raw), (0.0, set()))
-        if missing <= tried and self._now() < repeat_at:
-            self._check_again(name, [], repeat_at - self._now())
-            return
-        await self._add_marks(raw, (), missing)
-        self._recorded[identity(raw)] = (self._now() + _RECHECK, missing)
+        if missing - tried or self._now() >= repeat_at:
+            await self._add_marks(raw, (), missing)
+            repeat_at = self._now() + _RECHECK
+            self._recorded[identity(raw)] = (repeat_at, missing)
+        self._check_again(name, [], repeat_at - self._now())  # a rejected write causes no event
 
     async def _add_marks(self, raw: Raw, wanted: Collection[str], namespaces: Collection[str]) -> None:
         # Many runs may want the same finalizer at once, and only one of their patches could succeed.

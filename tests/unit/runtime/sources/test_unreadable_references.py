@@ -155,6 +155,17 @@ def test_the_annotation_is_added_after_an_upgrade_and_restored_without_a_write_l
     assert op.get(secret).annotations == {USED_FROM: "team-a"}
 
 
+def test_the_annotation_is_extended_after_a_brief_denial(event_injector, registry):
+    op = event_injector(declare(registry))
+    secret = op.add("secrets", "login", "platform")
+    add_referrer(op, "team-a")
+    op.advance(600)
+    op.fail("patch", "secrets").once(status=403)
+    add_referrer(op, "team-b")
+    op.advance(301)
+    assert op.get(secret).annotations == {USED_FROM: "team-a,team-b"}
+
+
 def test_a_policy_against_the_annotation_blocks_nothing(event_injector, registry, caplog):
     @opkit.validate("secrets", registry=registry)
     def no_annotations(body):
