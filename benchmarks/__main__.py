@@ -17,8 +17,9 @@ from typing import Any
 
 import click
 
+from benchmarks.baseline import exported
 from benchmarks.measures import Row
-from benchmarks.operators import CREATE_OR_UPDATE, OPERATORS
+from benchmarks.operators import CREATE_OR_UPDATE, OPERATORS, NotBuilt
 from benchmarks.options import Options
 from benchmarks.process import PEERS
 from benchmarks.rows import ROWS
@@ -50,14 +51,24 @@ _LIBRARIES = ("opkit", "kopf", "aiohttp", "uvloop")
     help="Only these peers. May be repeated.",
 )
 @click.option(
+    "--baseline",
+    "revision",
+    metavar="REV",
+    help="Add opkit at this git revision as a peer in steady and steady-scale.",
+)
+@click.option(
     "--json", "file", type=click.Path(dir_okay=False, path_type=Path), help="Also write the results to this file."
 )
 @click.option(
     "--profile", type=click.Path(file_okay=False, path_type=Path), help="Write profiles of opkit to this directory."
 )
-def main(rows: tuple[str, ...], file: Path | None, **given: Any) -> None:
+def main(rows: tuple[str, ...], file: Path | None, revision: str | None, **given: Any) -> None:
     """Run the benchmarks ROWS (default: all) for opkit and its peers."""
-    options = Options(**given)
+    try:
+        baseline = click.get_current_context().with_resource(exported(revision)) if revision else None
+    except NotBuilt as error:
+        raise click.BadParameter(str(error), param_hint="--baseline") from None
+    options = Options(baseline=baseline, **given)
     if options.profile is not None:
         options.profile.mkdir(parents=True, exist_ok=True)
     measured = asyncio.run(_measure(rows or tuple(ROWS), options))

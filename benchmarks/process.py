@@ -20,7 +20,7 @@ from typing import TypeVar
 T = TypeVar("T")
 
 _PEERS = Path(__file__).parent / "peers"
-_ROOT = _PEERS.parents[1]
+ROOT = _PEERS.parents[1]
 
 # Seconds to wait for a peer's report.
 _TIMEOUT = 900.0
@@ -51,7 +51,7 @@ def _byte_code() -> str:
     folder = tempfile.mkdtemp(prefix="opkit-benchmarks-")
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     for modules in (_IMPORTED, "kopf.cli"):
-        subprocess.run([sys.executable, "-c", f"import {modules}"], check=True, cwd=_ROOT, env=_environment(folder))
+        subprocess.run([sys.executable, "-c", f"import {modules}"], check=True, cwd=ROOT, env=_environment(folder))
     return folder
 
 
@@ -62,7 +62,7 @@ def environment() -> dict[str, str]:
 
 def _environment(byte_code: str) -> dict[str, str]:
     inherited = {key: value for key, value in os.environ.items() if key != "PYTHONDONTWRITEBYTECODE"}
-    return {**inherited, "PYTHONPATH": str(_ROOT), "PYTHONPYCACHEPREFIX": byte_code}
+    return {**inherited, "PYTHONPATH": str(ROOT), "PYTHONPYCACHEPREFIX": byte_code}
 
 
 class PeerFailed(Exception):
@@ -176,7 +176,7 @@ async def running(
         *profiler,
         *arguments,
         stdout=asyncio.subprocess.PIPE,
-        cwd=_ROOT,
+        cwd=ROOT,
         env={**inherited, "KUBECONFIG": str(kubeconfig), "BENCHMARK_REPORT": report, **(variables or {})},
     )
     try:

@@ -9,7 +9,8 @@ Measure operators whose objects have converged, each with a ConfigMap, a Service
 Each of the first three lasts from process start or the first change until every object has had a run and the operator
 is idle. Wall time ends with the last run, including duplicates. Server CPU is that of kube-apiserver and etcd, and
 includes the benchmark's own changes; requests do not. `late` counts the runs that start between the response to the
-create request and the new object's run.
+create request and the new object's run. Memory is the peak since the process started, so that of `spec` covers all
+three situations.
 
 The benchmark starts its own server. Each peer has a namespace, and all converge before the first round, so that every
 measurement sees the same number of objects. The order of the peers rotates.
@@ -51,9 +52,10 @@ def _goals(objects: int) -> tuple[Goal, ...]:
         Goal("restart, wall", 0.3, "controller-runtime"),
         Goal("restart, total cpu", 0.3, "controller-runtime"),
         Goal("restart, operator cpu", 1.5, CREATE_OR_UPDATE),
-        Goal("status, operator cpu", 1.5, CREATE_OR_UPDATE),
-        Goal("spec, operator cpu", 1.15, CREATE_OR_UPDATE),
-        Goal("restart, memory", 109),
+        Goal("status, operator cpu", 1.3, CREATE_OR_UPDATE),
+        Goal("spec, operator cpu", 1.25, CREATE_OR_UPDATE),
+        Goal("restart, memory", 1.0, CREATE_OR_UPDATE),
+        Goal("spec, memory", 1.0, CREATE_OR_UPDATE),
     )
 
 
@@ -67,6 +69,7 @@ async def measure(options: Options) -> Row:
         row.notes.append(f"the goals for wall time, CPU and memory apply to {_FULL:,} objects (--full)")
     with tempfile.TemporaryDirectory(prefix="opkit-benchmarks-") as folder:
         commands = await commands_of(options.chosen("controller-runtime", CREATE_OR_UPDATE, "JOSDK"), Path(folder), row)
+        commands |= options.revisions(commands["opkit"])
         async with serving() as root:
             began = time.monotonic()
             servers = {peer: await root.apart() for peer in commands}
@@ -113,7 +116,6 @@ async def _measure_steady(options: Options, row: Row, peer: str, command: Comman
     start = await _start(server)
     async with operating(peer, command, server, profile=options.profile_of(row.name, peer)) as process:
         await _record(row, "restart", process, server, dataclasses.replace(start, time=process.started))
-        row.add(peer, "restart, memory", "MB", process.memory())
         await check(peer, server)
         changes = range(number * server.count, (number + 1) * server.count)
         for situation, write in (("status", server.roll_out), ("spec", server.respecify)):
@@ -135,6 +137,7 @@ async def _record(row: Row, situation: str, process: Process, server: Server, st
         ("operator cpu", "s", operator_cpu),
         ("server cpu", "s", server_cpu),
         ("total cpu", "s", operator_cpu + server_cpu),
+        ("memory", "MB", process.memory()),
     ):
         row.add(process.name, f"{situation}, {quantity}", unit, value)
 
