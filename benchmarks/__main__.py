@@ -29,7 +29,7 @@ from benchmarks.table import render
 # Benchmarks that need no shared server.
 _SERVERLESS = frozenset(
     {"queue", "sync", "memory", "ownership", "shared", "typed", "page", "first", "steady", "steady-scale"}
-    | {"faults", "schema"}
+    | {"faults", "schema", "samples", "growth"}
 )
 
 _PEERS = (*PEERS, *OPERATORS[1:], CREATE_OR_UPDATE)
@@ -54,7 +54,7 @@ _LIBRARIES = ("opkit", "kopf", "aiohttp", "uvloop")
     "--baseline",
     "revision",
     metavar="REV",
-    help="Add opkit at this git revision as a peer in steady and steady-scale.",
+    help="Add opkit at this git revision as a peer in steady, steady-scale and samples.",
 )
 @click.option(
     "--json", "file", type=click.Path(dir_okay=False, path_type=Path), help="Also write the results to this file."

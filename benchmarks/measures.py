@@ -65,6 +65,8 @@ class Row:
         self.goals = tuple(goals)
         self.measures: list[Measure] = []
         self.notes: list[str] = []
+        self.summary: list[Sequence[str]] = []
+        """A table, with its header, to print instead of a line for each measure."""
 
     def add(self, peer: str, quantity: str, unit: str, value: float) -> None:
         """Add the value of one round."""

@@ -6,7 +6,9 @@ import asyncio
 import atexit
 import contextlib
 import functools
+import json
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -15,7 +17,7 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 
@@ -183,6 +185,18 @@ async def running(
         yield Process(peer, process, started)
     finally:
         await _end(process)
+
+
+async def result_of(*command: str) -> Any:
+    """Run a command in the environment of a measured process, and decode its output as JSON. Raises `PeerFailed`."""
+    process = await asyncio.create_subprocess_exec(*command, stdout=subprocess.PIPE, cwd=ROOT, env=environment())
+    try:
+        output, _ = await process.communicate()
+    finally:
+        await _end(process)
+    if process.returncode:
+        raise PeerFailed(f"{shlex.join(command)} ended with {process.returncode}")
+    return json.loads(output)
 
 
 async def _end(process: asyncio.subprocess.Process) -> None:

@@ -11,7 +11,8 @@ _HEADER = ("peer", "quantity", "median", "low to high", "opkit / peer")
 
 def render(row: Row) -> str:
     """Format one benchmark, with its goals and notes."""
-    lines = [f"### {row.name}: {row.title}", "", *_table(_HEADER, [_cells(row, measure) for measure in row.measures])]
+    header, *cells = row.summary or [_HEADER, *(_cells(row, measure) for measure in row.measures)]
+    lines = [f"### {row.name}: {row.title}", "", *_table(header, cells)]
     for goal, reached, met in row.verdicts():
         lines += ["", f"- goal: {goal}; reached {number(reached)}: {'met' if met else 'NOT met'}"]
     for note in row.notes:

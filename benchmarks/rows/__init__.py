@@ -30,6 +30,8 @@ ROWS = {
     "hosted": _of("hosted"),
     "steady": _of("steady"),
     "steady-scale": _of("steady_scale"),
+    "samples": _of("samples"),
+    "growth": _of("growth"),
     "live-refused": _of("live", "measure_refused"),
     "live-reconciled": _of("live", "measure_reconciled"),
     "latency": _of("latency"),

@@ -1,0 +1,1 @@
+"""Measure operators against the simulated API server, in virtual time."""
