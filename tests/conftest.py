@@ -14,7 +14,7 @@ import hypothesis
 import pytest
 
 from opkit._core.api.body import clone
-from opkit._runtime.cache import store
+from opkit._runtime.cache import bodies
 
 # `benchmarks` is not installed with the package. Append the path, so that the installed opkit is still the one tested.
 sys.path.append(str(Path(__file__).parents[1]))
@@ -161,8 +161,9 @@ def outside_a_pod(monkeypatch):
 
 @pytest.fixture
 def serialized_bodies(monkeypatch):
-    """Serialize each cached body immediately, as production does only with more than 1,000 objects of a kind."""
-    monkeypatch.setattr(store, "MAX_DECODED", 0)
+    """Serialize each cached body immediately, as production does only beyond its memory budget."""
+    monkeypatch.setattr(bodies, "DECODED_BUDGET", 0)
+    monkeypatch.setattr(bodies, "MIN_DECODED", 0)
 
 
 @pytest.fixture(params=["decoded", "serialized"])
@@ -182,13 +183,13 @@ def serialize_bodies_option(request):
 def unchanged_bodies(monkeypatch):
     """Fail a test that modifies a cached body."""
     held = collections.deque(maxlen=10_000)
-    hold = store.Bodies._hold
+    hold = bodies.Bodies._hold
 
-    def note(self, uid, raw, packed):
+    def note(self, uid, raw, size, packed):
         held.append((raw, clone(raw)))
-        hold(self, uid, raw, packed)
+        hold(self, uid, raw, size, packed)
 
-    monkeypatch.setattr(store.Bodies, "_hold", note)
+    monkeypatch.setattr(bodies.Bodies, "_hold", note)
     yield
     for raw, before in held:
         assert raw == before, "a body was changed that a store has"

@@ -12,6 +12,7 @@ import functools
 import json
 import random
 import uuid
+from unittest import mock
 
 from benchmarks.measures import Goal, Row
 from benchmarks.options import Options
@@ -22,7 +23,8 @@ from opkit._apiserver.store import ClusterStore
 from opkit._apiserver.writes.options import Options as WriteOptions
 from opkit._core.api.body import Raw
 from opkit._core.api.protocol import EventType
-from opkit._runtime.cache.store import MAX_DECODED, Store
+from opkit._runtime.cache import bodies
+from opkit._runtime.cache.store import Store
 
 _KINDS = ("ConfigMap", "Service", "Deployment")
 
@@ -30,11 +32,11 @@ _KINDS = ("ConfigMap", "Service", "Deployment")
 async def measure(options: Options) -> Row:
     extra = options.size(500, 5_000, options.objects)
     row = Row("ownership", "memory of a cached child", tuple(Goal(f"{kind}, added", 25) for kind in _KINDS))
-    children = _stored_children(MAX_DECODED + extra)
+    children = _stored_children(bodies.MIN_DECODED + extra)
     for kind in _KINDS:
         without, kept = (
             traced(functools.partial(_cached, children[kind], keeps))
-            - traced(functools.partial(_cached, children[kind][:MAX_DECODED], keeps))
+            - traced(functools.partial(_cached, children[kind][: bodies.MIN_DECODED], keeps))
             for keeps in (False, True)
         )
         row.add("opkit", f"{kind}, child", "bytes", without / extra)
@@ -63,6 +65,7 @@ def _stored_children(objects: int) -> dict[str, list[str]]:
 def _cached(children: list[str], keeps_applied_fields: bool) -> Store:
     store = Store()
     store.keeps_applied_fields = keeps_applied_fields
-    for text in children:
-        store.apply(None, [(EventType.ADDED, json.loads(text))])
+    with mock.patch.object(bodies, "DECODED_BUDGET", 0):
+        for text in children:
+            store.apply(None, [(EventType.ADDED, json.loads(text))])
     return store

@@ -17,6 +17,7 @@ from opkit._core.config.settings import Settings
 from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
+from opkit._runtime.cache.bodies import Budget
 from opkit._runtime.children.state import ChildrenState
 from opkit._runtime.external.state import ExternalState
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
@@ -62,6 +63,7 @@ class Runtime:
     kopf: KopfHost | None = None
     """The host of the operator's kopf handlers, if it has any."""
     defaults: DefaultsInEffect = dataclasses.field(default_factory=DefaultsInEffect)
+    cache_budget: Budget = dataclasses.field(default_factory=Budget)
     external: ExternalState = dataclasses.field(init=False)
     _client_writes: collections.deque[tuple[ClientWrite, WrittenBy | None]] = dataclasses.field(
         default_factory=collections.deque

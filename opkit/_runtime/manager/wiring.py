@@ -107,7 +107,9 @@ class Wiring:
             runtime.kopf.check_finalizers(resource, names)
         tracked = TrackedResource(resource)
         kind = self._kind(resource)
-        caches = Caches(kind, runtime.clock.now, keep_managed_fields=settings.watch.keep_managed_fields)
+        caches = Caches(
+            kind, runtime.clock.now, runtime.cache_budget, keep_managed_fields=settings.watch.keep_managed_fields
+        )
         # The whole resource decides: an object may not show its external resource yet, as during its creation.
         may_leak = crosses_namespaces or any(plan.external_handlers for plan in plans)
         on_leave = settings.finalizers._on_leave_for(may_leak=may_leak)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from opkit._core.api.body import Raw, identity
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.api.watch import WatchOptions
+from opkit._runtime.cache.bodies import Budget
 from opkit._runtime.cache.freshness import UNKNOWN
 from opkit._runtime.cache.informer import Informer
 from opkit._runtime.cache.store import Store, WrittenBy
@@ -18,19 +19,21 @@ from opkit._runtime.writer.writer import WatchedResource
 class Caches:
     """Let the writer read and update all caches of one resource."""
 
-    def __init__(self, kind: KindState, now: Callable[[], float], *, keep_managed_fields: bool) -> None:
+    def __init__(self, kind: KindState, now: Callable[[], float], budget: Budget, *, keep_managed_fields: bool) -> None:
         self.informers: dict[WatchOptions, Informer] = {}
         self.stores: dict[WatchOptions, Store] = {}
         self.observer = kind.observer
         self._kind = kind
         self._now = now
+        self._budget = budget
         self._keep_managed_fields = keep_managed_fields
         self._writing: dict[tuple[str | None, str], list[list[Informer]]] = {}
 
     def informer(self, options: WatchOptions) -> Informer:
         """Return the informer with these options. A new one makes the manager start a watch for it."""
         if options not in self.informers:
-            store = self.stores[options] = Store(self._keep_managed_fields, metadata_only=options.metadata_only)
+            store = Store(self._keep_managed_fields, metadata_only=options.metadata_only, budget=self._budget)
+            self.stores[options] = store
             self.informers[options] = Informer(options, store, self._now)
         return self.informers[options]
 

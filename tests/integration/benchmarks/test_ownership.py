@@ -3,11 +3,10 @@
 import asyncio
 
 from benchmarks.options import Options
-from benchmarks.rows import ROWS, ownership
+from benchmarks.rows import ROWS
 
 
-def test_each_goal_is_measured(monkeypatch):
-    monkeypatch.setattr(ownership, "MAX_DECODED", 2)
+def test_each_goal_is_measured():
     row = asyncio.run(ROWS["ownership"](Options(objects=20)))
     verdicts = list(row.verdicts())
     assert tuple(goal for goal, *_ in verdicts) == row.goals

@@ -357,7 +357,7 @@ def test_package_has_no_unexpected_eval_exec_pickle_or_shell():
     """The exceptions are safe: string annotations are user code, and the cache decodes only what it has encoded."""
     unsafe = r"(?<![\w.])(eval|exec)\(|\bpickle\b|\bmarshal\b|shell=True|os\.system\("
     found = {path.name for path in PACKAGE.rglob("*.py") if re.search(unsafe, path.read_text())}
-    assert found == {"signature.py", "store.py"}
+    assert found == {"signature.py", "bodies.py"}
 
 
 # Names that come from objects.

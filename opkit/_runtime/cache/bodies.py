@@ -1,0 +1,177 @@
+"""
+Keep cached bodies decoded within a memory budget, and serialize the rest.
+
+A serialized body is about as large as its JSON and costs no garbage collection time; a decoded one is several times
+larger. Never modify a cached body: the change would be lost or kept at random.
+"""
+
+from __future__ import annotations
+
+import collections
+import marshal  # much faster than JSON, and safe because only this process reads the data
+import threading
+import weakref
+from collections.abc import Iterator
+
+import msgspec
+
+from opkit._core.api.body import Raw
+
+DECODED_BUDGET = 64 * 2**20
+"""The bytes that the decoded bodies in all caches of one operator may take, according to `estimate_size`."""
+
+MIN_DECODED = 4
+"""The number of bodies that each cache keeps decoded even beyond the budget, because a run reads them repeatedly."""
+
+# The number of a cache's newest bodies that are serialized last. Active reconciles probably use them.
+_RECENT = 100
+
+# The share of the budget that is freed at once: enough to choose a cache rarely, and too little to block the loop.
+_FREED_SHARE = 1 / 256
+
+# CPython's overhead for a key or value, with its slot in the container, and the further overhead of a dict.
+_ITEM_BYTES = 72
+_DICT_BYTES = 112
+
+# The size assumed for a body that can't be measured, which is above etcd's default limit for an object.
+_UNKNOWN_BYTES = 2 * 2**20
+
+_ALL_BUT_DELIMITERS = bytes(set(range(256)) - set(b"{[,:"))
+_encode = msgspec.json.Encoder().encode
+
+_Decoded = tuple[int, bytes]
+"""The estimated size of a decoded body, and its serialized form, which is empty if it has never been serialized."""
+
+
+def estimate_size(raw: Raw) -> int:
+    """Return an upper estimate of a decoded body's bytes, which assumes that it shares no keys with other bodies."""
+    try:
+        text = _encode(raw)
+    except (TypeError, ValueError, RecursionError):
+        return _UNKNOWN_BYTES  # not plain JSON, nested too deeply, or with a lone surrogate
+    delimiters = text.translate(None, _ALL_BUT_DELIMITERS)  # one precedes each key and each value
+    width = 1 if text.isascii() else 4  # one wide character widens its whole string
+    return width * len(text) + _ITEM_BYTES * len(delimiters) + _DICT_BYTES * delimiters.count(b"{")
+
+
+class Budget:
+    """Limit the memory of the decoded bodies in several caches together."""
+
+    def __init__(self) -> None:
+        self.caches = weakref.WeakSet[Bodies]()
+        self.used = 0
+        """The size of the decoded bodies."""
+        self.lock = threading.Lock()
+        """The lock for all of the caches, because even a read of one can serialize bodies of another."""
+
+    def has_room_for(self, cache: Bodies) -> bool:
+        """Return whether a cache may grow, because the budget is not used up or it has less than an equal share."""
+        return self.used <= DECODED_BUDGET or cache.decoded_size * len(self.caches) <= DECODED_BUDGET
+
+    def enforce(self) -> None:
+        """Serialize bodies until the rest fit. The largest cache goes first, so that it can't crowd out the others."""
+        goal = DECODED_BUDGET * (1 - _FREED_SHARE)
+        for cache in sorted(self.caches, key=lambda cache: cache.decoded_size, reverse=True):
+            cache.shrink(goal)
+
+
+class Bodies:
+    """Store object bodies by UID, in insertion order, and serialize those that exceed the budget."""
+
+    def __init__(self, budget: Budget | None = None) -> None:
+        self.decoded_size = 0
+        self._kept: dict[str, Raw | bytes] = {}
+        self._recent = collections.OrderedDict[str, _Decoded]()
+        """The bodies that were stored or decoded last, oldest first."""
+        self._older: dict[str, _Decoded] = {}
+        """The other decoded bodies, oldest first."""
+        self._budget = budget or Budget()
+        with self._budget.lock:
+            self._budget.caches.add(self)
+
+    def __del__(self) -> None:
+        self._charge(-self.decoded_size)  # without the lock, because garbage collection can start while it is held
+
+    def get(self, uid: str) -> Raw | None:
+        """Return a cached object's body, deserializing it if necessary and keeping it decoded for further use."""
+        kept = self._kept.get(uid)
+        if not isinstance(kept, bytes):
+            return kept
+        raw: Raw
+        raw, size = marshal.loads(kept)
+        with self._budget.lock:
+            if self._kept.get(uid) is kept:
+                self._hold(uid, raw, size, kept)
+        return raw
+
+    def add(self, uid: str, raw: Raw) -> None:
+        """Store the body of an object."""
+        with self._budget.lock:
+            self._release(uid)
+            self._hold(uid, raw, estimate_size(raw), b"")
+
+    def replace(self, uid: str, raw: Raw) -> Raw:
+        """Store a newer body and return the previous one. Raises `KeyError`."""
+        before = self._kept[uid]
+        self.add(uid, raw)
+        return _decoded(before)
+
+    def pop(self, uid: str) -> Raw:
+        """Remove a body and return it. Raises `KeyError`."""
+        with self._budget.lock:
+            self._release(uid)
+            return _decoded(self._kept.pop(uid))
+
+    def shrink(self, goal: float) -> None:
+        """Serialize bodies until all caches together use at most `goal` bytes. The caller holds the budget's lock."""
+        while self._budget.used > goal and (self._older or len(self._recent) > MIN_DECODED):
+            self._serialize(*(self._older.popitem() if self._older else self._recent.popitem(last=False)))
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._kept)
+
+    def __len__(self) -> int:
+        return len(self._kept)
+
+    def __contains__(self, uid: object) -> bool:
+        return uid in self._kept
+
+    def _hold(self, uid: str, raw: Raw, size: int, packed: bytes) -> None:
+        self._kept[uid] = raw
+        self._recent[uid] = (size, packed)
+        self._charge(size + len(packed))
+        if len(self._recent) > _RECENT:
+            previous, entry = self._recent.popitem(last=False)
+            if self._budget.has_room_for(self):
+                self._older[previous] = entry
+            else:
+                # The older bodies stay. Otherwise, a pass over all objects would evict each one before reaching it.
+                self._serialize(previous, entry)
+        if self._budget.used > DECODED_BUDGET:
+            self._budget.enforce()
+
+    def _serialize(self, uid: str, entry: _Decoded) -> None:
+        size, packed = entry
+        self._charge(-size - len(packed))
+        self._kept[uid] = packed or _packed(self._kept[uid], size)
+
+    def _release(self, uid: str) -> None:
+        if entry := self._recent.pop(uid, None) or self._older.pop(uid, None):
+            size, packed = entry
+            self._charge(-size - len(packed))
+
+    def _charge(self, size: int) -> None:
+        self.decoded_size += size
+        self._budget.used += size
+
+
+def _packed(raw: Raw | bytes, size: int) -> Raw | bytes:
+    try:
+        return marshal.dumps((raw, size))
+    except ValueError:
+        return raw  # not plain JSON, or nested too deeply
+
+
+def _decoded(kept: Raw | bytes) -> Raw:
+    raw: Raw = marshal.loads(kept)[0] if isinstance(kept, bytes) else kept
+    return raw
