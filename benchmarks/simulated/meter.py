@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
 
+from opkit._apiserver import topology
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.storage.pages import ListPage
 from opkit._workqueue.backends.memory import MemoryBackend
@@ -87,9 +88,9 @@ def _objects_in(response: object) -> int:
     return 0
 
 
-def _wrapping(cls: type, method: str, wrapper: Callable[..., Any]) -> contextlib.AbstractContextManager[Any]:
-    original = getattr(cls, method)
-    return mock.patch.object(cls, method, lambda *args, **kwargs: wrapper(original, *args, **kwargs))
+def _wrapping(owner: object, method: str, wrapper: Callable[..., Any]) -> contextlib.AbstractContextManager[Any]:
+    original = getattr(owner, method)
+    return mock.patch.object(owner, method, lambda *args, **kwargs: wrapper(original, *args, **kwargs))
 
 
 @contextlib.contextmanager
@@ -100,6 +101,7 @@ def measuring() -> Iterator[Costs]:
         stack.enter_context(_wrapping(asyncio.Handle, "_run", meter.run_callback))
         stack.enter_context(_wrapping(SimulatedCluster, "_execute", meter.request))
         stack.enter_context(_wrapping(SimulatedCluster, "_events", meter.receive))
+        stack.enter_context(_wrapping(topology, "of", meter.receive))
         for method in _QUEUE_REQUESTS:
             stack.enter_context(_wrapping(MemoryBackend, method, meter.queue_request))
         gc.disable()

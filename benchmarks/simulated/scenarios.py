@@ -136,6 +136,15 @@ def _namespaces(n: int) -> Steps:
     assert len(op.calls()) == n
 
 
+@_scenario("add n watched namespaces", 15)
+def _new_namespaces(n: int) -> Steps:
+    op = _operator(handlers.with_children(), namespaces=["team-*"])
+    op.advance(1)
+    yield op
+    _one_by_one(op, lambda number: op.add("widgets", "w", f"team-{number}"), range(n))
+    assert len(op.list("configmaps")) == n
+
+
 @_scenario("delete a cross-namespace owner, n namespaces", 20)
 def _cross_namespace_owner(n: int) -> Steps:
     op = _operator(handlers.with_children(namespace="team-0"), namespaces=["default", "team-*"])
@@ -236,7 +245,12 @@ def _terminating_provider(n: int) -> Steps:
     assert not op.exists(provider)
 
 
-@_scenario("release n protected Secrets", 40)
+@_scenario(
+    "release n protected Secrets",
+    40,
+    exempt=("objects", "cpu"),
+    reason="only a new list of the referrers proves that a Secret is unused",
+)
 def _protected(n: int) -> Steps:
     op = _operator(handlers.with_references(protect=True))
     for name in _names(n):
@@ -258,15 +272,20 @@ def _selectors(n: int) -> Steps:
     assert len(op.calls("reconcile")) == 2 * n
 
 
-@_scenario("shared queue: create and delete n owners", 60)
-def _shared_queue(n: int) -> Steps:
+@_scenario("shared queue: create and delete n objects", 60)
+def _shared_queue(n: int, registry: opkit.Registry | None = None) -> Steps:
     settings = _settings()
     settings.queue.strategy = opkit.shared_queue.memory()
-    yield (op := _operator(handlers.with_children(), settings))
+    yield (op := _operator(registry or handlers.reconciling(handlers.do_nothing), settings))
     _converge(op, n)
     op.advance(10)
-    assert len(op.list("configmaps")) == n
+    assert len({call.uid for call in op.calls()}) == n
     _delete_widgets(op)
+
+
+@_scenario("shared queue: the same with a child each", 20)
+def _shared_queue_with_children(n: int) -> Steps:
+    return _shared_queue(n, handlers.with_children())
 
 
 @_scenario("sharding: n owners, a replica joins, one dies", 60)
