@@ -199,6 +199,7 @@ class Connection:
         A 401 is retried with new credentials. A temporary failure is retried after each of the `backoffs`, unless that
         could apply a write twice. `total` limits the whole response and `read_timeout` each wait for data, in seconds;
         0 means no limit. With `is_list`, the default total timeout is longer, as long as data keeps arriving.
+        Lists and watches take turns to connect, because each watched namespace has its own. No other request waits.
         """
         target = f"{path}?{_encode_query(tuple(params.items()))}" if params else path
         body = None if payload is None else serialize(payload)
@@ -206,6 +207,7 @@ class Connection:
         if total is None:
             total, read_timeout = self._timeouts.total_and_read(read_timeout, is_list=is_list)
         pauses = iter(self._retries if backoffs is None else backoffs)
+        takes_turns = is_list or (params is not None and "watch" in params)
         logins = 0
         unconfirmed: ApiError | None = None
         attempts = itertools.count()
@@ -214,7 +216,7 @@ class Connection:
                 await self._refresh_credentials()
             used = self._used
             try:
-                response = await self._send(method, target, body, headers, total, read_timeout, attempts)
+                response = await self._send(method, target, body, headers, total, read_timeout, attempts, takes_turns)
             except ApiError as error:
                 # A new login does not count as a retry, because the server is reachable.
                 if error.status == 401 and logins < _MAX_LOGINS_PER_REQUEST and await self._reload_after_401(used):
@@ -247,13 +249,15 @@ class Connection:
         total: float | None,
         read_timeout: float | None,
         attempts: Iterator[int],
+        takes_turns: bool,
     ) -> Response:
         """Send one attempt of an HTTP request, trying each set of credentials until the server does not return 401."""
         error: ApiError | None = None
         for session in self._sessions.current:
             started, code = self._loop.time(), "<error>"
+            send = session.transport.send_in_turn if takes_turns else session.transport.send
             try:
-                response = await session.transport.send(
+                response = await send(
                     method,
                     target,
                     body,
