@@ -71,8 +71,7 @@ class EvidenceReader:
         if record is None or record.path is not None or record.is_for(raw):
             return phases.absence(raw, record)
         lists = await self._lists(raw)  # an object waits if its original is in a list that has failed
-        is_listed = any(record.uid in listing.by_uid for listing in lists.listings)
-        return phases.absence(raw, record, has_original=is_listed)
+        return phases.absence(raw, record, has_original=lists.has(record.uid))
 
     async def usage(self, raw: Raw, value: Any) -> Usage:
         """Return the other objects that have an ID, and the namespaces that could not be listed."""
@@ -199,7 +198,7 @@ class EvidenceReader:
 
 
 def _holders(lists: Lists, raw: Raw, digest: str) -> list[Peer]:
-    return [peer for listing in lists.listings for peer in listing.holders(digest) if peer.uid != identity(raw)]
+    return [peer for peer in lists.holders(digest) if peer.uid != identity(raw)]
 
 
 def _is_written_by(live: Raw, field: str, prefix: str) -> bool:

@@ -2,7 +2,8 @@
 List the objects of a kind, to find those that name the same external resource (rule 24.15).
 
 The cache would lack the objects outside this process's selectors and shards. A list for each deletion would be
-quadratic, so a short watch brings the last list up to date instead.
+quadratic, so a short watch brings the last list up to date instead. Only the object's own event shows that a watch has
+caught up, so several namespaces share one cluster-wide list if RBAC allows it.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from collections.abc import Callable, Collection
 from typing import NamedTuple
 
 from opkit._core.api.body import Raw, identity, metadata
-from opkit._core.api.protocol import ClusterApi, EventType, Mark, WatchScope
+from opkit._core.api.protocol import ClusterApi, EventType, Mark, WatchScope, is_optional_request
 from opkit._core.api.resource import Resource
 from opkit._core.timing.clock import Clock
 from opkit._runtime.cache.progress import Scope, version_number
@@ -35,6 +36,9 @@ _MAX_AGE = 30.0
 _MAX_IDLE = 300.0
 
 _WATCH_TIMEOUT = 2.0
+
+# Seconds for which namespaces are listed separately after a cluster-wide list has failed.
+_CLUSTER_LIST_RETRY = 300.0
 
 # Between two lists of other namespaces: this multiple of a list's duration, and at most this many seconds.
 _PAUSE_FACTOR = 50
@@ -56,6 +60,19 @@ class Lists(NamedTuple):
     listings: list[Listing]
     failures: list[FailedList]
     is_reused: bool
+    namespaces: Collection[Scope]
+    """The watched namespaces. A cluster-wide list also has objects of others, which do not count."""
+
+    def holders(self, digest: str) -> list[Peer]:
+        """Return the objects whose ID has this hash."""
+        return [peer for listing in self.listings for peer in listing.holders(digest) if self._is_watched(peer)]
+
+    def has(self, uid: str | None) -> bool:
+        """Return whether an object is listed."""
+        return any(self._is_watched(listing.by_uid[uid]) for listing in self.listings if uid in listing.by_uid)
+
+    def _is_watched(self, peer: Peer) -> bool:
+        return None in self.namespaces or peer.namespace in self.namespaces
 
 
 class Peers:
@@ -72,6 +89,7 @@ class Peers:
         self._listings: dict[Scope, Listing] = {}
         self._spacing = _Spacing()
         self._written: dict[Scope, float] = {}
+        self._next_cluster_list = -math.inf
 
     def adoption_lock(self, digest: str) -> asyncio.Lock:
         """Return the lock to hold from the check that no object has an ID until it is stored."""
@@ -79,27 +97,61 @@ class Peers:
 
     def require(self, raw: Raw, namespaces: Collection[Scope], version: float) -> None:
         """Make later results include the write that has given an object this resource version."""
-        scope = scope_of(raw, namespaces)
-        self._written[scope] = max(version, self._written.get(scope, 0))
+        for scope in (None, scope_of(raw, namespaces)):
+            self._written[scope] = max(version, self._written.get(scope, 0))
 
     async def read(self, raw: Raw, namespaces: Collection[Scope], *, is_gone: bool, may_reuse: bool = True) -> Lists:
         """Return the objects as they were at a recent moment, at which `raw` already had its present state."""
+        state = None if is_gone else Peer.of(raw, self._field)
         async with self._reading:
-            earlier = {scope: self._listings[scope] for scope in namespaces if may_reuse and scope in self._listings}
-            self._listings = dict(earlier)
-            own_scope = scope_of(raw, namespaces)
-            state = None if is_gone else Peer.of(raw, self._field)
-            since = version_number(raw) or math.inf
-            results = [await self._update_own(own_scope, raw, state)] if own_scope in namespaces else []
-            listing = self._listings.get(own_scope)
-            if state is not None and listing is not None and listing.by_uid.get(state.uid) == state:
-                since = listing.unchanged_since[state.uid]
-            results += await self._update_others(sorted(set(namespaces) - {own_scope}, key=str), since)
-            return Lists(
-                listings=list(self._listings.values()),
-                failures=[failure for failure in results if failure is not None],
-                is_reused=any(self._listings.get(scope) is listing for scope, listing in earlier.items()),
-            )
+            if not may_reuse:
+                self._listings = {}
+            if self._prefers_cluster_list(raw, namespaces):
+                if (lists := await self._read_cluster(raw, state, namespaces)) is not None:
+                    return lists
+                self._next_cluster_list = self._clock.now() + _CLUSTER_LIST_RETRY
+            return await self._read_each(raw, state, namespaces)
+
+    def _prefers_cluster_list(self, raw: Raw, namespaces: Collection[Scope]) -> bool:
+        """Return whether a cluster-wide list is in use, or recent lists of other namespaces are costly to repeat."""
+        now = self._clock.now()
+        if None in namespaces or now < self._next_cluster_list:
+            return False
+        recent = {scope: listing for scope, listing in self._listings.items() if now - listing.last_used <= _MAX_IDLE}
+        own_scope = scope_of(raw, namespaces)
+        cost = sum(max(1, len(listing.by_uid)) for scope, listing in recent.items() if scope != own_scope)
+        return None in recent or cost > FEW
+
+    async def _read_cluster(self, raw: Raw, state: Peer | None, namespaces: Collection[Scope]) -> Lists | None:
+        """Read all namespaces from one list, which RBAC need not allow. Return `None` on failure."""
+        earlier = self._listings.get(None)
+        token = is_optional_request.set(True)
+        try:
+            if await self._update_own(None, raw, state) is not None:
+                return None
+        finally:
+            is_optional_request.reset(token)
+        listing = self._listings[None]
+        self._listings = {None: listing}
+        return Lists([listing], [], is_reused=listing is earlier, namespaces=namespaces)
+
+    async def _read_each(self, raw: Raw, state: Peer | None, namespaces: Collection[Scope]) -> Lists:
+        """Read each watched namespace from its own list."""
+        earlier = {scope: self._listings[scope] for scope in namespaces if scope in self._listings}
+        self._listings = dict(earlier)
+        own_scope = scope_of(raw, namespaces)
+        since = version_number(raw) or math.inf
+        results = [await self._update_own(own_scope, raw, state)] if own_scope in namespaces else []
+        listing = self._listings.get(own_scope)
+        if state is not None and listing is not None and listing.by_uid.get(state.uid) == state:
+            since = listing.unchanged_since[state.uid]
+        results += await self._update_others(sorted(set(namespaces) - {own_scope}, key=str), since)
+        return Lists(
+            listings=list(self._listings.values()),
+            failures=[failure for failure in results if failure is not None],
+            is_reused=any(self._listings.get(scope) is listing for scope, listing in earlier.items()),
+            namespaces=namespaces,
+        )
 
     async def _update_own(self, scope: Scope, raw: Raw, state: Peer | None) -> FailedList | None:
         """Update the list that has the object. The event of its own change shows that a watch has caught up."""

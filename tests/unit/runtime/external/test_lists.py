@@ -21,7 +21,7 @@ def forbid_trial(mocker):
 
     def forbid(op):
         def list_unless_forbidden(endpoint, selection, *arguments, **options):
-            if (endpoint.kind.plural, selection.namespace) == ("apps", "trial"):
+            if (endpoint.kind.plural, selection.namespace) in (("apps", "trial"), ("apps", None)):
                 raise opkit.Forbidden("the Role is gone")
             return list_objects(endpoint, selection, *arguments, **options)
 
@@ -51,13 +51,15 @@ def add_imported(op, resource, name="imported", namespace="default"):
     return app
 
 
-def count_listed(op, mocker):
+def count_listed(op, mocker, *, has_only_roles=False):
     """Return a list that gets the number of objects in each later list response."""
     counts = []
     list_objects = op.store.list
 
-    def list_and_count(*arguments, **options):
-        page = list_objects(*arguments, **options)
+    def list_and_count(endpoint, selection, *arguments, **options):
+        if has_only_roles and selection.namespace is None:
+            raise opkit.Forbidden("no ClusterRole")
+        page = list_objects(endpoint, selection, *arguments, **options)
         counts.append(len(page.records))
         return page
 
@@ -185,13 +187,52 @@ def test_deletions_in_several_namespaces_share_their_lists(start, service, mocke
     apps = [op.add("apps", f"app-{number}", TWO_NAMESPACES[number % 2]) for number in range(80)]
     op.drain()
     op.fail("list").delay(0.02, n=1000)
-    counts = count_listed(op, mocker)
+    counts = count_listed(op, mocker, has_only_roles=True)
     for app in apps:
         op.delete(app)
         op.advance(0.05)
     op.advance(3)
     assert service.tokens == {}
     assert sum(counts) <= 6 * len(apps)
+
+
+@pytest.mark.rule("24.15")
+@pytest.mark.parametrize(("namespaces", "seconds"), [(1, 0.05), (3, 0.2), (3, 5), (20, 40)])
+def test_adoptions_and_deletions_in_a_row_list_each_object_a_few_times(start, service, mocker, namespaces, seconds):
+    op = start(namespaces=[f"team-{number}" for number in range(namespaces)])
+    op.drain()
+    counts = count_listed(op, mocker)
+    apps = []
+    for number in range(50):
+        service.create(name := f"app-{number}")
+        apps.append(op.add("apps", name, f"team-{number % namespaces}", spec={"bucket": name}))
+        op.advance(seconds)
+    assert len(service.tokens) == len(apps)
+    for app in apps:
+        op.delete(app)
+        op.advance(seconds)
+    assert service.tokens == {}
+    assert sum(counts) <= 5 * len(apps)
+    assert len(counts) <= 2 * len(apps)
+
+
+@pytest.mark.rule("24.11", "24.15")
+@pytest.mark.parametrize("has_only_roles", [False, True])
+@pytest.mark.parametrize("namespace", ["trial", "unwatched"])
+def test_a_cluster_wide_list_changes_no_decision(start, service, mocker, namespace, has_only_roles):
+    op = start(selector="!other", namespaces=TWO_NAMESPACES)
+    *earlier, app = [create(op, f"app-{number}") for number in range(3)]
+    for number in range(12):
+        op.add("apps", f"app-{number}", "trial")
+    count_listed(op, mocker, has_only_roles=has_only_roles)
+    for other in earlier:
+        op.delete(other)
+        op.drain()
+    mark(op, op.add("apps", "unselected", namespace, labels={"other": "yes"}, status={"id": "r3"}))
+    op.delete(app)
+    op.drain()
+    assert not op.exists(app)
+    assert ("r3" in service.tokens) == (namespace == "trial")
 
 
 @pytest.mark.rule("24.15")
@@ -230,8 +271,9 @@ def test_a_continued_list_shows_each_change_before_a_deletion(start, service, wa
 
 
 @pytest.mark.rule("24.15")
-def test_a_client_that_waits_for_each_deletion_is_not_slowed_by_pauses(start):
+def test_a_client_that_waits_for_each_deletion_is_not_slowed_by_pauses(start, mocker):
     op = start(namespaces=TWO_NAMESPACES)
+    count_listed(op, mocker, has_only_roles=True)
     apps = [op.add("apps", f"app-{number}", TWO_NAMESPACES[number % 2]) for number in range(50)]
     op.drain()
     op.fail("list").delay(0.02, n=1000)
