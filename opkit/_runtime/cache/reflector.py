@@ -17,10 +17,11 @@ import contextlib
 import dataclasses
 import random
 from collections.abc import Callable, Collection
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from opkit._aliases.loggers import renamed_logger
 from opkit._core.api.protocol import Batch, ClusterApi, Mark, WatchScope
+from opkit._core.api.resource import Resource
 from opkit._core.config.settings import WatchSettings
 from opkit._core.counters import ResourceCounters
 from opkit._core.timing.backoff import TOO_SHORT, Backoff
@@ -70,14 +71,34 @@ class WatchStatistics:
     """Whether the server rejects the credentials, or a permission is missing."""
 
 
+class SyncState(NamedTuple):
+    """Describe what a watch means for readiness. The watches of a resource in many namespaces share a few states."""
+
+    resource: Resource
+    has_namespace: bool
+    is_listed: bool
+    is_denied: bool
+
+    @classmethod
+    def of(cls, watch: WatchStatistics) -> SyncState:
+        """Return the state of a watch."""
+        return cls(watch.scope.resource, bool(watch.scope.namespace), watch.listed, watch.is_denied)
+
+
+def blocking_states(states: Collection[SyncState]) -> set[SyncState]:
+    """Return the states without a first list, except denied ones whose resource is listed in another namespace."""
+    listed = {state.resource for state in states if state.is_listed}
+    return {
+        state
+        for state in states
+        if not state.is_listed and not (state.is_denied and state.has_namespace and state.resource in listed)
+    }
+
+
 def blocking_readiness(watches: Collection[WatchStatistics]) -> list[WatchStatistics]:
-    """Return the watches without a first list, except denied ones whose resource is listed in another namespace."""
-    listed = {watch.scope.resource for watch in watches if watch.listed}
-    return [
-        watch
-        for watch in watches
-        if not watch.listed and not (watch.is_denied and watch.scope.namespace and watch.scope.resource in listed)
-    ]
+    """Return the watches that keep the operator from being ready."""
+    blocking = blocking_states(set(map(SyncState.of, watches)))
+    return [watch for watch in watches if SyncState.of(watch) in blocking]
 
 
 class Reflector:

@@ -19,6 +19,7 @@ from opkit._runtime.cache.shard_filter import ShardFilter
 from opkit._runtime.cache.sharded_reflector import ShardedReflector
 from opkit._runtime.manager.served_resource import ServedResource
 from opkit._runtime.manager.takeover import evict_reassigned
+from opkit._runtime.manager.tally import Tally
 
 
 class CachedShards:
@@ -31,6 +32,8 @@ class CachedShards:
         self._wanted: dict[str, frozenset[int]] = {}
         """By primary kind: the shards whose objects this replica keeps in its cache."""
         self._busy: frozenset[int] = frozenset()
+        self._known: Tally[tuple[ShardFilter, frozenset[int]]] = Tally()
+        """Each watch's filter, and the shards that need not wait for that watch."""
         self.streams: Callable[[], Iterable[Reflector]] = tuple
         """A function that returns the operator's running watches."""
         self.on_synced_change: Callable[[], None] = lambda: None
@@ -45,13 +48,22 @@ class CachedShards:
             )
             self._configure_filter(served, shard_filter)
         selector = WatchOptions.of(scope)
-        return ShardedReflector(
+        stream = ShardedReflector(
             scope,
             shard_filter=self._shard_filters[served],
             store=served.stores[selector],
             evict=functools.partial(evict_reassigned, served, selector),
             **options,
         )
+        self._record(stream)
+        return stream
+
+    def forget(self, stream: Reflector) -> None:
+        """Stop waiting for the lists of a watch that has ended."""
+        self._known.discard(stream)
+
+    def _record(self, stream: ShardedReflector) -> None:
+        self._known.put(stream, (stream.shard_filter, stream.known))
 
     def _configure_filter(self, served: ServedResource, shard_filter: ShardFilter) -> None:
         """
@@ -85,14 +97,17 @@ class CachedShards:
         self._wanted = {
             kind: given | (self._busy & before.get(kind, nothing)) for kind, given in self._ownership.given.items()
         }
+        has_changed = False
         for served, shard_filter in self._shard_filters.items():
             had = shard_filter.wanted
             self._configure_filter(served, shard_filter)
+            has_changed |= had != shard_filter.wanted
             if not had <= shard_filter.wanted:
                 self._clear(served, shard_filter)
-        for stream in self._streams():
+        for stream in self._streams() if has_changed else ():
             stream.adjust()
-        self.progress()
+            self._record(stream)
+        self._notify()
 
     def _clear(self, served: ServedResource, shard_filter: ShardFilter) -> None:
         """Evict the cached objects of shards that this replica no longer owns."""
@@ -101,20 +116,22 @@ class CachedShards:
                 served, selector, [uid for uid in store if not shard_filter.should_cache(store.get(uid) or {})]
             )
 
-    def progress(self) -> None:
-        """
-        Recompute which shards have synced caches after a list has finished or failed, and notify the listener of a
-        change.
-        """
+    def progress(self, stream: Reflector) -> None:
+        """Update which shards have synced caches, after a watch's list has finished or failed."""
+        assert isinstance(stream, ShardedReflector)
+        self._record(stream)
+        self._notify()
+
+    def _notify(self) -> None:
         if self._recompute_synced():
             self.on_synced_change()
 
     def _recompute_synced(self) -> bool:
         """Recompute which shards have synced caches, and return whether that has changed."""
-        before, streams = self._ownership.known or {}, list(self._streams())
+        before = self._ownership.known or {}
         known = {}
         for kind, wanted in self._wanted.items():
-            listed = [stream.known for stream in streams if kind in stream.shard_filter.kinds]
+            listed = [shards for shard_filter, shards in self._known.states() if kind in shard_filter.kinds]
             # A synced shard stays synced, so that a CRD that is installed later does not block its reconciles.
             known[kind] = wanted & (before.get(kind, frozenset()) | wanted.intersection(*listed))
         self._ownership.known = known

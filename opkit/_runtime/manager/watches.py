@@ -21,13 +21,14 @@ from opkit._core.api.watch import WatchOptions
 from opkit._core.timing.backoff import Backoff
 from opkit._registry.plan.parts import Poll
 from opkit._registry.plan.plan import Plan
-from opkit._runtime.cache.reflector import Reflector, blocking_readiness
+from opkit._runtime.cache.reflector import Reflector, SyncState, blocking_states
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.cache_sync import CacheSync
 from opkit._runtime.manager.grouping import ResourceKey, refers_to, resource_key_of
 from opkit._runtime.manager.links import Linker, links_of
 from opkit._runtime.manager.modes import choose_mode
 from opkit._runtime.manager.served_resource import ServedResource
+from opkit._runtime.manager.tally import Tally
 from opkit._runtime.manager.wiring import Wiring
 from opkit._runtime.resource.caches import CacheLookup
 from opkit._runtime.sources.polling import Poller
@@ -47,6 +48,9 @@ class _Running:
 
 
 _WatchKey = tuple[ResourceKey, WatchScope]
+
+_WatchGroups = dict[_WatchKey, frozenset[str | None]]
+"""The watches that differ only in their namespace: their key without it, and the namespaces."""
 
 
 class Watches:
@@ -77,6 +81,8 @@ class Watches:
         self._served: dict[ResourceKey, ServedResource] = {}
         self.caches = CacheLookup()
         self._running: dict[_WatchKey, _Running] = {}
+        self._groups: _WatchGroups = {}
+        self._sync_states: Tally[SyncState] = Tally()
         self._links: set[tuple[ResourceKey, str, ResourceKey, WatchOptions, object]] = set()
         self._gates = CacheSync(runtime)
         self._polls: dict[tuple[ResourceKey, Poll], tuple[Poller, asyncio.Task[None]]] = {}
@@ -121,12 +127,7 @@ class Watches:
     @property
     def listed(self) -> bool:
         """Return whether API discovery has succeeded and the initial lists are complete, where they are allowed."""
-        watches = []
-        for stream in self.streams():
-            watches.append(watch := stream.statistics())
-            if not (watch.listed or watch.is_denied):
-                return False  # early, because this is called after each of possibly thousands of lists
-        return self._known and not blocking_readiness(watches)
+        return self._known and not blocking_states(self._sync_states.states())
 
     async def run(self) -> None:
         """
@@ -183,21 +184,21 @@ class Watches:
         self._relate(topology)
         if self._cached_shards is not None:
             self._cached_shards.adjust()  # the dependents may have changed
-        wanted = {
-            (resource_key, scope): self._served[resource_key]
+        groups = {
+            (resource_key, scope): _namespaces_of(scope.resource, topology)
             for resource_key in resources
             if self._mode.has_watches
-            for scope in _scopes(self._served[resource_key], topology.namespaces)
+            for scope in _scopes(self._served[resource_key])
         }
+        removed = _difference(self._groups, groups)
+        added = _difference(groups, self._groups)
+        self._groups = groups
         # Stop the old watches first, so that their last batches can't follow those of their replacements.
-        await self._end(
-            [watch_key for watch_key in self._running if watch_key not in wanted],
-            {_versionless_key(watch_key) for watch_key in wanted},
-        )
-        for watch_key, served in wanted.items():
-            if watch_key not in self._running:
-                self._start(watch_key, served)
-        self._gates.set(self._served, wanted, topology.namespaces)
+        await self._end(removed, {_versionless_key(watch_key) for watch_key in added})
+        for watch_key in added:
+            self._start(watch_key, self._served[watch_key[0]])
+        watched = frozenset(resource_key for resource_key, _ in groups)
+        self._gates.set(self._served, watched, topology.namespaces, removed)
         for resource_key, served in self._served.items():
             _follow_topology(served, topology, is_served=resource_key in resources)
         self._adjust_polls(resources if self._mode.has_watches else {})
@@ -295,7 +296,17 @@ class Watches:
         informer.progress.health_checks[scope.namespace] = stream.is_watching
         task = runtime.loop.create_task(stream.run(), name=f"watch of {scope}")
         self._running[watch_key] = _Running(stream, task)
+        self._sync_states.put(stream, SyncState.of(stream.statistics()))
         self._gates.expect(resource_key, scope)
+
+    def _cancel(self, watch_key: _WatchKey) -> asyncio.Task[None]:
+        """Cancel a watch, and return the task to wait for."""
+        running = self._running.pop(watch_key)
+        self._sync_states.discard(running.stream)
+        if self._cached_shards is not None:
+            self._cached_shards.forget(running.stream)
+        running.task.cancel()
+        return running.task
 
     def relist(self, served: ServedResource) -> None:
         """Restart the watches that feed a resource's controllers with a list, and delay its reconciles until then."""
@@ -310,8 +321,11 @@ class Watches:
         Update the cache sync state after a watch has listed, failed or recovered, and unblock the reconciles that wait
         for it.
         """
+        if watch_key not in self._running:
+            return  # it has failed while being cancelled
         resource_key, scope = watch_key
         state = stream.statistics()
+        self._sync_states.put(stream, SyncState.of(state))
         if served.selector_exit is not None and state.listed:
             served.selector_exit.on_listed(scope.namespace)
         progress = served.caches.informers[WatchOptions.of(scope)].progress
@@ -332,14 +346,14 @@ class Watches:
         self._gates.settle(resource_key, scope)
         self._announce()
         if self._cached_shards is not None:
-            self._cached_shards.progress()
+            self._cached_shards.progress(stream)
 
     def _announce(self) -> None:
         """If all caches are synced, call the `on_listed` callback, and log this the first time."""
         if not self.listed:
             self.is_ready = False
             return
-        self.is_ready = not self._running or not all(stream.statistics().is_denied for stream in self.streams())
+        self.is_ready = not self._running or not all(state.is_denied for state in self._sync_states.states())
         self._on_listed(self.kinds())
         if self._announced or not self._plan.resources:  # there may be only kopf handlers
             return
@@ -365,10 +379,8 @@ class Watches:
         selectors.
         """
         tasks = []
-        for watch_key in list(watch_keys):
-            running = self._running.pop(watch_key)
-            running.task.cancel()
-            tasks.append(running.task)
+        for watch_key in watch_keys:
+            tasks.append(self._cancel(watch_key))
             if _versionless_key(watch_key) not in continued:
                 served, scope = self._served[watch_key[0]], watch_key[1]
                 served.caches.informers[WatchOptions.of(scope)].drop(scope.namespace)
@@ -380,28 +392,39 @@ class Watches:
 
     def close(self) -> list[asyncio.Task[None]]:
         """Cancel all watches and polls, and return the tasks to wait for. Cached objects do not count as deleted."""
-        tasks = [running.task for running in self._running.values()]
-        tasks += [task for _, task in self._polls.values()]
-        self._running.clear()
+        tasks = [self._cancel(watch_key) for watch_key in list(self._running)]
+        for _, task in self._polls.values():
+            task.cancel()
+            tasks.append(task)
+        self._groups = {}
         self._polls.clear()
         self._gates.stop_waiting()
-        for task in tasks:
-            task.cancel()
         return [*tasks, *self._cleaning_up]
 
 
-def _scopes(served: ServedResource, namespaces: Iterable[str | None]) -> Iterator[WatchScope]:
-    """Yield the parameters of each watch that a resource needs: one per selector in each of these namespaces."""
-    wanted = set(namespaces) if served.resource.namespaced else {None}
+def _scopes(served: ServedResource) -> Iterator[WatchScope]:
+    """Yield the parameters, except for the namespace, of the watches that a resource needs: one per selector."""
     for (labels, fields, metadata_only), store in served.stores.items():
         flags = {"metadata_only": metadata_only, "managed_fields": store.keeps_applied_fields}
-        for namespace in sorted(wanted, key=str):  # set order varies between processes
-            yield WatchScope(served.resource, namespace, labels, fields, None, **flags)
+        yield WatchScope(served.resource, None, labels, fields, None, **flags)
+
+
+def _namespaces_of(resource: Resource, topology: Topology) -> frozenset[str | None]:
+    return topology.namespaces if resource.namespaced else frozenset({None})
+
+
+def _difference(groups: _WatchGroups, others: _WatchGroups) -> list[_WatchKey]:
+    """Return the watches in `groups` that `others` lack, in an order that is the same in every process."""
+    return [
+        (resource_key, dataclasses.replace(scope, namespace=namespace))
+        for (resource_key, scope), namespaces in groups.items()
+        for namespace in sorted(namespaces.difference(others.get((resource_key, scope), ())), key=str)
+    ]
 
 
 def _follow_topology(served: ServedResource, topology: Topology, *, is_served: bool) -> None:
     """Record the namespaces in which a resource is watched, and which of its secondary resources exist."""
-    served.selection.namespaces = scopes = topology.namespaces if served.resource.namespaced else frozenset({None})
+    served.selection.namespaces = scopes = _namespaces_of(served.resource, topology)
     for informer in served.caches.informers.values():
         informer.progress.set_scopes(scopes if is_served else frozenset())
     related = [relation.resource for plan in served.plans for relation in plan.relations]

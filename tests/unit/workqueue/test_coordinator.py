@@ -610,10 +610,11 @@ def test_no_timer_is_set_while_at_the_concurrency_limit(workshop):
 def test_opening_one_gate_leaves_the_others_closed(workshop):
     shop = workshop()
     controller = shop.controller("a")
-    shop.coordinator.set_gates(frozenset({"one", "two"}))
+    shop.coordinator.set_gate("one", is_closed=True)
+    shop.coordinator.set_gate("two", is_closed=True)
     for namespace in ("one", "two"):
         shop.coordinator.add(controller, behind(shop, namespace, namespace))
-    shop.coordinator.set_gates(frozenset({"two"}))
+    shop.coordinator.set_gate("one", is_closed=False)
     shop.loop.run_until(5)
     assert [key for _, _, key in shop.started] == ["one"]
 
@@ -623,12 +624,12 @@ def test_cluster_wide_gate_blocks_every_request(workshop):
     controller = shop.controller("a")
     shop.add(controller, "ran")
     shop.loop.run_until(2)
-    shop.coordinator.set_gates(frozenset({None}))
+    shop.coordinator.set_gate(None, is_closed=True)
     shop.add(controller, "ran")
     shop.coordinator.add(controller, behind(shop, "new"))
     shop.loop.run_until(5)
     assert len(shop.started) == 1
-    shop.coordinator.set_gates(frozenset())
+    shop.coordinator.set_gate(None, is_closed=False)
     shop.loop.run_until(10)
     assert sorted((at, key) for at, _, key in shop.started[1:]) == [(5, "new"), (5, "ran")]
 
@@ -643,7 +644,7 @@ def test_only_first_runs_wait_at_a_gate(workshop):
     controller = shop.controller("a")
     shop.coordinator.add(controller, behind(shop, "ran"))
     shop.loop.run_until(0.5)
-    shop.coordinator.set_gates(frozenset({"ns"}))
+    shop.coordinator.set_gate("ns", is_closed=True)
     for request in (behind(shop, "ran"), behind(shop, "new"), behind(shop, "elsewhere", "other")):
         shop.coordinator.add(controller, request)
     shop.loop.run_until(5)
@@ -653,7 +654,7 @@ def test_only_first_runs_wait_at_a_gate(workshop):
         shop.add(late, key)
     shop.loop.run_until(8)
     assert [(at, name, key) for at, name, key in shop.started[3:]] == [(5, "late", "ran")]
-    shop.coordinator.set_gates(frozenset())
+    shop.coordinator.set_gate("ns", is_closed=False)
     shop.loop.run_until(20)
     assert sorted((name, key) for _, name, key in shop.started[4:]) == [("a", "new"), ("late", "new")]
     assert shop.started[4][0] == 8

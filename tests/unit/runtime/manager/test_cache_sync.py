@@ -211,10 +211,11 @@ class Harness:
         self.gates = CacheSync(types.SimpleNamespace(clock=self))
         self.gates.add_source(self.primary, self.source)
         self.closed = frozenset()
+        self.watches = set()
         self.timers = []
         self.mains = types.SimpleNamespace(
             resource=Resource("example.com", "v1", "mains", namespaced=namespaced),
-            coordinator=types.SimpleNamespace(set_gates=lambda closed: setattr(self, "closed", closed)),
+            coordinator=types.SimpleNamespace(set_gate=self.set_gate),
         )
         self.now = self.clock.now
 
@@ -223,8 +224,12 @@ class Harness:
         return self.timers[-1]
 
     def set(self, *places, namespaces):
-        own = [(self.primary, WatchScope(self.mains.resource, namespace)) for namespace in namespaces]
-        self.gates.set({self.primary: self.mains}, [*own, *places], frozenset(namespaces))
+        stopped = self.watches - set(places)
+        self.watches = set(places)
+        self.gates.set({self.primary: self.mains}, frozenset({self.primary}), frozenset(namespaces), stopped)
+
+    def set_gate(self, namespace, *, is_closed):
+        self.closed = self.closed | {namespace} if is_closed else self.closed - {namespace}
 
     def is_waiting(self):
         return any(not timer.cancelled() for timer in self.timers)
@@ -346,7 +351,6 @@ def test_versions_of_a_kind_wait_together(loop):
     harness = Harness(loop)
     second = ("example.com", "mains", "v2")
     harness.gates.expect(harness.source, gadgets("ns"))
-    scope = WatchScope(harness.mains.resource, "ns")
-    places = [(harness.primary, scope), (second, scope), (harness.source, gadgets("ns"))]
-    harness.gates.set({harness.primary: harness.mains, second: harness.mains}, places, frozenset({"ns"}))
+    served = {harness.primary: harness.mains, second: harness.mains}
+    harness.gates.set(served, frozenset(served), frozenset({"ns"}))
     assert harness.closed == {"ns"}
